@@ -106,7 +106,8 @@ impl<T> SiteCore<T> {
             raw.tick();
             let tenure = now.mono_ms >= self.elections.leads_since_ms + TENURE_MS;
             if fails || stalls && tenure {
-                self.hand_over();
+                // A disk that is no better is of no use: it must have what this one has not.
+                self.hand_over(self.durable_index + 1);
             }
             return;
         }
@@ -130,10 +131,9 @@ impl<T> SiteCore<T> {
         self.persisting.retry_at_ms.is_some() && now.mono_ms >= since + FAILING_MS
     }
 
-    /// Gives the lead to another voter. One whose disk is no better is of no use: it must have on
-    /// disk what this gateway has not.
-    pub(super) fn hand_over(&mut self) {
-        let (own, durable) = (self.store_id, self.durable_index);
+    /// Gives the lead to another voter that has the log up to this index on its disk.
+    pub(super) fn hand_over(&mut self, index: u64) {
+        let own = self.store_id;
         let Some(raw) = &mut self.raw else { return };
         if raw.raft.lead_transferee.is_some() {
             return;
@@ -142,7 +142,7 @@ impl<T> SiteCore<T> {
         let voters = progress.conf().voters();
         let others = progress
             .iter()
-            .filter(|(id, other)| **id != own && other.matched > durable && voters.contains(**id));
+            .filter(|(id, other)| **id != own && other.matched >= index && voters.contains(**id));
         if let Some((&best, _)) = others.max_by_key(|(_, other)| other.matched) {
             raw.transfer_leader(best);
         }

@@ -182,7 +182,7 @@ impl<T> SiteCore<T> {
     fn remove(&mut self, id: u64) -> Result<Planned, TopicError> {
         if id == self.store_id {
             // The others are asked again, once one of them leads.
-            self.hand_over();
+            self.hand_over(self.state.applied_index);
             return Err(Refused::NoLeader.into());
         }
         let (voters, _) = self.newest_members();

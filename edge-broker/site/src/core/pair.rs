@@ -147,12 +147,7 @@ impl<T> SiteCore<T> {
     fn step_of_pair(&self, now: Now, other: u64) -> Step {
         let referee = self.config.site.referee;
         if self.leaves(now, other) || self.is_gone(now, other) {
-            return match self.holds_line() {
-                true => Step::GoOn,
-                false if self.may_ask() => Step::Ask(Wish::Alone),
-                false if referee => Step::Look,
-                false => Step::Wait,
-            };
+            return self.step_without(now, other);
         }
         let third_waits = self.leads && self.ready_learner(now).is_some();
         if !referee {
@@ -174,6 +169,18 @@ impl<T> SiteCore<T> {
             }
             _ if self.is_named() && self.has_all_changes(other) => Step::Ask(Wish::Both),
             _ => Step::Look,
+        }
+    }
+
+    /// The other gateway of a pair is gone, or is to leave.
+    fn step_without(&self, now: Now, other: u64) -> Step {
+        match self.holds_line() {
+            true => Step::GoOn,
+            false if self.may_ask() => Step::Ask(Wish::Alone),
+            false if self.config.site.referee => Step::Look,
+            // The one that leaves has just given the lead away, and still holds the line.
+            false if self.leaves(now, other) => self.write_if_new(false),
+            false => Step::Wait,
         }
     }
 
@@ -297,7 +304,7 @@ impl<T> SiteCore<T> {
 
     /// A gateway that is to leave a site of two loses its vote first.
     pub(super) fn let_go(&mut self, id: u64) {
-        self.pair.leaves = Some((id, self.site_clock.mono_ms + LEAVES_MS));
+        self.pair.leaves = Some((id, self.elections.ticked_at_ms + LEAVES_MS));
     }
 
     /// Whether a gateway is to leave a site of two.

@@ -63,3 +63,22 @@ fn disturb(site: &mut Site) {
         _ => (0..5).for_each(|number| site.start(number)),
     }
 }
+
+/// It gave the lead only to one whose disk was ahead of its own: in a quiet site to nobody.
+#[test]
+fn the_leader_of_a_quiet_site_can_be_taken_out() {
+    let with_referee = |count| Site::new(1, count, count, |_| Vec::new());
+    for mut site in [
+        with_referee(3),
+        with_referee(2),
+        Site::without_referee(1, 2),
+    ] {
+        site.network.calm();
+        site.run(5000);
+        let (first, count) = (site.leader().unwrap(), site.nodes.len());
+        site.leave(first);
+        let members = |site: &Site| Some(site.core(site.leader()?).state().members.list.len());
+        let is_out = site.until(10_000, |site| members(site) == Some(count - 1));
+        assert!(is_out, "of {count}");
+    }
+}
