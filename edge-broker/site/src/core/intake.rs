@@ -95,6 +95,11 @@ impl<T> Intake<T> {
         !self.parcels.is_empty()
     }
 
+    /// Whether the log has this parcel.
+    pub(super) fn is_seen(&self, number: u64) -> bool {
+        number <= self.seen
+    }
+
     /// Nothing waits for the log.
     pub(super) fn is_empty(&self) -> bool {
         self.parcels.is_empty() && self.away.is_none()
@@ -191,6 +196,7 @@ impl<T> Intake<T> {
 
     /// All up to this one are in the spool. Gives back those that leave the memory: nobody waits
     /// for them any more, and the leader has not got them.
+    #[must_use]
     pub(super) fn note_spooled(
         &mut self,
         number: u64,

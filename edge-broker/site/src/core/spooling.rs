@@ -76,9 +76,12 @@ impl<T> SiteCore<T> {
         match outcome {
             Ok(number) => {
                 self.clear("site.spool");
-                self.spooling.stands_still = true;
+                // The log may have been faster than the spool.
+                self.spooling.stands_still = !self.intake.is_seen(number);
                 let out = &mut self.out;
-                self.intake.note_spooled(number, |own| answer(own, out));
+                for own in self.intake.note_spooled(number, |own| answer(own, out)) {
+                    self.release(&own);
+                }
             }
             Err(error) => {
                 self.spooling.retry_at_ms = now.mono_ms + RETRY_MS;

@@ -60,6 +60,8 @@ pub struct Up {
     /// A copy may begin: behind this index, and at least up to that one.
     pub import: Option<(u64, u64)>,
     report_due_ms: u64,
+    /// Requests that left the queue.
+    pub released: usize,
 }
 
 /// A persist on its way: written at one moment, reported at a later one.
@@ -228,6 +230,7 @@ impl Node {
             lack: Lack::Nothing,
             import: None,
             report_due_ms: 0,
+            released: 0,
         });
         true
     }
@@ -492,9 +495,9 @@ impl Node {
                         }
                     }
                 }
+                Output::Released { count, .. } => up.released += count,
                 Output::Members
                 | Output::Sessions(_)
-                | Output::Released { .. }
                 | Output::TopicDone { .. }
                 | Output::Topics(_) => {}
             }

@@ -6,7 +6,7 @@
 use std::iter;
 
 use edge_log::sim::Faults;
-use edge_site::core::{PeerMessage, SiteOp};
+use edge_site::core::{PeerMessage, SiteCore, SiteOp};
 use edge_site::{Level, Member, Now, TopicPartition};
 
 use crate::checker::Checker;
@@ -32,6 +32,8 @@ pub struct Site {
     pub checker: Checker,
     pub seen: Seen,
     lives: Vec<u64>,
+    /// Requests that each gateway took since its start.
+    taken: Vec<usize>,
     paused_until_ms: Vec<u64>,
     inboxes: Vec<Vec<(usize, PeerMessage)>>,
     draw_at_ms: u64,
@@ -86,6 +88,7 @@ impl Site {
                 ..Seen::default()
             },
             lives: vec![0; gateways],
+            taken: vec![0; gateways],
             paused_until_ms: vec![0; gateways],
             inboxes: vec![Vec::new(); gateways],
             draw_at_ms: 0,
@@ -147,6 +150,9 @@ impl Site {
     /// Starts a gateway that is down, if its disk lets it.
     pub fn start(&mut self, number: usize) {
         let node = &mut self.nodes[number];
+        if node.up.is_none() {
+            self.taken[number] = 0;
+        }
         if node.up.is_none() && !node.start(self.now, &mut self.checker, &mut self.seen) {
             node.kill(true, &mut self.work, &mut self.seen);
         }
@@ -321,8 +327,19 @@ impl Site {
             let new = self.work.ask(&mut self.rng, number, &partitions, numbers);
             for (id, request) in iter::once(new).chain(self.work.again(number)) {
                 up.core.handle_append(now, id, request);
+                self.taken[number] += 1;
             }
         }
+    }
+
+    /// The core of a gateway that runs.
+    pub fn core(&self, number: usize) -> &SiteCore<u64> {
+        &self.nodes[number].up.as_ref().unwrap().core
+    }
+
+    /// Requests that take room in the queue of a gateway that runs.
+    pub fn queued(&self, number: usize) -> usize {
+        self.taken[number] - self.nodes[number].up.as_ref().unwrap().released
     }
 
     /// Publishes at all gateways now and then, for so long.
@@ -368,7 +385,7 @@ impl Site {
             let up = |node: &Node| {
                 let core = &node.up.as_ref().unwrap().core;
                 let is_well = !core.alarms().any(|alarm| alarm.code.starts_with("site."));
-                !core.waits_for_log() && is_well
+                !core.waits_for_log() && is_well && site.queued(node.number) == 0
             };
             site.work.open() == 0 && site.nodes.iter().all(up) && site.is_equal()
         };
