@@ -4,7 +4,6 @@
 
 use edge_log::TopicPartition;
 
-use super::handing::HAND_IN_BYTES_MAX;
 use super::intake::Sender;
 use super::room::NO_ROOM;
 use super::{FRAME_BYTES_MAX, Output, SiteCore, Waiting};
@@ -105,7 +104,7 @@ impl<T> SiteCore<T> {
     fn has_room_in_flight(&self) -> bool {
         if !self.leads {
             // A gateway alone leads within milliseconds: what comes before waits for that.
-            return !self.is_alone() && self.intake.under_way_bytes() < HAND_IN_BYTES_MAX;
+            return !self.is_alone() && self.intake.may_send();
         }
         let bytes_max = self.config.site.raft_memory_bytes_max / 2;
         self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max

@@ -12,9 +12,6 @@ use super::{Output, SiteCore};
 use crate::append::Now;
 use crate::parcel::Parcel;
 
-/// Bytes on the way to a leader that it does not say to have.
-pub(super) const HAND_IN_BYTES_MAX: usize = 4 << 20;
-
 /// A parcel that the leader does not have by then got lost.
 const AGAIN_MS: u64 = 1000;
 
@@ -32,14 +29,16 @@ impl<T> SiteCore<T> {
         }
         let leader = self.leader().filter(|(id, _)| *id != self.store_id);
         self.intake.turn_to(leader);
-        let Some((to, _)) = leader else { return };
-        if self.intake.under_way_bytes() == 0 {
+        // A leader takes nothing before the first entry of its term is committed.
+        let ready = leader.filter(|(_, term)| *term == self.state.applied_term);
+        let Some((to, _)) = ready else { return };
+        if self.intake.is_all_taken() {
             self.handed_in_at_ms = now.mono_ms;
         } else if now.mono_ms >= self.handed_in_at_ms + AGAIN_MS {
             self.intake.send_again();
             self.handed_in_at_ms = now.mono_ms;
         }
-        while self.intake.under_way_bytes() < HAND_IN_BYTES_MAX {
+        while self.intake.has_next() && self.intake.may_send() {
             let (after, own) = match self.intake.next() {
                 Next::Parcel(after, own) => (after, own),
                 Next::Spooled(after) => return self.read_spool(after),
@@ -79,8 +78,7 @@ impl<T> SiteCore<T> {
 
     /// At the gateway: the leader has all parcels up to this one.
     pub(super) fn handle_taken(&mut self, now: Now, from: u64, term: u64, number: u64) {
-        if self.leader() == Some((from, term)) {
-            self.intake.note_taken(number);
+        if self.leader() == Some((from, term)) && self.intake.note_taken(number) {
             self.handed_in_at_ms = now.mono_ms;
         }
     }

@@ -14,6 +14,12 @@ use std::sync::Arc;
 use crate::append::RefusedRecord;
 use crate::parcel::{LeftOut, Parcel};
 
+/// Bytes that the leader got, and that are not in the log yet.
+const SENT_BYTES_MAX: usize = 4 << 20;
+
+/// A smaller parcel counts as so much: at most 256 are under way.
+const PARCEL_BYTES_MIN: usize = 16 << 10;
+
 /// A parcel of this gateway, and who waits for it.
 pub(super) struct Own<T> {
     pub(super) parcel: Arc<Parcel>,
@@ -137,14 +143,25 @@ impl<T> Intake<T> {
 
     pub(super) fn note_sent(&mut self, number: u64) {
         self.sent = number;
+        self.read_behind(number);
     }
 
-    /// Bytes that went to the leader and that it did not say to have.
-    pub(super) fn under_way_bytes(&self) -> usize {
-        let under_way = self
-            .parcels
-            .range(self.taken + 1..self.sent.max(self.taken) + 1);
-        under_way.map(|(_, own)| own.bytes).sum()
+    /// None up to this one has to be read from the spool.
+    fn read_behind(&mut self, number: u64) {
+        let left = self.away.map(|(first, last)| (first.max(number + 1), last));
+        self.away = left.filter(|(first, last)| first <= last);
+    }
+
+    /// Whether the leader may get another one. Both keep it in memory until it is in the log.
+    pub(super) fn may_send(&self) -> bool {
+        let sent = self.parcels.range(..=self.sent);
+        let bytes = sent.map(|(_, own)| own.bytes.max(PARCEL_BYTES_MIN));
+        bytes.sum::<usize>() < SENT_BYTES_MAX
+    }
+
+    /// Whether the leader said to have all that it got.
+    pub(super) fn is_all_taken(&self) -> bool {
+        self.taken >= self.sent
     }
 
     /// There is another leader, or none.
@@ -157,9 +174,10 @@ impl<T> Intake<T> {
         }
     }
 
-    /// The leader has all up to this one.
-    pub(super) fn note_taken(&mut self, number: u64) {
-        self.taken = number.clamp(self.taken, self.sent.max(self.taken));
+    /// The leader has all up to this one. False if that was known.
+    pub(super) fn note_taken(&mut self, number: u64) -> bool {
+        let taken = number.clamp(self.taken, self.sent.max(self.taken));
+        std::mem::replace(&mut self.taken, taken) < taken
     }
 
     /// Some of it may not have arrived: the rest goes once more.
@@ -171,8 +189,7 @@ impl<T> Intake<T> {
     pub(super) fn settled(&mut self, number: u64) -> Option<Own<T>> {
         self.seen = number.max(self.seen);
         (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
-        let left = self.away.map(|(first, last)| (first.max(number + 1), last));
-        self.away = left.filter(|(first, last)| first <= last);
+        self.read_behind(number);
         let first = self.parcels.first_entry()?;
         (*first.key() <= number).then(|| first.remove())
     }
