@@ -4,7 +4,7 @@
 
 use edge_log::TopicPartition;
 
-use super::intake::Sender;
+use super::intake::{Next, Sender};
 use super::room::NO_ROOM;
 use super::{FRAME_BYTES_MAX, Output, SiteCore, Waiting};
 use crate::append::{AckLevel, AppendRequest, Appended, Now, RefusedRecord};
@@ -55,7 +55,7 @@ impl<T> SiteCore<T> {
     /// When the next frame is due, or the next parcel for another gateway that leads. `None` =
     /// nothing waits, or what waits cannot go now.
     pub(super) fn commit_at_ms(&mut self, now: Now) -> Option<u64> {
-        if self.halted.is_some() || !self.has_room_in_flight() {
+        if self.halted.is_some() || !self.has_room_in_flight() || self.waits_for_spool() {
             return None;
         }
         let room = !self.disk.no_room();
@@ -69,7 +69,7 @@ impl<T> SiteCore<T> {
         }
         let records = room && !self.pending.queue.is_empty();
         let waits = records || self.notes.since_ms.is_some();
-        let again = self.leads && self.intake.has_next() && !self.spooling.reads;
+        let again = self.leads && self.intake.has_next();
         if !self.controls.is_empty() || again || (self.stopping && waits) {
             return Some(now.mono_ms);
         }
@@ -92,22 +92,31 @@ impl<T> SiteCore<T> {
         [relaxed, notes, strict].into_iter().flatten().min()
     }
 
+    /// The leader has nothing to write before its spool is read.
+    fn waits_for_spool(&self) -> bool {
+        let reads = self.spooling.reads && matches!(self.intake.next(), Next::Spooled(_));
+        self.leads && reads && self.handed.waiting().1.is_none()
+    }
+
     /// Something is under way: what arrives meanwhile joins the next frame for nothing.
     fn is_busy(&self) -> bool {
         match self.leads {
             // Also until other gateways have it: each frame costs them a sync.
             true => self.persisting.flying.is_some() || self.indexes().0 > self.state.applied_index,
-            false => self.intake.is_busy(),
+            false => !self.intake.is_empty(),
         }
     }
 
-    fn has_room_in_flight(&self) -> bool {
+    pub(super) fn has_room_in_flight(&self) -> bool {
         if !self.leads {
             // A gateway alone leads within milliseconds: what comes before waits for that.
             return !self.is_alone() && self.intake.may_send();
         }
         let bytes_max = self.config.site.raft_memory_bytes_max / 2;
-        self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max
+        let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
+        // Raft takes nothing while the lead is given away.
+        let raft = self.raw.as_ref().map(|raw| &raw.raft);
+        fits && raft.is_none_or(|raft| raft.lead_transferee.is_none())
     }
 
     /// Whether a request may come in; tells which of its records may not, where they stand apart.

@@ -43,21 +43,39 @@ impl<T> SiteCore<T> {
         while self.commit_at_ms(now).is_some_and(|at| at <= now.mono_ms) {
             if !self.leads {
                 self.cut_parcel(now);
-            } else if !self.propose_next(now) {
+            } else if !self.propose_waiting(now) {
                 return;
             }
         }
     }
 
-    /// One frame: of a parcel that an earlier leader lost, of another gateway's, or of a new one.
-    /// False if there is none now.
-    fn propose_next(&mut self, now: Now) -> bool {
-        if !self.intake.has_next() {
-            if let Some(parcel) = self.handed.pop() {
-                return self.propose_handed(now, parcel);
+    /// A frame for each parcel that waits: they share one sync. False if there is none now.
+    fn propose_waiting(&mut self, now: Now) -> bool {
+        let mut proposed = false;
+        while self.has_room_in_flight()
+            && let Some(parcel) = self.handed.pop()
+        {
+            if !self.propose_handed(now, parcel) {
+                return false;
             }
+            proposed = true;
+        }
+        let has_more = !self.controls.is_empty() || self.notes.since_ms.is_some();
+        if !self.intake.has_next() && (has_more || !self.pending.queue.is_empty()) {
             self.cut_parcel(now);
         }
+        // The first one goes in any case: the spool of another gateway must not keep it out.
+        while self.propose_own(now) {
+            proposed = true;
+            if !self.has_room_in_flight() {
+                break;
+            }
+        }
+        proposed
+    }
+
+    /// The next parcel of this gateway: a new one, or one that an earlier leader lost.
+    fn propose_own(&mut self, now: Now) -> bool {
         let parcel = match self.intake.next() {
             Next::Parcel(_, own) => own.parcel.clone(),
             Next::Spooled(after) => {
@@ -85,7 +103,7 @@ impl<T> SiteCore<T> {
     fn propose_handed(&mut self, now: Now, parcel: Parcel) -> bool {
         let taken = matches!(self.propose(now, &parcel), Proposed::Frame);
         if !taken {
-            self.handed.take_back(parcel);
+            self.handed.take_back(now.mono_ms, parcel);
         }
         taken
     }

@@ -45,7 +45,8 @@ impl Handed {
     }
 
     /// Raft did not take its frame: it stays the first.
-    pub(super) fn take_back(&mut self, parcel: Parcel) {
+    pub(super) fn take_back(&mut self, now_ms: u64, parcel: Parcel) {
+        self.since_ms.get_or_insert(now_ms);
         self.queue.push_front((parcel, 0));
     }
 

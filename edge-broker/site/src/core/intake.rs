@@ -96,11 +96,6 @@ impl<T> Intake<T> {
         self.parcels.insert(own.parcel.number, own);
     }
 
-    /// Whether parcels are in memory.
-    pub(super) fn is_busy(&self) -> bool {
-        !self.parcels.is_empty()
-    }
-
     /// Whether the log has this parcel.
     pub(super) fn is_seen(&self, number: u64) -> bool {
         number <= self.seen
@@ -126,6 +121,11 @@ impl<T> Intake<T> {
 
     pub(super) fn has_next(&self) -> bool {
         !matches!(self.next(), Next::Nothing)
+    }
+
+    /// Whether the spool has parcels that the leader has not got.
+    pub(super) fn has_next_in_spool(&self) -> bool {
+        self.sent < self.spooled && self.has_next()
     }
 
     /// Gives all of them up.

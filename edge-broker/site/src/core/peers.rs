@@ -2,7 +2,7 @@
 
 use raft::eraftpb::{self, MessageType};
 
-use super::{Message, Output, PeerMessage, SiteCore};
+use super::{FRAME_BYTES_MAX, Message, Output, PeerMessage, SiteCore};
 use crate::append::Now;
 use crate::state::ApplyError;
 use crate::status::node_id;
@@ -139,6 +139,9 @@ impl<T> SiteCore<T> {
     pub(super) fn send(&mut self, mut messages: Vec<Message>) {
         // Raft forwards proposals of a deposed leader: one offset would be committed twice.
         messages.retain(|message| message.get_msg_type() != MessageType::MsgPropose);
+        // Frames that come in one message share a sync at the other gateway, too.
+        messages.sort_by_key(|message| message.to);
+        messages.dedup_by(|later, earlier| join(earlier, later));
         let messages = messages.into_iter();
         self.out
             .extend(messages.map(|message| Output::Send(message.to, PeerMessage::Raft(message))));
@@ -169,4 +172,20 @@ impl<T> SiteCore<T> {
             self.fetching.push_back((fetch, context));
         }
     }
+}
+
+/// Moves the entries of an append to the one right before it, if they fit there.
+fn join(earlier: &mut Message, later: &mut Message) -> bool {
+    let way = |message: &Message| (message.get_msg_type(), message.to, message.term);
+    let end = earlier.entries.last().map(|last| (last.index, last.term));
+    let follows = way(earlier) == way(later) && end == Some((later.index, later.log_term));
+    let entries = earlier.entries.iter().chain(&later.entries);
+    if !follows || entries.map(|entry| entry.data.len()).sum::<usize>() > FRAME_BYTES_MAX {
+        return false;
+    }
+    earlier.commit = later.commit;
+    for entry in later.take_entries().into_vec() {
+        earlier.entries.push(entry);
+    }
+    true
 }

@@ -28,7 +28,8 @@ impl<T> SiteCore<T> {
         if applied.gateway != self.store_id {
             return last_append;
         }
-        self.spooling.stands_still = false;
+        // New requests would wait behind the rest of the spool.
+        self.spooling.stands_still &= self.intake.has_next_in_spool();
         while let Some(own) = self.intake.settled(applied.parcel) {
             last_append = own.last_append.max(last_append);
             match own.parcel.number == applied.parcel {

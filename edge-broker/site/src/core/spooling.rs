@@ -54,20 +54,32 @@ impl<T> SiteCore<T> {
 
     /// When that is.
     pub(super) fn spool_at_ms(&self) -> Option<u64> {
-        if self.is_alone() || self.halted.is_some() || self.raw.is_none() || self.spooling.writes {
+        // A gateway alone needs it only while older parcels of the spool go first.
+        let is_needed = !self.is_alone() || self.intake.has_next_in_spool();
+        if !is_needed || self.halted.is_some() || self.raw.is_none() || self.spooling.writes {
             return None;
         }
         let oldest = self.intake.unspooled().find(|own| !own.senders.is_empty());
-        let patience_ms = match self.spooling.stands_still || self.stopping {
-            true => 0,
-            false => self.config.site.spool_after_ms,
-        };
-        // Behind a parcel that only has notes, requests are in no parcel yet.
-        let waiting = self.pending.strict_since_ms;
+        let relaxed_ms = self.config.site.commit_interval_ms_relaxed;
+        let relaxed_ms = if self.stopping { 0 } else { relaxed_ms };
+        let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
+        // Behind a parcel that is under way, requests are in no parcel yet.
+        let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
         let waiting = waiting.filter(|_| !self.disk.no_room());
-        let since_ms = oldest.map(|own| own.since_ms).into_iter().chain(waiting);
-        let due = since_ms.min().map(|since_ms| since_ms + patience_ms);
-        due.map(|at| at.max(self.spooling.retry_at_ms))
+        let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
+        Some((since_ms + self.patience_ms()).max(self.spooling.retry_at_ms))
+    }
+
+    /// The time that a request waits for the log.
+    fn patience_ms(&self) -> u64 {
+        let site = &self.config.site;
+        match self.spooling.stands_still {
+            _ if self.stopping => 0,
+            // The spool is on the same card as the log.
+            true if self.wear.is_limited() => site.commit_interval_ms_max,
+            true => 0,
+            false => site.spool_after_ms,
+        }
     }
 
     /// The outcome of [`Output::Spool`]: the last parcel that is there.
