@@ -65,7 +65,9 @@ pub(crate) async fn welcome(hub: &Hub, client_id: &Bytes, clean: bool) {
     if !is_given {
         let here = ClientChange::Kept(found.expiry_s);
         let taken = sessions.say(vec![(client.clone(), vec![here])]);
-        if !matches!(within(TAKE_MAX, taken).await, Some(Ok(()))) {
+        let leader = hub.site.lead().gateway.unwrap_or(0);
+        let taken = or(async { taken.await.is_ok() }, falls_silent(hub, leader));
+        if within(TAKE_MAX, taken).await != Some(true) {
             log::debug!("the log does not know yet that client {client:?} is here");
         }
         hub.wills.expect(client_id);
@@ -73,9 +75,10 @@ pub(crate) async fn welcome(hub: &Hub, client_id: &Bytes, clean: bool) {
     sessions.bring(vec![client]).await;
 }
 
-/// Says no once a gateway gives no sign of life, or nobody leads: no session comes from there.
+/// Says no once a gateway gives no sign of life, or nobody leads: nothing comes from there.
 async fn falls_silent(hub: &Hub, gateway: u64) -> bool {
-    while hub.site.silent_for(gateway) < SILENT_MAX && hub.site.lead().gateway.is_some() {
+    let lives = || gateway == hub.site.store_id() || hub.site.silent_for(gateway) < SILENT_MAX;
+    while lives() && hub.site.lead().gateway.is_some() {
         smol::Timer::after(LOOK).await;
     }
     false

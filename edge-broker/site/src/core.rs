@@ -195,6 +195,7 @@ impl<T> SiteCore<T> {
     /// Time passes.
     pub fn handle_tick(&mut self, now: Now) {
         self.tick_raft(now);
+        self.look_for_leader();
         self.ask_leader(now);
         self.look_for_gap(now);
         self.keep_for_copies(now);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use edge_log::PersistError;
 
 use super::intake::Own;
-use super::{Output, SiteCore};
+use super::{AWAY_MS, Output, SiteCore};
 use crate::append::{AckLevel, Appended, Now};
 use crate::parcel::Parcel;
 
@@ -29,6 +29,8 @@ pub(super) struct Spooling {
     pub(super) reads: bool,
     /// The log stands still, as far as this gateway sees: nothing waits a second any more.
     pub(super) stands_still: bool,
+    /// The last sign of a leader, in time that this process lived.
+    led_at_ms: u64,
     retry_at_ms: u64,
     forget_at_ms: u64,
     forgotten: u64,
@@ -70,10 +72,36 @@ impl<T> SiteCore<T> {
         Some((since_ms + self.patience_ms()).max(self.spooling.retry_at_ms))
     }
 
+    /// For how long this gateway has known no leader that could commit.
+    pub(super) fn cut_off_ms(&self) -> u64 {
+        self.elections.lived_ms - self.spooling.led_at_ms
+    }
+
+    /// Notes the last sign of such a leader: its hello, or here those of most voters.
+    pub(super) fn look_for_leader(&mut self) {
+        let silent_ms = |id: u64| match id == self.store_id {
+            true => 0,
+            false => self.silent_ms(id),
+        };
+        let silent_ms = match self.leader() {
+            _ if self.is_alone() => 0,
+            Some((leader, _)) if leader != self.store_id => silent_ms(leader),
+            Some(_) => {
+                let mut all: Vec<u64> =
+                    self.newest_members().0.into_iter().map(silent_ms).collect();
+                all.sort_unstable();
+                all.get(all.len() / 2).copied().unwrap_or(0)
+            }
+            None => return,
+        };
+        let at_ms = self.elections.lived_ms - silent_ms;
+        self.spooling.led_at_ms = at_ms.max(self.spooling.led_at_ms);
+    }
+
     /// The time that a request waits for the log.
     fn patience_ms(&self) -> u64 {
         let site = &self.config.site;
-        match self.spooling.stands_still {
+        match self.spooling.stands_still || self.cut_off_ms() >= site.spool_after_ms.max(AWAY_MS) {
             _ if self.stopping => 0,
             // The spool is on the same card as the log.
             true if self.wear.is_limited() => site.commit_interval_ms_max,
