@@ -196,6 +196,7 @@ impl<T> SiteCore<T> {
     pub fn handle_tick(&mut self, now: Now) {
         self.tick_raft(now);
         self.look_for_leader();
+        self.look_at_spool(now);
         self.ask_leader(now);
         self.look_for_gap(now);
         self.keep_for_copies(now);
@@ -222,7 +223,8 @@ impl<T> SiteCore<T> {
         let lazy = lazy.map(|since| since + LAZY_MS);
         let commit = self.commit_at_ms(now);
         let (retry, room) = (self.persisting.retry_at_ms, self.room_deadline_ms());
-        [tick, lazy, commit, retry, room, self.spool_at_ms()]
+        let (spool, read) = (self.spool_at_ms(), self.spooling.read_at_ms);
+        [tick, lazy, commit, retry, room, spool, read]
             .into_iter()
             .flatten()
             .min()

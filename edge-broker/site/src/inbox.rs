@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use edge_log::{Durable, Entry, Maintained, PersistError, Usage};
+use edge_log::{Durable, Entry, Maintained, PersistError, ReadError, Usage};
 use smol::channel::Sender;
 
 use crate::append::{AppendRequest, TryAppendError};
@@ -63,7 +63,9 @@ pub(crate) enum Event {
     /// The last parcel that is in the spool.
     Spooled(Result<u64, PersistError>),
     /// Parcels of the spool, behind the one of this number.
-    SpoolRead(u64, Vec<Bytes>),
+    SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
+    /// So many parcels of the spool are lost.
+    SpoolLost(u64),
     Asked(Question),
     /// Somebody copies the log from here.
     CopyServed,

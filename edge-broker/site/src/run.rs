@@ -148,6 +148,7 @@ impl SiteLoop {
             Event::Fetched(entries) => self.core.handle_fetched(now, entries),
             Event::Spooled(outcome) => self.core.handle_spooled(now, outcome),
             Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
+            Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {

@@ -9,8 +9,8 @@
 
 use bytes::Bytes;
 use edge_log::{
-    Checkpoint, Disk, Entry, EntryKind, FrameHeader, OpenError, PersistError, ReadError, Store,
-    StoreConfig,
+    Checkpoint, Disk, Entry, EntryKind, FrameHeader, LostRange, OpenError, PersistError, ReadError,
+    Store, StoreConfig,
 };
 
 /// Parcels are read in pieces of about this size.
@@ -25,6 +25,8 @@ pub struct Spool<D: Disk> {
     /// The first entry that the log has not, and the next one.
     first: u64,
     next: u64,
+    /// Parcels that the disk lost, and that nobody was told of.
+    lost: u64,
 }
 
 impl<D: Disk> Spool<D> {
@@ -44,26 +46,25 @@ impl<D: Disk> Spool<D> {
     /// Opens it, or begins an empty one.
     pub fn open(disk: D, config: StoreConfig) -> Result<Spool<D>, OpenError> {
         let (mut store, recovery) = Store::open(disk, config)?;
-        for lost in &recovery.lost {
-            log::error!(
-                "the disk lost acknowledged messages of the spool: {}",
-                lost.cause
-            );
-        }
         let checkpoint = recovery.checkpoint.map_or(0, |checkpoint| checkpoint.index);
         // No topic is known here, so nothing in a slice outlives its entries.
         store.set_starts(&Default::default());
         Ok(Spool {
+            lost: count_lost(&store, checkpoint + 1, &recovery.lost),
             store,
             first: (checkpoint + 1).max(recovery.first_index),
             next: recovery.last_index.max(checkpoint) + 1,
         })
     }
 
-    /// Numbers of the first and last parcel that the log may lack.
+    /// Numbers of the first and last parcel that the log may lack; 0 and `u64::MAX` stand for one
+    /// that cannot be read.
     pub fn parcels(&self) -> Option<(u64, u64)> {
-        let first = self.number_at(self.first)?;
-        Some((first, self.number_at(self.next - 1)?))
+        let number = |index| self.number_from(index).ok().flatten();
+        (self.first < self.next).then(|| {
+            let (first, last) = (number(self.first), number(self.next - 1));
+            (first.unwrap_or(0), last.unwrap_or(u64::MAX))
+        })
     }
 
     /// Adds parcels, with one sync for all. Returns the number of the last one. After an error none
@@ -84,19 +85,16 @@ impl<D: Disk> Spool<D> {
         Ok(last.map_or(0, |header| header.first_intake))
     }
 
-    /// Some parcels behind the one of this number, in order.
+    /// Some parcels behind the one of this number, in order. After an error it may work later:
+    /// upkeep salvages what is damaged.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
-        let from = self.index_behind(after);
-        if from == self.next {
-            return Ok(Vec::new());
-        }
-        let entries = self.store.reader().entries(from, self.next, READ_BYTES)?;
-        Ok(entries.into_iter().map(|entry| entry.data).collect())
+        self.read_from(self.index_behind(after)?, READ_BYTES)
     }
 
     /// The log has all parcels up to this one.
     pub fn forget(&mut self, number: u64) {
-        let first = self.index_behind(number);
+        // After a failed read they go with the next ones.
+        let first = self.index_behind(number).unwrap_or(self.first);
         if first > self.first {
             self.first = first;
             self.store.save_checkpoint_later(Checkpoint {
@@ -109,7 +107,14 @@ impl<D: Disk> Spool<D> {
 
     /// A piece of upkeep; whether there is more.
     pub fn maintain(&mut self) -> bool {
-        self.store.maintain().more
+        let maintained = self.store.maintain();
+        self.lost += count_lost(&self.store, self.first, &maintained.lost);
+        maintained.more
+    }
+
+    /// Parcels that the disk lost since the last call.
+    pub fn take_lost(&mut self) -> u64 {
+        std::mem::take(&mut self.lost)
     }
 
     /// Ends in order.
@@ -118,26 +123,47 @@ impl<D: Disk> Spool<D> {
     }
 
     /// Numbers rise with the index.
-    fn index_behind(&self, number: u64) -> u64 {
+    fn index_behind(&self, number: u64) -> Result<u64, ReadError> {
         let (mut low, mut high) = (self.first, self.next);
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.number_at(middle) {
-                Some(found) if found > number => high = middle,
-                _ => low = middle + 1,
+            match self.number_from(middle)? {
+                Some(found) if found <= number => low = middle + 1,
+                _ => high = middle,
             }
         }
-        low
+        Ok(low)
     }
 
-    fn number_at(&self, index: u64) -> Option<u64> {
-        if !(self.first..self.next).contains(&index) {
-            return None;
-        }
-        let entries = self.store.reader().entries(index, index + 1, 1).ok()?;
-        let header = FrameHeader::decode(&entries.first()?.data).ok()?;
-        Some(header.first_intake)
+    /// The number of the first parcel from an index on.
+    fn number_from(&self, index: u64) -> Result<Option<u64>, ReadError> {
+        let parcels = self.read_from(index, 1)?;
+        let header = parcels
+            .first()
+            .and_then(|data| FrameHeader::decode(data).ok());
+        Ok(header.map(|header| header.first_intake))
     }
+
+    /// Parcels from an index on, at least one if there is one. Lost entries are passed over.
+    fn read_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Bytes>, ReadError> {
+        let reader = self.store.reader();
+        let entries = reader.entries(index.max(reader.first_index()), self.next, bytes_max)?;
+        let parcels = entries.into_iter().map(|entry| entry.data);
+        Ok(parcels.filter(|data| !data.is_empty()).collect())
+    }
+}
+
+/// Lost entries from an index on. Some within the ranges may have been salvaged.
+fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64 {
+    let is_lost = |index: &u64| {
+        let entries = store
+            .reader()
+            .entries(*index, index + 1, 1)
+            .unwrap_or_default();
+        entries.iter().all(|entry| entry.data.is_empty())
+    };
+    let indexes = |range: &LostRange| range.first_index.max(from)..=range.last_index;
+    ranges.iter().flat_map(indexes).filter(is_lost).count() as u64
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ pub(crate) fn run<D: Disk>(
         };
         let overdue = maintained_at.elapsed() >= Duration::from_millis(BUSY_MS);
         if idle || overdue {
-            let spool_more = spool.as_mut().is_some_and(Spool::maintain);
+            let spool_more = maintain_spool(spool.as_mut(), shared);
             more = maintain(&mut store, shared) || spool_more;
             maintained_at = Instant::now();
         }
@@ -207,6 +207,16 @@ fn maintain<D: Disk>(store: &mut Store<D>, shared: &Shared) -> bool {
     more
 }
 
+/// The same for the spool.
+fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> bool {
+    let Some(spool) = spool else { return false };
+    let more = spool.maintain();
+    if let lost @ 1.. = spool.take_lost() {
+        shared.inbox.post(Event::SpoolLost(lost));
+    }
+    more
+}
+
 fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
     match job {
         Job::Persist(job) => {
@@ -236,11 +246,7 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
         }
         Job::ReadSpool(after) => {
             let read = spool.as_ref().map(|spool| spool.read(after));
-            let parcels = read.and_then(|read| {
-                read.inspect_err(|error| log::error!("the spool cannot be read: {error}"))
-                    .ok()
-            });
-            let parcels = parcels.unwrap_or_default();
+            let parcels = read.unwrap_or(Ok(Vec::new()));
             shared.inbox.post(Event::SpoolRead(after, parcels));
         }
         Job::ForgetSpool(number) => {

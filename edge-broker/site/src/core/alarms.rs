@@ -24,7 +24,12 @@ impl<T> SiteCore<T> {
         self.say_or_clear(now, "site.referee", trouble);
     }
 
-    fn say_or_clear(&mut self, now: Now, code: &'static str, what: Option<(String, &str)>) {
+    pub(super) fn say_or_clear(
+        &mut self,
+        now: Now,
+        code: &'static str,
+        what: Option<(String, &str)>,
+    ) {
         match what {
             Some((text, fix)) => self.raise(now, code, text, fix),
             None => self.clear(code),

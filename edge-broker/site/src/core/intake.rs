@@ -41,6 +41,16 @@ pub(super) struct Sender<T> {
     pub(super) refused: Vec<RefusedRecord>,
 }
 
+impl<T> Sender<T> {
+    /// One that waits for nothing.
+    pub(super) fn answered() -> Self {
+        Sender {
+            ticket: None,
+            refused: Vec::new(),
+        }
+    }
+}
+
 /// Parcels by their numbers, and how far they got.
 pub(super) struct Intake<T> {
     parcels: BTreeMap<u64, Own<T>>,
@@ -71,6 +81,10 @@ impl<T> Intake<T> {
     /// Numbers begin behind all that this store ever gave. `spool` holds the first and last parcel
     /// that an earlier process left.
     pub(super) fn new(next_number: u64, seen: u64, spool: Option<(u64, u64)>) -> Self {
+        let spool = spool.map(|(first, last)| match last {
+            u64::MAX => (first, next_number.saturating_sub(1)),
+            last => (first, last),
+        });
         Intake {
             parcels: BTreeMap::new(),
             next_number: next_number.max(seen + 1),

@@ -8,6 +8,7 @@
 //! A leader and the others find the same here, so there are no answers to get lost.
 
 use std::collections::HashMap;
+use std::iter::repeat_with;
 
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
@@ -30,6 +31,7 @@ impl<T> SiteCore<T> {
         }
         // New requests would wait behind the rest of the spool.
         self.spooling.stands_still &= self.intake.has_next_in_spool();
+        self.spooling.unwritable = None;
         while let Some(own) = self.intake.settled(applied.parcel) {
             last_append = own.last_append.max(last_append);
             match own.parcel.number == applied.parcel {
@@ -65,7 +67,9 @@ impl<T> SiteCore<T> {
         };
         self.release(&own);
         let mut offsets = Offsets::of(batches);
-        let requests = own.parcel.requests.iter().zip(own.senders);
+        // A parcel that was read from the spool has no senders.
+        let senders = own.senders.into_iter().chain(repeat_with(Sender::answered));
+        let requests = own.parcel.requests.iter().zip(senders);
         for (number, (request, sender)) in (0..).zip(requests) {
             let parts = left_out.partition_point(|part| part.request <= number);
             let (left, rest) = left_out.split_at(parts);

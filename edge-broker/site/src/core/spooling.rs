@@ -9,12 +9,15 @@
 //! gateway has to rescue what another leader's log overwrites.
 
 use bytes::Bytes;
-use edge_log::PersistError;
+use edge_log::{PersistError, ReadError};
 
 use super::intake::Own;
 use super::{AWAY_MS, Output, SiteCore};
 use crate::append::{AckLevel, Appended, Now};
+use crate::control::Control;
+use crate::ledger::LossCause;
 use crate::parcel::Parcel;
+use crate::state::ApplyError;
 
 /// A spool that takes nothing is tried again after so long.
 const RETRY_MS: u64 = 1000;
@@ -27,6 +30,11 @@ const FORGET_MS: u64 = 1000;
 pub(super) struct Spooling {
     writes: bool,
     pub(super) reads: bool,
+    /// A read that failed counts as out until then.
+    pub(super) read_at_ms: Option<u64>,
+    /// Why the last write failed, and the last read.
+    pub(super) unwritable: Option<String>,
+    unreadable: Option<String>,
     /// The log stands still, as far as this gateway sees: nothing waits a second any more.
     pub(super) stands_still: bool,
     /// The last sign of a leader, in time that this process lived.
@@ -115,7 +123,7 @@ impl<T> SiteCore<T> {
         self.spooling.writes = false;
         match outcome {
             Ok(number) => {
-                self.clear("site.spool");
+                self.spooling.unwritable = None;
                 // The log may have been faster than the spool.
                 self.spooling.stands_still = !self.intake.is_seen(number);
                 let out = &mut self.out;
@@ -125,9 +133,7 @@ impl<T> SiteCore<T> {
             }
             Err(error) => {
                 self.spooling.retry_at_ms = now.mono_ms + RETRY_MS;
-                let text = format!("messages cannot be kept until the site has a leader: {error}");
-                let fix = "free space on the disk, or bring the other gateways back";
-                self.raise(now, "site.spool", text, fix);
+                self.spooling.unwritable = Some(error.to_string());
             }
         }
         self.advance(now);
@@ -140,26 +146,65 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Parcels for [`Output::ReadSpool`], in order; none = there are no more.
-    pub fn handle_spool_read(&mut self, now: Now, after: u64, parcels: Vec<Bytes>) {
-        self.spooling.reads = false;
-        let mut read = Vec::new();
-        for data in parcels {
-            let bytes = data.len();
-            match Parcel::decode(data) {
-                Ok(parcel) => read.push(Own {
-                    parcel: parcel.into(),
-                    senders: Vec::new(),
-                    bytes,
-                    last_append: 0,
-                    since_ms: now.mono_ms,
-                    no_frame: None,
-                }),
-                Err(error) => self.cannot_read(now, self.store_id, &error),
+    /// Parcels for [`Output::ReadSpool`], in order; none = there are no more. After an error they
+    /// are asked for again.
+    pub fn handle_spool_read(&mut self, now: Now, after: u64, read: Result<Vec<Bytes>, ReadError>) {
+        let read = read.map_err(|error| error.to_string());
+        let decode = |data| from_spool(now, data).map_err(|error| error.to_string());
+        match read.and_then(|parcels| parcels.into_iter().map(decode).collect()) {
+            Ok(parcels) => {
+                (self.spooling.reads, self.spooling.unreadable) = (false, None);
+                self.intake.note_read(after, parcels);
+            }
+            Err(why) => {
+                self.spooling.read_at_ms = Some(now.mono_ms + RETRY_MS);
+                self.spooling.unreadable = Some(why);
             }
         }
-        self.intake.note_read(after, read);
         self.advance(now);
+    }
+
+    /// The disk lost parcels of the spool. Nobody knows how many records each had: one counts.
+    pub fn handle_spool_lost(&mut self, now: Now, count: u64) {
+        let (cause, topic) = (LossCause::DiskLoss, None);
+        self.handle_note(
+            now,
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            },
+        );
+        let text = format!("the disk lost {count} or more messages that waited in the spool");
+        self.disk.lost = Some(text);
+        self.damage_alarm(now);
+    }
+
+    /// Lets a read that failed be tried again, and keeps the alarm of a spool that fails.
+    pub(super) fn look_at_spool(&mut self, now: Now) {
+        let spooling = &mut self.spooling;
+        if spooling
+            .read_at_ms
+            .take_if(|at| now.mono_ms >= *at)
+            .is_some()
+        {
+            spooling.reads = false;
+        }
+        if self.intake.is_empty() {
+            (spooling.unwritable, spooling.unreadable) = (None, None);
+        }
+        let trouble = match (&spooling.unwritable, &spooling.unreadable) {
+            (Some(why), _) => Some((
+                format!("messages cannot be kept until the site has a leader: {why}"),
+                "free space on the disk, or bring the other gateways back",
+            )),
+            (None, Some(why)) => Some((
+                format!("messages that wait in the spool cannot be read: {why}"),
+                "check the card; the gateway tries again by itself",
+            )),
+            (None, None) => None,
+        };
+        self.say_or_clear(now, "site.spool", trouble);
     }
 
     fn forget_spool(&mut self, now: Now) {
@@ -172,6 +217,18 @@ impl<T> SiteCore<T> {
             self.out.push_back(Output::ForgetSpool(seen));
         }
     }
+}
+
+/// A parcel as the spool has it: all its senders have their answers.
+fn from_spool<T>(now: Now, data: Bytes) -> Result<Own<T>, ApplyError> {
+    Ok(Own {
+        bytes: data.len(),
+        parcel: Parcel::decode(data)?.into(),
+        senders: Vec::new(),
+        last_append: 0,
+        since_ms: now.mono_ms,
+        no_frame: None,
+    })
 }
 
 /// Tells the senders that accept this disk.

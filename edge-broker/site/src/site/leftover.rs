@@ -46,6 +46,10 @@ impl Site {
                 taken += self.take_parcel(parcel).await?;
             }
         }
+        if let lost @ 1.. = spool.take_lost() {
+            log::error!("the disk lost {lost} or more messages that waited in the spool");
+            self.shed(LossCause::DiskLoss, None, lost).await;
+        }
         smol::unblock(move || spool.close()).await;
         Ok(taken)
     }

@@ -62,3 +62,33 @@ fn parcels_outlive_a_power_cut_until_the_log_has_them() {
     assert_eq!((read[0], *read.last().unwrap()), ((2 << 40) + 1951, last));
     assert_eq!(spool.read(last).unwrap(), Vec::<Bytes>::new());
 }
+
+/// The search took a parcel that it could not read for an old one, and left out all before it.
+#[test]
+fn damage_costs_the_parcels_that_it_hits_and_they_are_counted() {
+    let config = Spool::<MemDisk>::config(&StoreConfig {
+        slice_bytes: 64 << 10,
+        free_bytes_min: 0,
+        ..StoreConfig::default()
+    });
+    let disk = MemDisk::new(1);
+    let mut spool = Spool::open(disk.clone(), config).unwrap();
+    for number in 1..=600 {
+        spool.add(vec![parcel(number)]).unwrap();
+        spool.maintain();
+    }
+    let slices = disk.slices();
+    let middle = &slices[slices.len() / 2 - 2..][..3];
+    middle
+        .iter()
+        .for_each(|slice| (0..20).for_each(|_| _ = disk.corrupt_value(*slice)));
+    let read = (0..10_000).find_map(|_| {
+        disk.advance_ms(500);
+        spool.maintain();
+        spool.read(0).ok()
+    });
+    let read = numbers(&read.unwrap());
+    assert_eq!((read[0], read[read.len() - 1]), (1, 600));
+    assert!(read.len() < 600);
+    assert_eq!(spool.take_lost(), 600 - read.len() as u64);
+}

@@ -11,7 +11,7 @@ fn nothing(_: &Seen) -> Vec<(&'static str, u64)> {
 }
 
 /// Three gateways, and the one that leads.
-fn three(seed: u64) -> (Site, usize) {
+pub fn three(seed: u64) -> (Site, usize) {
     let mut site = Site::new(seed, 3, 3, nothing);
     site.network.calm();
     site.run(2000);

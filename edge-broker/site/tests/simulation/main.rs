@@ -9,7 +9,7 @@
 //!                  everything seen ──▶ Checker   what was promised, and nothing else
 //! ```
 //! `one` drives a gateway alone, `three` a site of three voters. `site` is a site that is founded
-//! and joined, for the schedules of `pair`, `members`, `disks` and `links`; `growing` one that
+//! and joined, for the schedules of `pair`, `members`, `disks`, `links`, `spools`; `growing` one that
 //! gateways join and leave for a while, for `copying` and `images`. A failing seed is printed; put
 //! it into `OLD_SEEDS` of its test, so that it is run for ever. More seeds, or one of them:
 //!
@@ -33,6 +33,7 @@ mod one;
 mod pair;
 mod referee;
 mod site;
+mod spools;
 mod three;
 mod work;
 

@@ -473,8 +473,8 @@ impl Node {
                     up.core.handle_spooled(now, outcome);
                 }
                 Output::ReadSpool(after) => {
-                    let read = up.spool.as_ref().map(|spool| spool.read(after).unwrap());
-                    let parcels = read.unwrap_or_default();
+                    let read = up.spool.as_ref().map(|spool| spool.read(after));
+                    let parcels = read.unwrap_or(Ok(Vec::new()));
                     up.core.handle_spool_read(now, after, parcels);
                 }
                 Output::ForgetSpool(number) => {
