@@ -12,6 +12,8 @@ mod commands;
 mod gateways;
 #[path = "site/joining.rs"]
 mod joining;
+#[path = "site/levels.rs"]
+mod levels;
 #[path = "site/pair.rs"]
 mod pair;
 #[path = "site/returning.rs"]

@@ -222,9 +222,10 @@ settings::settings! {
             "key of the record, with the same {…} and {mqtt_topic}; messages of one key stay in \
              order";
         #[serde(with = "settings::text")]
-        ack: AckLevel = AckLevel::Disk, Choice(&["memory", "disk"]),
-            "when a QoS 1 message is acknowledged: disk = once it is there | memory = at once. \
-             Retained messages always wait for the disk";
+        ack: AckLevel = AckLevel::Disk, Choice(AckLevel::NAMES),
+            "when a message is acknowledged: memory = at once, unless it is retained | disk = on \
+             two disks while a site has them, else on one | site = on two, however long that \
+             takes | central = once Kafka has it";
         forward: Option<bool> = None, Bool,
             "send the topic to central? This and the next two belong to the topic: set here, they \
              are fixed; left out, edge-broker topic set changes them. Routes to one topic must \

@@ -17,6 +17,7 @@ mod gathering;
 mod holding;
 mod leaving;
 mod pacing;
+mod reaching;
 mod retained;
 mod timing;
 mod waiting;
@@ -34,6 +35,7 @@ use smol::io::{AsyncRead, AsyncWrite};
 
 use self::gathering::{Batch, Gathering, Sent};
 use self::pacing::Paces;
+use self::reaching::Reaching;
 use self::retained::RetainedStream;
 use self::waiting::{AwaitedRoom, Waiting};
 use crate::catch_up::CatchUp;
@@ -71,6 +73,7 @@ pub(crate) struct Connection<S> {
     waiting: Waiting,
     under_way: VecDeque<UnderWay>,
     under_way_bytes: usize,
+    reaching: VecDeque<Reaching>,
     catch_up: Option<Box<CatchUp>>,
     retained: RetainedStream,
     /// Live messages delivered since the last retained one.
@@ -130,6 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             waiting: Waiting::default(),
             under_way: VecDeque::new(),
             under_way_bytes: 0,
+            reaching: VecDeque::new(),
             catch_up: None,
             retained: RetainedStream::default(),
             live_in_a_row: 0,
@@ -308,6 +312,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         match self.conversation.handle_packet(now_ms, packet) {
             Step::Idle => {}
             Step::Append(publish) => return self.take(now_ms, publish, wall_ms),
+            Step::Again(publish) => self.take_again(&publish),
             Step::Refused(publish) => self.count_refused_one(&publish),
             Step::Change(changes, promise) => {
                 let conversation = &mut self.conversation;
@@ -429,10 +434,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             progress = true;
             if let Some(UnderWay { sent, .. }) = self.under_way.pop_front() {
                 self.under_way_bytes -= sent.bytes;
-                self.handle_outcome(now_ms, &sent, outcome)?;
+                self.handle_spent(now_ms, sent, outcome)?;
             }
         }
-        Ok(progress)
+        Ok(self.poll_reaching(cx, now_ms)? || progress)
+    }
+
+    /// Messages at QoS 0 that rode with an append, or wait behind it, learn of a refusal.
+    fn settle_others(&self, sent: &Sent, outcome: &Outcome) {
+        self.count_refused(sent, outcome);
+        if let Some(in_line) = &sent.in_line
+            && !outcome.as_ref().is_ok_and(|done| done.refused.is_empty())
+        {
+            in_line.refused();
+        }
     }
 
     /// An append came to its end: acknowledgements leave.
@@ -442,12 +457,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         sent: &Sent,
         mut outcome: Outcome,
     ) -> Result<(), Close> {
-        self.count_refused(sent, &outcome);
-        if let Some(in_line) = &sent.in_line
-            && !outcome.as_ref().is_ok_and(|done| done.refused.is_empty())
-        {
-            in_line.refused();
-        }
+        self.settle_others(sent, &outcome);
         refuse_together(&mut outcome, sent.retained);
         let Some(append) = sent.append else {
             return Ok(());

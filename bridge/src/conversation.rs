@@ -45,6 +45,8 @@ pub(crate) enum Step {
     Idle,
     /// Append it by the routes, and deliver it at once if it is QoS 0.
     Append(Publish),
+    /// The log has this publish at QoS 2 already. Answer it once it is where its route wants it.
+    Again(Publish),
     /// It is refused for ever; the client knows as far as its version can tell it. Count it.
     Refused(Publish),
     /// Add these subscriptions, then send their retained messages.
@@ -189,12 +191,19 @@ impl Conversation {
             && let Some(mark) = self.session.marks.get(&publish.pkid)
         {
             // Being stored, it is answered when that is done.
-            if *mark != Mark::Storing {
-                self.reply(&Reply::PubRec(publish.pkid, Reason::SUCCESS));
+            match mark {
+                Mark::Storing => {}
+                Mark::Stored => return Step::Again(publish),
+                Mark::Releasing => self.answer_again(publish.pkid),
             }
             return Step::Idle;
         }
         Step::Append(publish)
+    }
+
+    /// Says once more that a publish at QoS 2 was received.
+    pub(crate) fn answer_again(&mut self, pkid: u16) {
+        self.reply(&Reply::PubRec(pkid, Reason::SUCCESS));
     }
 
     /// Rules that only MQTT 5 has; puts the topic of an alias in.

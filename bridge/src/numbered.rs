@@ -163,11 +163,11 @@ async fn way_of(
     })
 }
 
-/// Ends when they are stored.
+/// Ends when they are stored, with the level that they have reached.
 ///
 /// An error says that none of them is, or that nobody knows. Sent again, each is stored once.
 impl Future for UnderWay {
-    type Output = Result<Ends, Refused>;
+    type Output = Result<(AckLevel, Ends), Refused>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let appended = ready!(Pin::new(&mut self.ticket).poll(cx));
@@ -177,6 +177,6 @@ impl Future for UnderWay {
             let end = ends.entry(*partition).or_insert(0);
             *end = (*end).max(offset + 1);
         }
-        Poll::Ready(Ok(ends))
+        Poll::Ready(Ok((appended.level, ends)))
     }
 }

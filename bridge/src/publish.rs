@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use door::within;
 use edge_site::core::FRAME_BYTES_MAX;
-use edge_site::{AppendRequest, Appended, LossCause, Refused, Ticket, Topic, TopicError};
+use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Refused, Ticket, Topic, TopicError};
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
@@ -126,7 +126,8 @@ pub(crate) async fn hand_in(
     if let Some(clients) = only_for {
         record = record.only_for(clients);
     }
-    let level = level_of(way.ack, publish.retain);
+    // Nobody could send it again: it does not wait for other gateways, nor for central.
+    let level = level_of(way.ack.min(AckLevel::Disk), publish.retain);
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
     request.items.push(way.partition, now_ms, record.parts());

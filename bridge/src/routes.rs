@@ -225,9 +225,13 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<StartError>
     let template = |name: &str, text: &str| {
         Template::compile(text, filter).map_err(|allowed| wrong(name, &allowed, text))
     };
-    let ack = match config.ack {
-        AckLevel::Memory | AckLevel::Disk => Ok(config.ack),
-        other => Err(wrong("ack", "must be memory or disk", other.as_str())),
+    let ack = match (config.ack, config.forward) {
+        (AckLevel::Central, Some(false)) => Err(wrong(
+            "ack",
+            "must be below central where forward is false",
+            "central",
+        )),
+        (ack, _) => Ok(ack),
     };
     let topic = template("topic", topic).and_then(|compiled| {
         let allowed = "must be 1 to 249 of a-z A-Z 0-9 . _ -, not starting with _";

@@ -10,6 +10,7 @@ mod cuts;
 mod delivery;
 mod greeting;
 mod intake;
+mod levels;
 mod limits;
 mod memory;
 mod moving;

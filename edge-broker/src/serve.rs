@@ -199,7 +199,10 @@ fn open_failure(dir: &Path, error: &OpenError) -> Failure {
 
 /// Facts that do not change while it runs; the MQTT door is added when it is open.
 fn facts(config: &Config, node: String, wear_budget: String) -> Facts {
+    let mut routes = config.bridge.routes.iter();
+    let wants_site = routes.find(|route| route.ack == edge_site::AckLevel::Site);
     Facts {
+        wants_site: wants_site.map(|route| route.filter.clone()),
         data: config.storage.dir.clone(),
         config: config.source.to_string(),
         node,

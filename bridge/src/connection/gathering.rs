@@ -11,7 +11,7 @@ use bytes::Bytes;
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::state::ClientChange;
 use edge_site::{
-    AckLevel, AppendRequest, Change, Items, Refused, TopicId, TopicPartition, TopicTable,
+    AckLevel, AppendRequest, Change, Goal, Items, Refused, TopicId, TopicPartition, TopicTable,
     TopicWhenFull,
 };
 
@@ -43,7 +43,24 @@ pub(super) struct Sent {
     pub(super) in_line: Option<InLine>,
     /// Packet ids that a kept session marks with it, each with the number of its record.
     pub(super) marks: Vec<(u16, usize)>,
+    /// Its records whose routes want more than the disk.
+    pub(super) goal: Option<Box<Goal>>,
     pub(super) since: Instant,
+}
+
+impl Sent {
+    pub(super) fn new(bytes: usize) -> Sent {
+        Sent {
+            append: None,
+            bytes,
+            sheddable: Vec::new(),
+            retained: None,
+            in_line: None,
+            marks: Vec::new(),
+            goal: None,
+            since: Instant::now(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -271,7 +288,7 @@ impl Gathering {
     ///
     /// Never an older one: two routes may lead to one key with different levels, and its messages
     /// are stored in the order of the batches. A new one is at the stronger of both levels, so a
-    /// gathering has as many batches as there are levels, however they alternate.
+    /// gathering has as many batches as there are levels below `central`, however they alternate.
     fn batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
         let kind = |class: Class| (class.when_full, class.is_session);
         let same = |batch: &Batch| kind(batch.class) == kind(class);
@@ -279,6 +296,10 @@ impl Gathering {
             return self.new_batch(class, bytes);
         };
         let newest = &self.batches[at];
+        // An append names one level to all: central gets only what is meant for it.
+        if newest.class.level == AckLevel::Central && class.level < AckLevel::Central {
+            return self.new_batch(class, bytes);
+        }
         let joined = newest.class.joined(class);
         if newest.class != joined {
             return self.new_batch(joined, bytes);
@@ -337,15 +358,7 @@ impl Batch {
             apart: true,
             ..AppendRequest::records(Vec::new(), class.level)
         };
-        let sent = Sent {
-            append: None,
-            bytes,
-            sheddable: Vec::new(),
-            retained: None,
-            in_line: None,
-            marks: Vec::new(),
-            since: Instant::now(),
-        };
+        let sent = Sent::new(bytes);
         Batch {
             request,
             sent,
@@ -380,14 +393,22 @@ impl Batch {
             apart,
             place: is_told.then(|| (way.topic.name.clone(), way.partition.partition)),
         };
+        if way.ack > AckLevel::Disk {
+            let goal = self.sent.goal.get_or_insert_with(|| hub.site.goal().into());
+            goal.add(queued.item, way.partition, way.ack);
+        }
         if conversation.marks(publish.qos) {
-            let client = String::from_utf8_lossy(conversation.client_id());
-            let change = ClientChange::Received(publish.pkid);
-            let change = Change::client(Some(queued.item), &client, change);
-            self.request.changes.push(change);
-            self.sent.marks.push((publish.pkid, queued.item));
+            self.mark(conversation.client_id(), publish.pkid, queued.item);
         }
         conversation.handle_queued(publish.pkid, publish.qos, queued);
+    }
+
+    /// The session has this packet id once the log has this record.
+    fn mark(&mut self, client_id: &Bytes, pkid: u16, item: usize) {
+        let client = String::from_utf8_lossy(client_id);
+        let change = Change::client(Some(item), &client, ClientChange::Received(pkid));
+        self.request.changes.push(change);
+        self.sent.marks.push((pkid, item));
     }
 
     /// The number of the append: somebody waits for its outcome.

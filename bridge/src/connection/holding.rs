@@ -5,6 +5,7 @@
 //! | what it sent and we did not take yet | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
 //! | publishes that wait for room or for a topic | `GATHER_BYTES_MAX` and one packet | yes |
 //! | publishes under way | `UNDER_WAY_BYTES_MAX` and one append | by the site, as its queue |
+//! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
 //! | what is to be written to it | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
 //! | what it reads of the log, fallen behind | `PIECE_BYTES_MAX`, and one read or frame | yes |
@@ -52,6 +53,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.received.len()
             + self.conversation.transmit_bytes()
             + self.blocked_bytes()
+            + self.reaching_bytes()
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.retained.held_bytes()
             + remembered.saturating_sub(REMEMBERED_BYTES_FREE)
@@ -82,6 +84,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         if self.under_way.is_empty() {
             self.under_way = VecDeque::new();
+        }
+        if self.reaching.is_empty() {
+            self.reaching = VecDeque::new();
         }
         self.gathering.rest();
         self.conversation.rest();

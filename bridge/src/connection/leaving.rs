@@ -87,13 +87,14 @@ impl<S> Connection<S> {
             self.unsubscribe();
         }
         self.mailbox.note_held(will_bytes);
+        let stored = self.reaching.drain(..).map(|one| one.stored);
         Some(Left {
             hub: self.hub.clone(),
             registered,
             client_id,
             will,
             kept,
-            under_way: self.under_way.drain(..).collect(),
+            under_way: stored.chain(self.under_way.drain(..)).collect(),
         })
     }
 

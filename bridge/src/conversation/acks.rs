@@ -327,7 +327,7 @@ fn answer_of(refused: &Refused) -> Answer {
         Refused::Stopping => Answer::Lost(Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
         // The last two concern Kafka producers alone.
         Refused::NoLeader | Refused::Unknown | Refused::OutOfOrder { .. } | Refused::Fenced => {
-            Answer::Lost(Reason::SERVER_BUSY, "another gateway leads the site")
+            Answer::Lost(Reason::SERVER_BUSY, "a message has to be sent again")
         }
     }
 }

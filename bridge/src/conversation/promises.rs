@@ -147,7 +147,7 @@ impl Conversation {
     /// An append came to its end: the answers that waited for it leave.
     pub(super) fn keep_promises(&mut self, append: u64, outcome: &Outcome) -> Option<Close> {
         let mut close = None;
-        while let Some((_, promise)) = self.promises.pop_front_if(|(number, _)| *number <= append) {
+        while let Some((_, promise)) = self.promises.pop_front_if(|(number, _)| *number == append) {
             match outcome {
                 Ok(_) => self.keep_promise(promise),
                 Err(_) => close = close.or(self.break_promise(promise)),

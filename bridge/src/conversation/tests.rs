@@ -445,8 +445,8 @@ fn a_repeated_qos_2_publish_waits_for_the_first() {
     assert!(said(&mut conversation).is_empty());
     conversation.handle_outcome(0, append, done());
     assert_eq!(said(&mut conversation), [0x50, 2, 0, 5]);
-    assert_eq!(conversation.handle_packet(0, publish(2, 5)), Step::Idle);
-    assert_eq!(said(&mut conversation), [0x50, 2, 0, 5]);
+    let again = conversation.handle_packet(0, publish(2, 5));
+    assert!(matches!(again, Step::Again(_)), "{again:?}");
 }
 
 /// A byte not counted here is one that a client can take ten thousand times.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use edge_site::TopicConfig;
+use edge_site::{AckLevel, TopicConfig};
 
 use crate::config::RouteConfig;
 use crate::error::StartError;
@@ -61,7 +61,10 @@ fn named(config: &RouteConfig) -> impl Iterator<Item = (&'static str, String)> {
         ..unnamed
     };
     let is_named = [
-        ("edge.forward", config.forward.is_some()),
+        (
+            "edge.forward",
+            config.forward.is_some() || config.ack == AckLevel::Central,
+        ),
         ("edge.priority", config.priority.is_some()),
         ("edge.when_full", config.when_full.is_some()),
     ];

@@ -52,7 +52,8 @@ pub struct AppendRequest {
     pub batches: Vec<(TopicPartition, RecordBatch)>,
     /// Changes of the state that become true with the records.
     pub changes: Vec<Change>,
-    /// When the ticket is spent.
+    /// When the ticket is spent. Above `disk` it waits for the site's log, and
+    /// [`Site::reach`](crate::Site::reach) for the rest.
     pub level: AckLevel,
     /// The ticket waits for the site's log. Else, if the log takes nothing for a second and the
     /// level allows it, this gateway's spool is enough; offsets are not known then.

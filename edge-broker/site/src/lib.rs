@@ -66,7 +66,7 @@ pub use kafka_wire::{
 pub use ledger::{LossCause, LossEntry};
 pub use link::{LinkMonth, LinkUse};
 pub use memory::{Gauge, Held, Memory, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT};
-pub use site::{CommitWatch, LeadWatch, MembersWatch, SessionsWatch, Site};
+pub use site::{CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site};
 pub use state::{Member, Members, Role};
 pub use status::{
     Alarm, Lead, Marks, MemberStatus, OpenReport, QueueStatus, SiteStatus, StorageStatus,

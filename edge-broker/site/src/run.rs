@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -163,10 +164,15 @@ impl SiteLoop {
     }
 
     fn hear(&mut self, now: Now, from: u64, message: PeerMessage) {
-        if let PeerMessage::Hello(_) = message {
-            self.shared.note_heard(from);
-        }
+        let is_hello = matches!(message, PeerMessage::Hello(_));
         self.core.handle_message(now, from, message);
+        if is_hello {
+            self.shared.note_heard(from);
+            let index = self.core.copied_index();
+            if self.shared.copied_index.swap(index, Ordering::Release) != index {
+                self.shared.further.ring_now();
+            }
+        }
     }
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
@@ -263,11 +269,18 @@ impl SiteLoop {
             .marks
             .write()
             .unwrap_or_else(PoisonError::into_inner);
+        let mut is_further = false;
         for &tp in partitions {
-            match self.core.marks(tp) {
+            let now = self.core.marks(tp);
+            let before = match now {
                 Some(now) => marks.insert(tp, now),
                 None => marks.remove(&tp),
             };
+            is_further |= before.map(|marks| marks.forwarded) != now.map(|marks| marks.forwarded);
+        }
+        drop(marks);
+        if is_further {
+            self.shared.further.ring_now();
         }
     }
 
@@ -320,6 +333,7 @@ impl SiteLoop {
             .topics
             .write()
             .unwrap_or_else(PoisonError::into_inner) = table;
+        self.shared.further.ring_now();
     }
 
     fn publish_status(&mut self, now: Now) {

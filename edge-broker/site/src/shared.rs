@@ -1,6 +1,7 @@
 //! State that the two threads publish and every handle reads.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -143,6 +144,10 @@ pub(crate) struct Shared {
     pub status_bell: Bell,
     /// Rings every second, when a report of the storage thread has reached the site thread.
     pub turned: Bell,
+    /// The last index that another gateway said to have.
+    pub copied_index: AtomicU64,
+    /// Rings when that changed, or how far central has a partition.
+    pub further: Bell,
     pub open: OpenReport,
 }
 

@@ -5,6 +5,7 @@
 
 mod leftover;
 mod peers;
+mod reaching;
 mod start;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use smol::future::FutureExt;
 
 pub(crate) use self::peers::{AskReferee, Speak};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
+pub use self::reaching::Goal;
 use self::start::{boot_id, check, replay, report_of, spawn, text_of};
 use crate::append::{AckLevel, AppendRequest};
 use crate::bell::{Bell, Listener};
@@ -136,6 +138,8 @@ impl Site {
             life: Mutex::new(Life::default()),
             life_bell: Bell::default(),
             status_bell: Bell::default(),
+            further: Bell::default(),
+            copied_index: 0.into(),
             turned: Bell::default(),
             open: report.clone(),
             config,

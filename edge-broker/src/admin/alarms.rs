@@ -11,7 +11,7 @@ use crate::config::units::{show_bytes, show_count, show_day, show_time};
 use crate::failure::Failure;
 
 /// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 21] = [
+pub const CODES: [&str; 27] = [
     "central.unreachable",
     "central.degraded",
     "central.auth",
@@ -31,6 +31,12 @@ pub const CODES: [&str; 21] = [
     "link.budget",
     "mqtt.certificate",
     "site.away",
+    "site.single_copy",
+    "site.spooling",
+    "site.spool",
+    "site.referee",
+    "site.behind",
+    "site.unreadable",
     "site.port",
     "site.removed",
 ];
@@ -287,6 +293,9 @@ mod tests {
                 "no row for {code}"
             );
         }
+        let table = readme.split("## Alarms").last().unwrap_or_default();
+        let rows = table.lines().filter(|line| line.starts_with("| `"));
+        assert_eq!(rows.count(), CODES.len(), "an alarm lacks its metric");
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub async fn report(app: &App) -> Report {
     report
         .alarms
         .extend(members::alarms(&report, app.peering.fault()));
+    let wants_site = app.facts.wants_site.as_deref();
+    report.alarms.extend(members::missing(&report, wants_site));
     alarms::add_files(&mut report.alarms, &app.file_problems(), now_ms);
     let doors = app.bridge.doors().iter();
     let certificates = doors.filter_map(|door| {

@@ -77,6 +77,14 @@ pub fn alarms(report: &Report, fault: Option<String>) -> Vec<Alarm> {
     port.into_iter().chain(removed).chain(away).collect()
 }
 
+/// The alarm of a gateway without others, if the route with this filter asks for two disks.
+pub fn missing(report: &Report, filter: Option<&str>) -> Option<Alarm> {
+    let filter = filter.filter(|_| report.members.len() < 2)?;
+    let text = format!("messages to {filter} wait for a second gateway, and there is none");
+    let fix = "add one: edge-broker site invite; or give that route ack = \"disk\"";
+    Some(Alarm::new("site.single_copy", report.time_ms, text, fix))
+}
+
 fn away(member: &Member, report: &Report) -> Option<Alarm> {
     let silent_ms = member.silent_ms.unwrap_or(report.up_s * 1000);
     if silent_ms < AWAY_MS {

@@ -81,6 +81,8 @@ pub struct Facts {
     pub central: CentralConfig,
     /// `storage.wear_gb_per_day` and why it is so, in words.
     pub wear_budget: String,
+    /// The filter of a route that asks for the level `site`.
+    pub wants_site: Option<String>,
     /// Real addresses.
     pub doors: Doors,
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use bridge::{ListenerConfig, StartError};
 use door::{parse_address, resolve};
+use edge_site::AckLevel;
 
 use super::{Config, Disk, Place, Problem, site_config};
 use crate::machine::Medium;
@@ -26,7 +27,18 @@ impl Config {
         problems.extend(self.sockets(place));
         problems.extend(self.stores(place));
         problems.extend(self.referee(place));
+        problems.extend(self.levels(place));
         problems
+    }
+
+    /// Devices of such a route would wait for ever.
+    fn levels(&self, place: &Place<'_>) -> Option<Problem> {
+        let mut routes = self.bridge.routes.iter();
+        let at = routes.position(|route| route.ack == AckLevel::Central)?;
+        let key = format!("route[{at}].ack");
+        let text = format!("{key} is central: name the cluster in central.bootstrap");
+        let is_missing = self.central.bootstrap.is_empty();
+        is_missing.then(|| place.problem(&key, text))
     }
 
     fn referee(&self, place: &Place<'_>) -> Option<Problem> {

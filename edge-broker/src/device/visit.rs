@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bridge::{Ends, Numbered, Numbers, UnderWay};
 use door::{may, may_subscribe, within};
-use edge_site::{Held, LossCause, Pressure, Refused, TopicError};
+use edge_site::{AckLevel, Held, LossCause, Pressure, Refused, TopicError};
 use firmware_client::Level;
 use firmware_client::gateway::{CommandError, Message, Output, Session};
 use firmware_client::wire::down::{Denial, Refusal};
@@ -50,7 +50,7 @@ pub enum End {
 /// Something that happened besides bytes.
 pub enum News {
     /// The append under way came to its end.
-    Stored(Result<Ends, Refused>),
+    Stored(Result<(AckLevel, Ends), Refused>),
     /// A command waits for the device.
     Command(Command),
     /// The device has to go.
@@ -109,6 +109,7 @@ impl Open {
     ) -> Result<UnderWay, End> {
         // Central is compared with their offsets.
         let in_log = asks_for_central || !self.central.is_empty();
+        let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
         let Open { numbers, seat, .. } = self;
         let append = async {
             let messages = numbered(messages);
@@ -399,13 +400,14 @@ impl Visit {
     async fn handle_stored(
         &mut self,
         session: &mut Session,
-        outcome: Result<Ends, Refused>,
+        outcome: Result<(AckLevel, Ends), Refused>,
     ) -> Result<(), End> {
         let Some(done) = self.under_way.take() else {
             return Ok(());
         };
-        let ends = match outcome {
-            Ok(ends) => ends,
+        let (level, ends) = match outcome {
+            Ok((AckLevel::Site, ends)) => (Level::Site, ends),
+            Ok((_, ends)) => (Level::Disk, ends),
             Err(why) => {
                 // Nobody sends those again.
                 if done.at_memory > 0 {
@@ -423,7 +425,7 @@ impl Visit {
         }
         // Behind a message that waits for central, all answers that need more than the disk wait.
         let is_final = open.central.is_empty();
-        session.handle_stored(done.to, Level::Disk, is_final);
+        session.handle_stored(done.to, level, is_final);
         Ok(())
     }
 

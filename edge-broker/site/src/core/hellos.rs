@@ -245,6 +245,17 @@ impl<T> SiteCore<T> {
         self.hellos.heard.get(&id)
     }
 
+    /// The last index of this log that another member said to have.
+    pub fn copied_index(&self) -> u64 {
+        let members = &self.state.members;
+        let hellos = members.list.keys().filter_map(|id| self.heard(*id));
+        // After a person's word another gateway may have other entries at the same indexes.
+        let same = hellos.filter(|heard| heard.hello.reign == members.line.reign());
+        same.map(|heard| heard.hello.applied_index)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Time since the last hello of a gateway. Time in which this process stood still does not
     /// count: it could have heard nobody.
     pub(super) fn silent_ms(&self, id: u64) -> u64 {
