@@ -420,7 +420,7 @@ impl SiteLoop {
                 },
                 applied_index: index,
                 spools: match is_self {
-                    true => core.waits_for_log() && !core.leads(),
+                    true => core.spools(),
                     false => heard.is_some_and(|(heard, _)| heard.hello.spools),
                 },
                 may_go_on: core.may_go_on(id),

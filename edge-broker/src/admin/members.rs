@@ -8,7 +8,12 @@ use crate::config::units::show_age;
 /// A gateway that is silent for so long is worth a word: a restart takes less.
 const AWAY_MS: u64 = 60_000;
 /// Alarms after which nothing is stored, whoever leads.
-const STOPPED: [&str; 3] = ["storage.full", "storage.poisoned", "storage.readonly"];
+const STOPPED: [&str; 4] = [
+    "site.spool",
+    "storage.full",
+    "storage.poisoned",
+    "storage.readonly",
+];
 
 /// A gateway that was heard within this time runs.
 const RUNS_MS: u64 = 2000;

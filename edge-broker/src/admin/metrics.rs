@@ -11,13 +11,13 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
 use super::alarms::CODES;
-use super::report::Report;
+use super::report::{Member, Report};
 
 type Labels = Vec<(&'static str, String)>;
 type Table = Family<Labels, Gauge<f64, AtomicU64>>;
 
 /// Name, help, and where in the report it is; a figure that is not known is left out.
-type Figure<T> = (&'static str, &'static str, fn(&Report) -> Option<T>);
+type Figure<T, Of = Report> = (&'static str, &'static str, fn(&Of) -> Option<T>);
 
 const GAUGES: &[Figure<f64>] = &[
     ("up_seconds", "Seconds since the gateway started", |r| {
@@ -177,6 +177,28 @@ const COUNTERS: &[Figure<u64>] = &[
     }),
 ];
 
+/// Of each gateway of the site, as this one sees it.
+const MEMBERS: &[Figure<f64, Member>] = &[
+    ("site_leads", "1 for the gateway that leads", |one| {
+        count(one.leads.into())
+    }),
+    ("site_votes", "1 while it decides with the others", |one| {
+        count(one.votes.into())
+    }),
+    ("site_may_fail", "1 if the others go on without it", |one| {
+        count(one.may_fail.into())
+    }),
+    ("site_spools", "1 while messages wait on its disk", |one| {
+        count(one.spools.into())
+    }),
+    ("site_behind_entries", "Entries that it lacks", |one| {
+        count(one.behind)
+    }),
+    ("site_silent_seconds", "Time since it was heard", |one| {
+        one.silent_ms.map(|ms| ms as f64 / 1e3)
+    }),
+];
+
 fn count(count: u64) -> Option<f64> {
     Some(count as f64)
 }
@@ -199,6 +221,7 @@ pub fn text(report: &Report) -> String {
         }
     }
     alarms(&mut registry, report);
+    members(&mut registry, report);
     limits(&mut registry, report);
     topics(&mut registry, report);
     ledger(&mut registry, report);
@@ -221,6 +244,19 @@ fn alarms(registry: &mut Registry, report: &Report) {
             .set(raised as f64);
     }
     registry.register("alarm", "1 or more while an alarm is raised", table);
+}
+
+fn members(registry: &mut Registry, report: &Report) {
+    for (name, help, figure) in MEMBERS {
+        let table = Table::default();
+        for member in &report.members {
+            if let Some(value) = figure(member) {
+                let labels = vec![("gateway", member.name.clone())];
+                table.get_or_create(&labels).set(value);
+            }
+        }
+        registry.register(*name, *help, table);
+    }
 }
 
 fn limits(registry: &mut Registry, report: &Report) {
@@ -312,6 +348,19 @@ mod tests {
         ] {
             assert!(text.contains(line), "{line} is not in {text}");
         }
+    }
+
+    #[test]
+    fn each_gateway_of_a_site_has_its_lines() {
+        let mut report = Report::default();
+        report.members.push(Member {
+            name: "gw2".into(),
+            behind: 7,
+            ..Member::default()
+        });
+        let text = text(&report);
+        assert!(text.contains("edge_site_behind_entries{gateway=\"gw2\"} 7.0\n"));
+        assert!(!text.contains("edge_site_silent_seconds{"), "never heard");
     }
 
     #[test]

@@ -84,6 +84,9 @@ fn all_well(report: &Report) -> String {
 
 fn devices_and_central(report: &Report) -> String {
     match &report.forward {
+        None if report.link.is_some() => {
+            "All messages are stored here; the gateway that leads sends them to central.".into()
+        }
         None => {
             "All messages are stored here; none goes to Kafka, central.bootstrap is empty.".into()
         }

@@ -240,8 +240,10 @@ impl Site<'_> {
 pub fn acknowledged(members: &[Member]) -> String {
     let voters = members.iter().filter(|one| one.votes).count();
     let leader = members.iter().find(|one| one.leads);
+    let spools = members.iter().any(|one| one.is_self && one.spools);
     match (leader, voters) {
         _ if members.len() < 2 => "on the disk of this gateway".to_owned(),
+        (Some(_), _) if spools => "on the disk of this gateway, until the log takes it".to_owned(),
         (Some(leader), 0 | 1) => format!("on the disk of {} alone", leader.name),
         (Some(_), _) => "on the disks of two gateways".to_owned(),
         (None, _) => "on the disk of the gateway that took it, until one leads".to_owned(),

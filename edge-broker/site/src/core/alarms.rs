@@ -15,8 +15,7 @@ impl<T> SiteCore<T> {
         let fix = "bring the other gateways back: they catch up by themselves; or take one out of \
                    the site: edge-broker site remove NAME";
         self.say_or_clear(now, "site.single_copy", copies.map(|text| (text, fix)));
-        let spools = self.spooling.stands_still && !self.intake.is_empty();
-        let spools = spools || self.cut_off_ms() >= AWAY_MS;
+        let spools = self.spools() || self.cut_off_ms() >= AWAY_MS;
         let text = "the site's log takes nothing from here: messages wait on this disk only";
         let fix = "bring the other gateways or their links back; then all is handed in";
         self.say_or_clear(now, "site.spooling", spools.then(|| (text.to_owned(), fix)));

@@ -158,7 +158,7 @@ impl<T> SiteCore<T> {
             room: Room::of(&self.disk.usage),
             first_index: self.first_index(),
             serves_copy: self.serves_copy(now),
-            spools: !self.intake.is_empty() && self.spooling.stands_still,
+            spools: self.spools(),
             is_stuck: self.disk_is_stuck(now) || self.halted.is_some(),
             generation: self.generation(),
             reign: self.state.members.line.reign(),

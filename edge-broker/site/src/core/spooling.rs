@@ -80,6 +80,11 @@ impl<T> SiteCore<T> {
         Some((since_ms + self.patience_ms()).max(self.spooling.retry_at_ms))
     }
 
+    /// Whether messages wait on this disk for a log that stands still.
+    pub fn spools(&self) -> bool {
+        self.spooling.stands_still && !self.intake.is_empty()
+    }
+
     /// For how long this gateway has known no leader that could commit.
     pub(super) fn cut_off_ms(&self) -> u64 {
         self.elections.lived_ms - self.spooling.led_at_ms
