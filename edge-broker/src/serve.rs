@@ -140,7 +140,8 @@ impl Folder {
         let (bytes, _) = machine::filesystem(dir).unwrap_or_default();
         let medium = machine::medium(dir);
         let wear_budget = wear_budget(&config.storage, &medium).words;
-        let site = site_config(config, &Disk { bytes, medium });
+        let mut site = site_config(config, &Disk { bytes, medium });
+        site.level.0 -= u8::from(std::env::var_os(ONE_LEVEL_LESS).is_some());
         let room = room(config, &site.store, bytes);
         let disk = SledDisk::open(dir, &site.store);
         let disk =
@@ -212,6 +213,9 @@ fn facts(config: &Config, node: String, wear_budget: String) -> Facts {
         doors: admin::report::Doors::default(),
     }
 }
+
+/// With this variable the program acts as its version before: for trials of an update.
+const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
 /// The parts that run.
 struct Running {

@@ -1,19 +1,20 @@
 //! A site gets another version of the program, one gateway at a time, and goes back, under load.
 //!
-//! `EDGE_BROKER_OTHER_PROGRAM` names the other version, such as the last release. Without it the
-//! gateways restart in the same order with the program that they have. Today every version that can
-//! be a member reads the same entries: `Level::FOURTH` says why.
+//! `EDGE_BROKER_OTHER_PROGRAM` names the other version, such as the last release. Without it this
+//! program plays that part: it reads and writes one level less, and stops at a log of the newest.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use crate::gateways::{AGREED, Network, all_may_fail, invite, join};
+use crate::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
 use crate::support::gateway::{Gateway, Setup};
 use crate::support::load::{Load, Plan, check};
 use crate::support::{eventually, proved};
 
 /// Messages that are acknowledged between two changes.
 const BETWEEN: u64 = 300;
+
+const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Version {
@@ -29,6 +30,7 @@ fn start(setup: Setup, version: Version) -> Gateway {
             let script = format!("shift; exec {other} \"$@\"");
             setup.under(&["sh", "-c", &script, "sh"]).start()
         }
+        None if version == Version::Other => setup.env(ONE_LEVEL_LESS, "1").start(),
         None => setup.start(),
     }
 }
@@ -49,14 +51,17 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
     let load = Load::start_at(doors, plan.clone());
     let changes = [
         (1, Version::This),
+        (0, Version::Other),
         (1, Version::Other),
-        (1, Version::This),
         (0, Version::This),
+        (1, Version::This),
     ];
     for (at, version) in changes {
         load.wait_for(BETWEEN, AGREED);
         all_may_fail(&gateways[1 - at], 2);
         gateways.remove(at).stop();
+        // So each version leads the other one at some time.
+        sees_lead(&gateways[0], &format!("gw{}", 2 - at));
         gateways.insert(at, start(at as u8 + 1, version));
     }
     load.wait_for(BETWEEN, AGREED);
@@ -73,8 +78,13 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
         let mut verdict = check(&gateway.log("mqtt"), acked, sent_twice, plan.payload_bytes);
         // Devices went from one gateway to the other: order is promised for those that stay.
         verdict.disordered.clear();
-        verdict.insist("after four changes");
+        verdict.insist("after five changes");
     }
+    // Both had the new program: there is no way back, and the old one says so.
+    gateways.remove(1).stop();
+    let old = network.setup(2, &settings).env(ONE_LEVEL_LESS, "1").start();
+    let alarms = old.status()["alarms"].to_string();
+    assert!(alarms.contains("run the newer program again"), "{alarms}");
     let (acked, gap) = (report.acked.len(), report.longest_gap.as_secs_f64());
     proved(
         "site",

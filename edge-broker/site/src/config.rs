@@ -10,6 +10,7 @@ use edge_log::StoreConfig;
 use kafka_wire::Compression;
 
 use crate::clock::ClockTrust;
+use crate::control::Level;
 use crate::memory::{MemoryShares, MemoryShortage};
 use crate::topics::{CleanupPolicy, MESSAGE_BYTES, PARTITIONS_MAX, TopicConfig};
 
@@ -157,6 +158,8 @@ pub struct SiteConfig {
     pub referee: bool,
     /// The spool's files together; `None` = a quarter of the store's.
     pub spool_bytes_max: Option<u64>,
+    /// Entries that this program reads and writes: its newest, but in trials of an update.
+    pub level: Level,
     /// Settings of new topics.
     pub topic_defaults: TopicConfig,
     /// Partitions of new topics.
@@ -218,6 +221,7 @@ impl SiteConfig {
             spool_after_ms: 1000,
             copy_keep_bytes_max: 256 << 20,
             referee: false,
+            level: Level::NEWEST,
             spool_bytes_max: None,
             topic_defaults: TopicConfig {
                 retention_ms: topics.retention_ms,

@@ -39,11 +39,12 @@ impl Level {
     pub const SECOND: Level = Level(2);
     /// Sessions of MQTT clients.
     pub const THIRD: Level = Level(3);
-    /// Sites of several gateways. A program that reads less is never a member: it could not even
-    /// read who the members are. So the level of a site rises first with the next one here.
+    /// Sites of several gateways. A program that reads less is never a member.
     pub const FOURTH: Level = Level(4);
+    /// How far each gateway was: an old image is known also to those that never heard the gateway.
+    pub const FIFTH: Level = Level(5);
     /// The level of this program.
-    pub const NEWEST: Level = Level::FOURTH;
+    pub const NEWEST: Level = Level::FIFTH;
 }
 
 impl Default for Level {
@@ -240,7 +241,8 @@ impl Control {
             Control::HandedIn { .. } | Control::Resumed { .. } => Level::FOURTH,
             Control::LeftOut { .. } => Level::FOURTH,
             Control::Founded { .. } | Control::Member { .. } => Level::FOURTH,
-            Control::Line { .. } | Control::Reached { .. } => Level::FOURTH,
+            Control::Line { .. } => Level::FOURTH,
+            Control::Reached { .. } => Level::FIFTH,
         }
     }
 

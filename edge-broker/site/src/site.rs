@@ -27,7 +27,7 @@ use crate::append::{AckLevel, AppendRequest};
 use crate::bell::{Bell, Listener};
 use crate::clock::{ClockTrust, Mend};
 use crate::config::SiteConfig;
-use crate::control::{Control, Level};
+use crate::control::Control;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::error::{OpenError, ReadError, Refused, TopicError};
 use crate::frames::FrameReader;
@@ -100,7 +100,6 @@ impl Site {
             site: config.clone(),
             boot_id: boot_id(),
             seed: uuid::Uuid::new_v4().as_u128(),
-            level: Level::NEWEST,
             spool: spool.as_ref().and_then(Spool::parcels),
             voters: Vec::new(),
         };

@@ -151,7 +151,7 @@ impl<T> SiteCore<T> {
     /// A hello for everybody.
     fn hello(&self, now: Now) -> Hello {
         Hello {
-            level: self.config.level,
+            level: self.config.site.level,
             durable_index: self.durable_index,
             applied_index: self.state.applied_index,
             is_full: self.disk.no_room(),
@@ -265,7 +265,7 @@ impl<T> SiteCore<T> {
 
     /// Once all gateways read the entries of a level, the leader may write them.
     fn raise_level(&mut self, now: Now) {
-        if !self.leads || self.state.level >= self.config.level {
+        if !self.leads || self.state.level >= self.config.site.level {
             return;
         }
         let others = self
@@ -274,10 +274,12 @@ impl<T> SiteCore<T> {
             .list
             .keys()
             .filter(|id| **id != self.store_id);
-        let levels = others.map(|id| self.heard(*id).map(|heard| heard.hello.level));
+        // One that is away may come back with an older program.
+        let heard = others.map(|id| self.heard(*id).filter(|_| self.silent_ms(*id) < AWAY_MS));
+        let levels = heard.map(|heard| heard.map(|heard| heard.hello.level));
         let lowest = levels.min().flatten();
         if let Some(lowest) = lowest {
-            self.handle_level(now, lowest.min(self.config.level));
+            self.handle_level(now, lowest.min(self.config.site.level));
         }
     }
 }

@@ -5,7 +5,7 @@ use raft::StateRole;
 use super::handed::Handed;
 use super::{Lack, Output, SiteCore};
 use crate::append::Now;
-use crate::control::{Control, Level};
+use crate::control::{Control, Level, UnknownControl};
 use crate::error::Refused;
 use crate::state::ApplyError;
 
@@ -19,7 +19,7 @@ impl<T> SiteCore<T> {
         }
         let is_known = self.is_known();
         // Another gateway of the site may not read what is new.
-        let is_behind = !self.has_peers() && self.state.level < self.config.level;
+        let is_behind = !self.has_peers() && self.state.level < self.config.site.level;
         if self.is_alone() && (!is_known || is_behind) {
             // The jump and the level come before any append; applying them leads back here.
             if !std::mem::replace(&mut self.announced, true) {
@@ -38,7 +38,7 @@ impl<T> SiteCore<T> {
     fn news(&mut self) -> Vec<Control> {
         let level = match self.has_peers() {
             true => self.state.level,
-            false => self.config.level,
+            false => self.config.site.level,
         };
         let mut news = vec![Control::Level { level }];
         if !self.is_known() {
@@ -57,10 +57,18 @@ impl<T> SiteCore<T> {
 
     /// All gateways of the site read entries up to this level: the leader says so in the log.
     pub fn handle_level(&mut self, now: Now, level: Level) {
-        let level = level.min(self.config.level);
+        let level = level.min(self.config.site.level);
         if self.leads && level > self.state.level {
             self.announce(&[Control::Level { level }]);
             self.advance(now);
+        }
+    }
+
+    /// Stops if the site writes entries that this program does not read.
+    pub(super) fn check_level(&mut self, now: Now) {
+        let Level(level) = self.state.level;
+        if self.state.level > self.config.site.level && self.halted.is_none() {
+            self.halt(ApplyError::Control(UnknownControl { level }), now);
         }
     }
 

@@ -218,6 +218,7 @@ impl<T> SiteCore<T> {
         }
         // With others a follower may lack what a checkpoint stands for.
         self.disk.ends_at_start = self.is_alone().then(|| holes::ends(&self.state));
+        self.check_level(now);
         if self.halted.is_some() {
             // No starts: a state that is not complete would call other topics' records dead.
             return;

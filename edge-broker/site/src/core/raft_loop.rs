@@ -259,6 +259,7 @@ impl<T> SiteCore<T> {
         self.show(entry, applied, last_append);
         self.proposed.retain(|_, (last, _)| *last > entry.index);
         self.lead_if_ready();
+        self.check_level(now);
     }
 
     /// Readers get the records of a frame.

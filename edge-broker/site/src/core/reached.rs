@@ -11,7 +11,7 @@
 
 use super::SiteCore;
 use crate::append::Now;
-use crate::control::Control;
+use crate::control::{Control, Level};
 use crate::state::{ApplyError, Reached};
 
 /// The log gets to know so often how far all gateways are.
@@ -44,6 +44,9 @@ impl<T> SiteCore<T> {
 
     /// The leader writes down how far all are: after each start of a gateway, and now and then.
     pub(super) fn write_reached(&mut self, now: Now) {
+        if self.state.level < Level::FIFTH {
+            return;
+        }
         let is_due = now.mono_ms >= self.hellos.written_ms + NOTE_MS;
         if is_due {
             self.hellos.written_ms = now.mono_ms;

@@ -65,7 +65,6 @@ fn config() -> CoreConfig {
         site,
         boot_id: 1,
         seed: 1,
-        level: crate::Level::NEWEST,
         spool: None,
         voters: vec![],
     }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::Hello;
 use crate::append::{Appended, CommittedFrame};
 use crate::config::SiteConfig;
-use crate::control::Level;
 use crate::error::{Refused, TopicError};
 use crate::referee::Question;
 use crate::state::{Member, SessionMove};
@@ -27,8 +26,6 @@ pub struct CoreConfig {
     pub boot_id: u64,
     /// For topic ids, and nothing else: random for every core, or ids come a second time.
     pub seed: u128,
-    /// Entries that this program reads: its newest, but in trials of an update.
-    pub level: Level,
     /// First and last parcel that an earlier process left in the spool.
     pub spool: Option<(u64, u64)>,
     /// Raft's voters of a new site; empty = this gateway alone.

@@ -40,7 +40,8 @@ pub struct Members {
     pub line: Line,
     /// No referee keeps the line: the gateway that it names holds it.
     pub held: bool,
-    /// By store id, how far each gateway surely was.
+    /// By store id, how far each gateway surely was; kept from level 5 on.
+    #[serde(skip)]
     pub reached: BTreeMap<u64, Reached>,
 }
 

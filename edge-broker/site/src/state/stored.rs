@@ -55,6 +55,9 @@ impl State {
             let gateways = (self.clients.gateways(), self.sessions.gateways());
             out = postcard::to_extend(&gateways, out).unwrap_or_default();
         }
+        if self.level >= Level::FIFTH {
+            out = postcard::to_extend(&self.members.reached, out).unwrap_or_default();
+        }
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
     }
@@ -82,6 +85,7 @@ impl State {
         state.members = take_later(&mut rest)?;
         state.ages.others = take_later(&mut rest)?;
         let ((gateways, marks), of_devices): (OfClients, OfDevices) = take_later(&mut rest)?;
+        state.members.reached = take_later(&mut rest)?;
         state.clients.set_gateways(gateways, marks);
         state.sessions.set_gateways(of_devices.0, of_devices.1);
         for (&id, topic) in &state.topics {

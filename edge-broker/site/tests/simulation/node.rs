@@ -11,7 +11,7 @@ use edge_log::{
 use edge_site::core::{CoreConfig, Fetch, Lack, Output, PeerMessage, PersistJob, SiteCore, SiteOp};
 use edge_site::referee::Question;
 use edge_site::spool::Spool;
-use edge_site::{Compression, Level, Now, SiteConfig, TopicPartition};
+use edge_site::{Compression, Now, SiteConfig, TopicPartition};
 
 use crate::Seen;
 use crate::checker::Checker;
@@ -196,7 +196,6 @@ impl Node {
             Err(error) => return self.failed_to_start(&error),
         };
         let config = CoreConfig {
-            level: Level::NEWEST,
             spool: spool.as_ref().and_then(Spool::parcels),
             site: self.config.clone(),
             boot_id: self.clocks.boot_id,

@@ -33,7 +33,6 @@ fn config(boot_id: u64) -> CoreConfig {
         site,
         boot_id,
         seed: 1,
-        level: crate::Level::NEWEST,
         spool: None,
         voters: vec![],
     }
