@@ -343,7 +343,7 @@ fn state(one: &Member) -> String {
     }
 }
 
-/// Others tell four times a second how far they are: a little is no news.
+/// Others tell three times a second how far they are: a little is no news.
 fn behind(one: &Member) -> String {
     const NEWS: u64 = 100;
     match one.behind {

@@ -1,8 +1,8 @@
 //! Hellos: signs of life between the gateways of a site, and how each of them stands.
 //!
-//! They go to every member four times a second, apart from raft: a gateway that copies the log and
-//! a leader that dropped it have nothing else to say to each other. Times are by this gateway's own
-//! clock.
+//! They go to every member three times a second, also without raft: a gateway that copies the log
+//! and a leader that dropped it have nothing else to say to each other. Times are by this gateway's
+//! own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,9 @@ use crate::control::Level;
 use crate::state::{ApplyError, Member, Reached};
 
 const HELLO_MS: u64 = 250;
+
+/// A hello shares a packet with raft's heartbeat, or the answer. It waits so long for the next.
+const RIDE_MS: u64 = 330;
 
 /// A gateway is told this often what its log cannot bring it.
 const HELP_MS: u64 = 1000;
@@ -120,15 +123,18 @@ pub(super) struct Hellos {
     /// The gateways by the word of another one, with the index of the last change.
     gateways: (u64, BTreeMap<u64, Member>),
     due_ms: u64,
+    /// A heartbeat or its answer is about to leave.
+    pub(super) has_ride: bool,
 }
 
 impl<T> SiteCore<T> {
     /// Says hello to all others when it is time to.
     pub(super) fn say_hello(&mut self, now: Now) {
-        if now.mono_ms < self.hellos.due_ms || self.raw.is_none() {
+        let rides = std::mem::take(&mut self.hellos.has_ride);
+        if now.mono_ms < self.hellos.due_ms && !rides || self.raw.is_none() {
             return;
         }
-        self.hellos.due_ms = now.mono_ms + HELLO_MS;
+        self.hellos.due_ms = now.mono_ms + if rides { RIDE_MS } else { HELLO_MS };
         self.write_reached(now);
         let hello = self.hello(now);
         // Also to those who came while this gateway was away: its log has not heard of them.

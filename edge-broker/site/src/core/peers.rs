@@ -139,6 +139,9 @@ impl<T> SiteCore<T> {
     pub(super) fn send(&mut self, mut messages: Vec<Message>) {
         // Raft forwards proposals of a deposed leader: one offset would be committed twice.
         messages.retain(|message| message.get_msg_type() != MessageType::MsgPropose);
+        let beats = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];
+        let mut kinds = messages.iter().map(Message::get_msg_type);
+        self.hellos.has_ride |= kinds.any(|kind| beats.contains(&kind));
         // Frames that come in one message share a sync at the other gateway, too.
         messages.sort_by_key(|message| message.to);
         messages.dedup_by(|later, earlier| join(earlier, later));
