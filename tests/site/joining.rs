@@ -88,3 +88,22 @@ fn of_two_states_of_one_thing_that_of_the_site_stays() {
     reader.subscribe(&[("lamp/1", 1)]);
     assert_eq!(reader.receive().1, b"on");
 }
+
+/// It took itself for a member, and refused every invitation.
+#[test]
+fn a_gateway_that_was_taken_out_comes_back_with_what_it_took_meanwhile() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    publish(&first, "before");
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    assert!(!first.run(&["site", "remove", "gw1"]).status.success());
+    second.ask(&["site", "remove", "gw1"]);
+    publish(&first, "outside");
+    publish(&second, "inside");
+    let token = invite(&second, "gw2");
+    eventually("it joins", AGREED, || {
+        let joined = first.run(&["site", "join", &token, "--name", "gw1"]);
+        joined.status.success().then_some(())
+    });
+    has(&second, &["before", "outside", "inside"]);
+}

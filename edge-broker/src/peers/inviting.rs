@@ -76,6 +76,16 @@ impl Peering {
             let text = format!("{name} is the only gateway of its site: there is nothing to leave");
             return Err(Failure::new(Exit::REFUSED, text));
         }
+        if members
+            .list
+            .get(&self.store_id)
+            .is_some_and(|own| own.name == name)
+        {
+            // The others would not speak with it any more, not even to say that it is done.
+            let text = format!("{name} is this gateway: another one has to take it out");
+            let fix = format!("on a gateway that stays: edge-broker site remove {name}");
+            return Err(Failure::new(Exit::REFUSED, text).fix(fix));
+        }
         let left = self.site.let_leave(name).await;
         left.map_err(|error| Failure::new(Exit::REFUSED, said(error)))
     }

@@ -35,6 +35,8 @@ use edge_site::copy::{copy_into, new_store};
 
 /// A member asks the others before it answers.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
+/// A leader that was not heard for so long is none for this gateway.
+const SILENT_MAX: Duration = Duration::from_secs(2);
 /// The last words for a command that does not listen are not waited for.
 const TELL_LIMIT: Duration = Duration::from_secs(1);
 
@@ -142,6 +144,7 @@ impl Peering {
         });
         let store_id = made.await.map_err(|what| Failure::new(Exit::IO, what))?;
         let welcome = self.knock(way, order, store_id).await?;
+        self.may_move(&welcome, order)?;
         let welcomed = JoinStep::Welcome {
             site: welcome.site_name.clone(),
             name: welcome.name.clone(),
@@ -172,7 +175,9 @@ impl Peering {
             .fix("see how far it is: edge-broker site status")
         })?;
         let members = self.site.members();
-        if members.list.len() > 1 && members.list.contains_key(&self.store_id) {
+        // Nobody tells a gateway that it was taken out: it only hears no leader any more.
+        let is_there = |id| id == self.store_id || self.site.silent_for(id) < SILENT_MAX;
+        if self.is_member() && self.site.lead().gateway.is_some_and(is_there) {
             let text = format!("this gateway is a member of {} already", members.site_name);
             return Err(Failure::new(Exit::REFUSED, text).fix(
                 "to move it, take it out first, at another member: edge-broker site remove NAME",
@@ -184,6 +189,26 @@ impl Peering {
                 .fix("see how many, and try again once there are none: edge-broker site status"));
         }
         Ok((token, alone))
+    }
+
+    /// Whether it shares its log with others, as far as it knows.
+    fn is_member(&self) -> bool {
+        let members = self.site.members();
+        members.list.len() > 1 && members.list.contains_key(&self.store_id)
+    }
+
+    /// Its copy of a site's log may be the last one: only a person lets it go for another site.
+    fn may_move(&self, welcome: &Welcome, order: &JoinSite) -> Result<(), Failure> {
+        let members = self.site.members();
+        if !self.is_member() || members.site_id == welcome.site_id || order.forget {
+            return Ok(());
+        }
+        let text = format!(
+            "this gateway has the log of another site: {}",
+            members.site_name
+        );
+        let fix = "if the other gateways there still have it, join with a new token and --forget";
+        Err(Failure::new(Exit::REFUSED, text).fix(fix))
     }
 
     /// Asks at each address that it knows.

@@ -17,7 +17,8 @@ impl<T> SiteCore<T> {
         self.say_or_clear(now, "site.single_copy", copies.map(|text| (text, fix)));
         let spools = self.spools() || self.cut_off_ms() >= AWAY_MS;
         let text = "the site's log takes nothing from here: messages wait on this disk only";
-        let fix = "bring the other gateways or their links back; then all is handed in";
+        let fix = "bring the other gateways or their links back; then all is handed in. If \
+                   this one was taken out of the site, invite it again";
         self.say_or_clear(now, "site.spooling", spools.then(|| (text.to_owned(), fix)));
         let trouble = self.referee_trouble(now);
         self.say_or_clear(now, "site.referee", trouble);
