@@ -26,6 +26,7 @@ use crate::hub::Hub;
 use crate::lock::lock;
 use crate::message::name;
 use crate::publish::send_will;
+use crate::wills;
 
 /// A gateway that gave no sign of life for so long is not asked for sessions.
 const SILENT_MAX: Duration = Duration::from_secs(1);
@@ -170,6 +171,9 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     while !hub.sessions.are_shared() {
         members.changed().await;
     }
+    // No topic can be made while nobody leads. After an error its first message makes it.
+    let _ = hub.retained.create_topic().await;
+    let _ = hub.site.ensure_topic(wills::TOPIC).await;
     for client_id in hub.clients.ids() {
         if !hub.sessions.knows(&client_id) {
             let client = String::from_utf8_lossy(&client_id);

@@ -27,7 +27,7 @@ use crate::message::{AsRecord, MqttRecord};
 use crate::notes::{Notes, wall_ms};
 
 /// Name of the internal topic.
-const TOPIC: &str = "_wills";
+pub(crate) const TOPIC: &str = "_wills";
 
 /// How long clients have to come back after a start.
 const GRACE_MS: u64 = 120_000;
@@ -77,6 +77,9 @@ impl Wills {
     }
 
     async fn store(&self, client_id: &Bytes, will: Option<&Will>) -> Result<(), TopicError> {
+        if will.is_none() && self.site.topics().get(TOPIC).is_none() {
+            return Ok(());
+        }
         let topic: Arc<Topic> = self.site.ensure_topic(TOPIC).await?;
         let publish = will.map(|will| as_publish(will, self.site.store_id()));
         let record = match &publish {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::gateways::{Network, has, invite, join, publish, sees_lead};
+use crate::support::mqtt::{Client, Hello};
 use crate::support::proved;
 
 /// A site of two has told its referee within this time that both belong.
@@ -41,4 +42,15 @@ fn either_gateway_of_a_pair_goes_on_alone() {
             pause.as_secs_f64()
         ),
     );
+}
+
+/// Its CONNECT waited half a minute for the topic of wills.
+#[test]
+fn the_first_will_and_retained_message_of_a_site_need_no_leader() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    first.kill9();
+    let hello = Hello::v3("plug").will("plug/state", "gone", 1, true);
+    Client::connect(second.mqtt(), &hello).retain_acked("plug/state", b"here");
 }
