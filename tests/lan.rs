@@ -2,7 +2,7 @@
 //! power cuts, cut cables, slow disks, wrong clocks. At the end every log is compared with the
 //! others, and with what the devices know.
 //!
-//! Needs root, `ip`, `arping`, `mosquitto_pub`, paho-mqtt, and a C compiler for the shim.
+//! Needs root, `ip`, `nft`, `arping`, `mosquitto_pub`, paho-mqtt, and a C compiler for the shim.
 //! `tests/run site` runs it; plain `cargo test` does not, because it takes minutes. `EDGE_SEED`
 //! repeats the draws of an earlier run.
 
@@ -27,6 +27,8 @@ mod moving_address;
 mod plant;
 #[path = "lan/power_cuts.rs"]
 mod power_cuts;
+#[path = "lan/relay.rs"]
+mod relay;
 #[path = "lan/soak.rs"]
 mod soak;
 #[path = "lan/watcher.rs"]

@@ -15,6 +15,9 @@ mod browser;
 mod cluster;
 #[path = "peers/forwarding.rs"]
 mod forwarding;
+#[allow(dead_code)]
+#[path = "site/gateways.rs"]
+mod gateways;
 #[path = "peers/login.rs"]
 mod login;
 #[path = "peers/moving.rs"]
@@ -29,5 +32,7 @@ mod parking;
 mod referee;
 #[path = "peers/slow_link.rs"]
 mod slow_link;
+#[path = "peers/takeover.rs"]
+mod takeover;
 #[path = "peers/wrong_clock.rs"]
 mod wrong_clock;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::gateways::{invite, join};
 use crate::plant::{Plant, name};
+use crate::support::lan::{CLIENTS, Lan};
+use crate::support::mqtt::{Client, Hello};
 use crate::support::recording::Folder;
 use crate::support::{eventually, proved};
 
@@ -74,19 +76,48 @@ fn an_old_image_of_a_disk_changes_nothing() {
     }
 }
 
-/// Keeps so little for others that an absence of seconds is too long.
+/// Keeps little for gateways that are away.
 const SMALL: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n\
-                     bytes_max = \"64MiB\"\nraft_window_bytes = \"16MiB\"\n";
+                     raft_window_bytes = \"16MiB\"\n\
+                     [[route]]\nfilter = \"bulk\"\ntopic = \"bulk\"\n";
+
+/// Writes so many megabytes to a topic that keeps one, and waits until their slices go.
+fn fill(plant: &Plant, megabytes: u64) {
+    let leader = plant.leader();
+    let gateway = plant.gateway(leader);
+    gateway.ask(&["topic", "set", "bulk", "retention.bytes=1000000"]);
+    plant.lan.run_at(CLIENTS, || {
+        let mut camera = Client::connect(Lan::door(leader), &Hello::v3("camera"));
+        let mut picture = vec![0; 500_000];
+        fastrand::Rng::new().fill(&mut picture);
+        for _ in 0..2 * megabytes {
+            camera.publish_acked("bulk", &picture);
+        }
+    });
+    for (_, gateway) in plant.running() {
+        eventually("old slices go", SOON, || {
+            let used = gateway.status()["log"]["bytes_used"].as_u64()?;
+            (used < megabytes * 750_000).then_some(())
+        });
+    }
+}
 
 #[test]
-fn long_absence_until_its_place_in_the_log_was_trimmed() {
+fn a_follower_is_away_until_its_place_in_the_log_was_trimmed() {
     let mut plant = Plant::new(3, SMALL);
     let away = stays(plant.leader());
-    plant.payload_bytes = 1500;
-    plant.round(1500, |plant, load| {
-        load.wait_for(2000, SOON);
+    plant.round(1000, |plant, load| {
+        load.wait_for(500, SOON);
         plant.cut_power(away);
-        load.wait_for(45_000, 5 * SOON);
+        load.wait_for(500, SOON);
+    });
+    for place in (1..=3).filter(|place| *place != away) {
+        // Else it keeps all for a minute: gateways have just copied from it.
+        plant.cut_power(place);
+        plant.start(place);
+    }
+    fill(&plant, 48);
+    plant.round(1000, |plant, _| {
         plant.start(away);
         eventually("it copies the log", 2 * SOON, || {
             let said = plant.gateway(away).said();

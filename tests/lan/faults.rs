@@ -22,6 +22,8 @@ pub enum Fault {
     OneWayCut,
     /// A gateway hears no other, and neither the referee. Its devices reach it.
     Lonely,
+    /// A tenth of the packets between the gateways get lost.
+    Loss,
     /// The referee is away.
     RefereeAway,
     /// No sync of the leader ends for five seconds.
@@ -35,7 +37,7 @@ impl Fault {
     pub fn of(count: usize) -> Vec<Fault> {
         use Fault::*;
         let mut all = vec![LeaderCut, FollowerCut, CableCut, OneWayCut, Lonely];
-        all.extend([DiskStalls, ClockLeaps]);
+        all.extend([Loss, DiskStalls, ClockLeaps]);
         all.extend((count == 2).then_some(RefereeAway));
         all
     }
@@ -84,6 +86,11 @@ impl Plant {
                 others.iter().for_each(|other| self.lan.part(alone, *other));
                 self.served(load, time, &[&[alone], &in_a_pair(&others)[..]].concat());
                 others.iter().for_each(|other| self.lan.join(alone, *other));
+            }
+            Fault::Loss => {
+                self.places.iter().for_each(|at| self.lan.lose(*at, 10));
+                self.served(load, time, &[]);
+                self.places.iter().for_each(|at| self.lan.lose(*at, 0));
             }
             Fault::RefereeAway => {
                 self.stop_referee();

@@ -63,7 +63,9 @@ impl Ledger {
     /// Records since the last round, if all gateways have the same.
     fn new_records(&self, gateways: &[&Gateway]) -> Result<Vec<Stored>, String> {
         let from = self.seen.len() as i64;
-        let mut logs = gateways.iter().map(|one| one.log_from("mqtt", from));
+        let logs = gateways.iter().map(|one| one.log_from("mqtt", from));
+        let logs: Option<Vec<_>> = logs.collect();
+        let mut logs = logs.ok_or("a gateway does not answer")?.into_iter();
         let first = logs.next().expect("a gateway");
         for (number, log) in (2..).zip(logs) {
             differ(&first, &log).map_err(|why| format!("logs 1 and {number}: {why}"))?;

@@ -1,14 +1,16 @@
 //! Cut cables, slow disks, wrong clocks: devices are served on both sides, and one log comes of it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::faults::Fault;
 use crate::plant::Plant;
+use crate::relay::Relay;
+use crate::support::lan::Lan;
 use crate::support::{proved, setting};
 
 /// Strikes with every fault that a power cut is not.
 fn all_faults(count: u8) {
-    let time = Duration::from_secs(setting("EDGE_FAULT_S", 8));
+    let time = Duration::from_secs(setting("EDGE_FAULT_S", 5));
     let mut plant = Plant::new(count, "");
     let faults = Fault::of(count.into());
     let cuts = [Fault::LeaderCut, Fault::FollowerCut];
@@ -41,8 +43,10 @@ fn a_pair_bears_cut_cables_slow_disks_wrong_clocks_and_a_referee_that_is_away() 
 /// The cable is down for long, and devices publish on both sides.
 #[test]
 fn a_pair_without_its_cable_serves_both_sides_and_makes_one_log_of_it() {
-    let time = Duration::from_secs(setting("EDGE_LINK_DOWN_S", 20));
+    let time = Duration::from_secs(setting("EDGE_LINK_DOWN_S", 60));
     let mut plant = Plant::new(2, "");
+    // The spool gets more than the queue of a gateway holds.
+    plant.payload_bytes = 400;
     plant.round(2000, |plant, load| {
         plant.strike(load, Fault::CableCut, time)
     });
@@ -50,5 +54,23 @@ fn a_pair_without_its_cable_serves_both_sides_and_makes_one_log_of_it() {
     proved(
         "site",
         &format!("a cable down for {} s: {found}", time.as_secs()),
+    );
+}
+
+#[test]
+fn gateways_that_are_far_apart_take_over_from_each_other() {
+    let (lan, delay) = (Lan::new(3), Duration::from_millis(25));
+    let _relay = Relay::start(&lan, 3, delay);
+    let mut plant = Plant::on(lan, 3, &Relay::setting());
+    let (leader, begun) = (plant.gateway(plant.leader()), Instant::now());
+    leader.ask(&["topic", "create", "far"]);
+    assert!(begun.elapsed() >= 2 * delay, "they found a shorter way");
+    plant.round(1000, |plant, load| {
+        load.wait_for_each(100, Duration::from_secs(60));
+        plant.strike(load, Fault::LeaderCut, Duration::from_secs(3));
+    });
+    proved(
+        "site",
+        &format!("50 ms between the gateways: {}", plant.finish()),
     );
 }

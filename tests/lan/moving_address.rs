@@ -5,10 +5,12 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use crate::gateways::AGREED;
 use crate::plant::Plant;
 use crate::support::lan::CLIENTS;
+use crate::support::mqtt::{Client, Hello};
 use crate::support::{eventually, proved, tools};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
@@ -91,5 +93,50 @@ fn clients_that_know_one_address_go_on_when_it_moves() {
     proved(
         "site",
         "mosquitto_pub and paho-mqtt know one address, which moves: they go on, lost 0",
+    );
+}
+
+fn connect(plant: &Plant, hello: &Hello) -> Client {
+    let connect = || Client::connect((ADDRESS, 1883).into(), hello);
+    plant.lan.run_at(CLIENTS, connect)
+}
+
+/// A plug connects as Tasmota does: with a will, without a session, all at QoS 0.
+fn plug(plant: &Plant, name: &str) -> Client {
+    let state = format!("tele/{name}/LWT");
+    let mut plug = connect(plant, &Hello::v3(name).will(&state, "Offline", 1, true));
+    plug.publish(&state, b"Online", 0, true);
+    plug.subscribe(&[(&format!("cmnd/{name}/#"), 0)]);
+    plug
+}
+
+#[test]
+fn a_plug_that_follows_the_address_is_online_and_one_that_does_not_is_offline() {
+    let mut plant = Plant::new(2, "[mqtt]\nwill_after_s = 6\n");
+    let leader = plant.leader();
+    crate::gateways::all_may_fail(plant.gateway(3 - leader), 2);
+    plant.lan.take_address(leader, ADDRESS);
+    let _before = ["lamp", "pump"].map(|name| plug(&plant, name));
+    connect(&plant, &Hello::v3("sensor")).publish_acked("temp", b"both are in the log");
+    plant.cut_power(leader);
+    plant.lan.drop_address(leader, ADDRESS);
+    plant.lan.take_address(3 - leader, ADDRESS);
+    let mut lamp = plug(&plant, "lamp");
+    let mut home = connect(&plant, &Hello::v3("home"));
+    home.publish("cmnd/lamp/POWER", b"ON", 0, false);
+    assert_eq!(lamp.receive().1, b"ON");
+    let is = |name: &str, state: &str| {
+        let filter = format!("tele/{name}/LWT");
+        let mut reader = connect(&plant, &Hello::v3("reader"));
+        reader.subscribe(&[(&filter, 0)]);
+        reader.receive().1 == state.as_bytes()
+    };
+    eventually("the will", AGREED, || is("pump", "Offline").then_some(()));
+    // A wrong will of the lamp would come with that of the pump.
+    std::thread::sleep(Duration::from_millis(500));
+    assert!(is("lamp", "Online"));
+    proved(
+        "site",
+        "plugs like Tasmota follow the address; one that stays away leaves its will",
     );
 }

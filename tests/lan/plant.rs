@@ -55,6 +55,11 @@ struct Running {
 impl Plant {
     /// A site of so many gateways; two have a referee. `settings` are lines for all of them.
     pub fn new(count: u8, settings: &str) -> Plant {
+        Plant::on(Lan::new(count), count, settings)
+    }
+
+    /// The same in this network. In `settings`, `{place}` stands for the place of each gateway.
+    pub fn on(lan: Lan, count: u8, settings: &str) -> Plant {
         let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
         println!("EDGE_SEED={seed}");
         let mut plant = Plant {
@@ -66,7 +71,7 @@ impl Plant {
             alone: Alone::default(),
             ledger: Ledger::default(),
             settings: settings.to_owned(),
-            lan: Lan::new(count),
+            lan,
             folder: scratch(),
         };
         if count == 2 {
@@ -112,7 +117,7 @@ impl Plant {
         let wrapper = self.lan.at(place);
         let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
         let gateway = Setup::on(&disk)
-            .config(&self.config())
+            .config(&self.config().replace("{place}", &place.to_string()))
             .listeners("[[mqtt.listener]]\naddress = \":1883\"\nallow_anonymous = \"yes\"")
             .shim(&shim)
             .clock(&clock)
@@ -138,7 +143,7 @@ impl Plant {
             STORAGE
         };
         format!(
-            "[site]\nname = \"plant\"\n{referee}{storage}{}",
+            "[site]\nname = \"plant\"\n{referee}{}{storage}",
             self.settings
         )
     }

@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use crate::support::gateway::command_on;
 
-/// A gateway notices within this time that it is alone.
-const NOTICED: Duration = Duration::from_secs(8);
+/// A gateway notices within this time that it is alone: a second of silence, and a busy machine.
+const NOTICED: Duration = Duration::from_secs(3);
 
 /// Gateways whose new messages are on their disk only, and since when.
 pub type Alone = Arc<Mutex<BTreeMap<u8, Instant>>>;
@@ -47,13 +47,13 @@ impl Watcher {
             while !ends.load(Ordering::SeqCst) {
                 for (place, folder) in &folders {
                     let before = alone.lock().unwrap().get(place).copied();
+                    let alone_for = before.map(|since| since.elapsed());
                     let out = command_on(folder, &["status", "--json"]);
                     let after = alone.lock().unwrap().get(place).copied();
                     let Ok(status) = serde_json::from_slice::<Value>(&out.stdout) else {
                         continue;
                     };
-                    let since = before.filter(|since| after == Some(*since));
-                    findings.judge(*place, &status, since);
+                    findings.judge(*place, &status, alone_for.filter(|_| after == before));
                 }
                 std::thread::sleep(Duration::from_secs(1));
             }
@@ -70,22 +70,21 @@ impl Watcher {
 }
 
 impl Findings {
-    /// `alone_since`: it was alone all the time while it was asked.
-    fn judge(&mut self, place: u8, status: &Value, alone_since: Option<Instant>) {
+    /// `alone_for`: it had been alone for so long, and was so all the time while it was asked.
+    fn judge(&mut self, place: u8, status: &Value, alone_for: Option<Duration>) {
         let Some(degree) = status["verdict"]["degree"].as_str() else {
             return;
         };
         let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
         let voters = members.iter().filter(|one| one["votes"] == true).count();
         let says_alone = members.len() > 1 && voters == 1;
-        let is_alone = alone_since.is_some_and(|since| since.elapsed() > NOTICED);
+        let is_alone = alone_for.is_some_and(|time| time > NOTICED);
         self.asked += 1;
         self.ok += u64::from(degree == "ok");
         self.alone += u64::from(is_alone);
         if degree == "ok" && (says_alone || is_alone) {
-            let seconds = alone_since.map(|since| since.elapsed().as_secs());
             self.wrong.push(format!(
-                "gw{place} was ok with one copy, alone for {seconds:?} s: {status}"
+                "gw{place} was ok with one copy, alone for {alone_for:?}: {status}"
             ));
         }
     }

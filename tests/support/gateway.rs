@@ -373,15 +373,18 @@ impl Gateway {
         Stored::parse_all(&self.ask(&Stored::asked(topic, "--from-beginning")))
     }
 
-    /// The same from an offset on.
-    pub fn log_from(&self, topic: &str, offset: i64) -> Vec<Stored> {
-        let from = format!("--offset={offset}");
-        Stored::parse_all(&self.ask(&Stored::asked(topic, &from)))
+    /// The same from an offset on; none while the gateway starts again.
+    pub fn log_from(&self, topic: &str, offset: i64) -> Option<Vec<Stored>> {
+        self.tail(topic, &format!("--offset={offset}"))
     }
 
     /// Every record; none while the gateway starts again.
     pub fn log_now(&self, topic: &str) -> Option<Vec<Stored>> {
-        let out = self.run(&Stored::asked(topic, "--from-beginning"));
+        self.tail(topic, "--from-beginning")
+    }
+
+    fn tail(&self, topic: &str, from: &str) -> Option<Vec<Stored>> {
+        let out = self.run(&Stored::asked(topic, from));
         let text = String::from_utf8_lossy(&out.stdout);
         out.status.success().then(|| Stored::parse_all(&text))
     }

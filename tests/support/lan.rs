@@ -136,6 +136,18 @@ impl Lan {
         self.heal(other, one);
     }
 
+    /// From now on so many of a hundred UDP packets for a place get lost. Needs `nft`.
+    pub fn lose(&self, place: u8, percent: u8) {
+        let rules = match percent {
+            0 => "flush ruleset".to_owned(),
+            _ => format!(
+                "add table ip loss; add chain ip loss in {{ type filter hook input priority 0; }}; \
+                 add rule ip loss in ip protocol udp numgen random mod 100 < {percent} drop"
+            ),
+        };
+        ip(&["netns", "exec", &self.namespace(place), "nft", &rules]);
+    }
+
     fn neighbour(&self, place: u8, words: &[&str]) {
         let own = self.namespace(place);
         ip(&[&["-n", &own, "neigh"], words, &["dev", "eth0"]].concat());

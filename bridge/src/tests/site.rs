@@ -283,3 +283,30 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
     assert!(was_there);
     assert_eq!(payloads(&mut hmi), ["the topic is there", "1", "2"]);
 }
+
+/// The client goes from one gateway to the other, and every 25th time they do not hear each other.
+#[test]
+fn one_client_id_at_two_gateways_ends_with_one_connection() {
+    let plant = Plant::open(3);
+    let mut older: Option<Client> = None;
+    for round in 1..=100 {
+        let number = round % 2;
+        if round % 25 == 0 {
+            plant.gateways.cut(number);
+        }
+        let ends = older
+            .take()
+            .map(|mut older| std::thread::spawn(move || older.expect_closed()));
+        let mut newer = plant.doors[number].client("dev7");
+        newer.publish("a", "here");
+        plant.gateways.heal();
+        ends.into_iter().for_each(|end| end.join().unwrap());
+        newer.publish("a", "still here");
+        // An election may come between.
+        newer
+            .stream
+            .set_read_timeout(Some(2 * gateways::PATIENCE))
+            .unwrap();
+        older = Some(newer);
+    }
+}

@@ -63,13 +63,15 @@ fn scenario(seed: u64, agrees_with_all: bool) -> Seen {
     site.finish(2)
 }
 
-fn disturb(site: &mut Site) {
-    let (number, cut) = (site.rng.usize(..2), site.rng.bool());
+/// A fault begins or ends, in a site of any size.
+pub fn disturb(site: &mut Site) {
+    let count = site.nodes.len();
+    let (number, cut) = (site.rng.usize(..count), site.rng.bool());
     match site.rng.u8(..18) {
         0 | 1 => site.kill(number, cut),
-        2 => (0..2).for_each(|number| site.kill(number, true)),
+        2 => (0..count).for_each(|number| site.kill(number, true)),
         3 | 4 => site.isolate(number),
-        5 => site.network.cut(number, 1 - number),
+        5 => site.network.cut(number, (number + 1) % count),
         6 | 7 => site.network.heal(),
         8 | 9 => {
             let ms = site.rng.u64(..6000);
@@ -82,7 +84,7 @@ fn disturb(site: &mut Site) {
         11 => site.referee.away.fill(false),
         12 => site.nodes[number].disk.fail_sync_nth(site.rng.u64(1..3)),
         13 => site.nodes[number].disk.crash_after(site.rng.u64(1..60)),
-        _ => (0..2).for_each(|number| site.start(number)),
+        _ => (0..count).for_each(|number| site.start(number)),
     }
 }
 

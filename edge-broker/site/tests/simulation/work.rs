@@ -165,7 +165,9 @@ impl Work {
     pub fn again(&mut self, node: usize) -> Option<(u64, AppendRequest)> {
         // Its own dice: a seed stays what it was.
         let mut rng = fastrand::Rng::with_seed(self.next);
-        let (id, request) = rng.choice(&self.numbered).filter(|_| rng.u8(..8) == 0)?;
+        // The table of writers is bounded, and each batch here has a producer of its own.
+        let known = &self.numbered[self.numbered.len().saturating_sub(1000)..];
+        let (id, request) = rng.choice(known).filter(|_| rng.u8(..8) == 0)?;
         let asked = self
             .asked
             .get_mut(id)

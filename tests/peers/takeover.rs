@@ -1,0 +1,62 @@
+//! A pair with a real Kafka as central and as referee: each gateway dies once, under load.
+
+use std::collections::BTreeSet;
+
+use crate::forwarding::versions;
+use crate::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
+use crate::support::kafka::Kafka;
+use crate::support::load::{Load, Plan, identity};
+use crate::support::mqtt::{Client, Hello, Packet};
+use crate::support::{eventually, proved, scratch};
+
+const SETTINGS: &str = "[central]\ndrain_jitter_s = 0\n\
+                        [[route]]\nfilter = \"orders\"\ntopic = \"orders\"\nack = \"central\"\n";
+
+#[test]
+fn the_next_leader_forwards_from_where_the_last_one_was() {
+    let (scratch, network) = (scratch(), Network::new());
+    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let start = |number| {
+        network
+            .setup(number, SETTINGS)
+            .central(&kafka.address())
+            .start()
+    };
+    let mut gateways = vec![start(1), start(2)];
+    join(&gateways[1], &invite(&gateways[0], "gw1"), "gw2", &[]);
+    let plan = Plan {
+        rate: 500,
+        ..Plan::default()
+    };
+    let load = Load::start_at(gateways.iter().map(|one| one.mqtt()).collect(), plan);
+    for (dies, stays) in [(0, 1), (1, 0)] {
+        all_may_fail(&gateways[stays], 2);
+        load.wait_for(1500, AGREED);
+        let mut till = Client::connect(gateways[stays].mqtt(), &Hello::v5("till"));
+        till.publish("orders", b"x", 1, false);
+        let Ok(Packet::Puback { properties, .. }) = till.next(AGREED) else {
+            panic!("no acknowledgement at the level central");
+        };
+        assert_eq!(properties.user("edge-ack"), Some("central"));
+        assert_eq!(kafka.read("orders").len(), dies + 1, "none is sent again");
+        eventually("the follower knows who forwards", AGREED, || {
+            let verdict = gateways[stays].status()["verdict"].to_string();
+            verdict.contains("leads sends them").then_some(())
+        });
+        gateways.remove(dies).kill9();
+        sees_lead(&gateways[0], &format!("gw{}", stays + 1));
+        gateways.insert(dies, start(dies as u8 + 1));
+    }
+    let acked = load.wind_down(AGREED).acked;
+    let repeats = eventually("central has all", AGREED, || {
+        let records = kafka.read("mqtt");
+        let found: BTreeSet<_> = records
+            .iter()
+            .filter_map(|one| identity(&one.payload))
+            .collect();
+        acked.is_subset(&found).then(|| records.len() - found.len())
+    });
+    let acked = acked.len();
+    let text = format!("a pair forwards, each dies once: {acked} acked, lost 0, {repeats} repeats");
+    proved("peers", &text);
+}
