@@ -168,11 +168,24 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
 
 /// Topics that the routes name are there from the start; one that cannot be is no reason not
 /// to start, it is tried again with its first message.
-async fn create_topics(hub: &Hub) {
-    for name in hub.topics.routes.fixed_topics() {
-        if let Err(error) = hub.topics.prepare_topic(name).await {
-            log::warn!("topic {name} of a route is not there yet: {error}");
+async fn create_topics(hub: &Arc<Hub>) {
+    let is_shared = hub.site.members().list.len() > 1;
+    let hub = hub.clone();
+    let created = async move {
+        for name in hub.topics.routes.fixed_topics() {
+            let mut prepared = hub.topics.prepare_topic(name).await;
+            while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
+                prepared = hub.topics.prepare_topic(name).await;
+            }
+            if let Err(error) = prepared {
+                log::warn!("topic {name} of a route is not there yet: {error}");
+            }
         }
+    };
+    match is_shared {
+        // Only a leader makes topics, and the door does not wait for one.
+        true => smol::spawn(created).detach(),
+        false => created.await,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::gateways::{Network, has, invite, join, publish, sees_lead};
+use crate::gateways::{AGREED, Network, has, invite, join, publish, sees_lead};
+use crate::support::eventually;
 use crate::support::mqtt::{Client, Hello};
 use crate::support::proved;
 
@@ -53,4 +54,19 @@ fn the_first_will_and_retained_message_of_a_site_need_no_leader() {
     first.kill9();
     let hello = Hello::v3("plug").will("plug/state", "gone", 1, true);
     Client::connect(second.mqtt(), &hello).retain_acked("plug/state", b"here");
+}
+
+/// Its door stayed closed for half a minute for each new topic.
+#[test]
+fn a_gateway_with_a_new_route_starts_without_a_leader() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    first.kill9();
+    second.kill9();
+    let second = network.start(2, "[[route]]\nfilter = \"new/#\"\ntopic = \"new\"\n");
+    assert!(second.started_in().as_secs() < 15);
+    let first = network.start(1, "");
+    let is_made = || first.ask(&["topic", "list"]).contains("new").then_some(());
+    eventually("the topic of the route", AGREED, is_made);
 }
