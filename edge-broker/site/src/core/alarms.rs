@@ -7,7 +7,7 @@ use crate::status::node_id;
 impl<T> SiteCore<T> {
     /// Raises and ends them.
     pub(super) fn member_alarms(&mut self, now: Now) {
-        if !self.has_peers() {
+        if !self.has_peers() && self.state.members.list.len() < 2 {
             let codes = ["site.single_copy", "site.spooling", "site.referee"];
             return codes.iter().for_each(|code| self.clear(code));
         }
@@ -38,8 +38,9 @@ impl<T> SiteCore<T> {
 
     /// One gateway alone decides what is committed, though the site has more.
     fn single_copy(&self) -> Option<String> {
-        match self.newest_members().0[..] {
-            [only] => {
+        // A second one has everything only once the entry that gives it its vote is committed.
+        match (&self.newest_members().0[..], &self.state.voters[..]) {
+            (&[only], _) | (_, &[only]) => {
                 let name = self.name_of(only);
                 Some(format!("only {name} surely has all acknowledged messages"))
             }

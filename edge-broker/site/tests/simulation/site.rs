@@ -222,11 +222,27 @@ impl Site {
         }
         for number in 0..self.nodes.len() {
             if self.now.mono_ms >= self.paused_until_ms[number] {
+                let had_one_voter = self.has_one_voter(number);
                 self.run_node(number);
+                self.look_at_alarm(number, had_one_voter);
             }
         }
         self.look_at_leader(ms);
         self.look_for_copies();
+    }
+
+    /// A gateway whose site has one voter says so, from its next tick on.
+    fn look_at_alarm(&self, number: usize, had_one_voter: bool) {
+        let Some(up) = &self.nodes[number].up else {
+            return;
+        };
+        let says = up.core.alarms().any(|one| one.code == "site.single_copy");
+        assert!(says || !had_one_voter || !self.has_one_voter(number));
+    }
+
+    fn has_one_voter(&self, number: usize) -> bool {
+        let state = self.nodes[number].up.as_ref().map(|up| up.core.state());
+        state.is_some_and(|state| state.voters.len() == 1 && state.members.list.len() > 1)
     }
 
     /// Records that were acknowledged as `site` are on two disks, one of which may be down by now.
