@@ -14,20 +14,24 @@ use std::time::Duration;
 use edge_log::{SledDisk, StoreConfig, TopicPartition};
 
 use super::Site;
-use crate::append::AppendRequest;
+use crate::append::{AckLevel, AppendRequest, Change};
+use crate::control::Control;
 use crate::error::{OpenError, Refused};
 use crate::ledger::LossCause;
 use crate::parcel::Parcel;
 use crate::spool::Spool;
-use crate::state::ApplyError;
+use crate::state::{ApplyError, Writer, Written};
 
 /// A site that takes nothing now is asked again after so long.
 const AGAIN: Duration = Duration::from_secs(1);
 
+/// A parcel has fewer requests than these bits count.
+const REQUEST_BITS: u32 = 20;
+
 impl Site {
     /// Hands in what the spool in a folder has and the log lacks. Returns how many records came.
     ///
-    /// Called again after a power cut it goes on; the last megabyte may come a second time then.
+    /// Called again after a power cut it goes on: the log counts the requests that came.
     /// Nothing else may use the folder.
     pub async fn take_spool(&self, dir: &Path, log: &StoreConfig) -> Result<u64, OpenError> {
         let (dir, config) = (dir.to_owned(), Spool::<SledDisk>::config(log));
@@ -36,6 +40,9 @@ impl Site {
             Ok::<_, OpenError>(Spool::open(disk, config)?)
         });
         let (mut spool, mut after, mut taken) = (opened.await?, 0, 0);
+        // Behind all that an earlier call left in this gateway's own spool.
+        let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
+        self.take_request(nothing).await?;
         loop {
             let read = smol::unblock(move || next_parcels(spool, after));
             let parcels;
@@ -55,11 +62,26 @@ impl Site {
     }
 
     async fn take_parcel(&self, parcel: Parcel) -> Result<u64, OpenError> {
+        if self.has_parcel(&parcel).await? {
+            return Ok(0);
+        }
+        // The table of writers has a row for each boot of that store, and knows its last request.
+        let device = format!("spool {} {}", parcel.store_id, parcel.number >> 40);
+        let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
+        let writer = Writer::Device(device.clone(), 0);
+        let next = self.ask(move |state| state.writers.get(&writer).map_or(0, Written::next));
+        let next = next.await.map_err(|refused| stopped(&refused))?;
         let mut taken = 0;
-        if !self.has_parcel(&parcel).await? {
-            for request in parcel.requests {
-                taken += self.take_request(request).await?;
-            }
+        for (number, mut request) in (first..).zip(parcel.requests).filter(|one| one.0 >= next) {
+            let entry = Control::Numbered {
+                device: device.clone(),
+                boot: 0,
+                from: 0,
+                to: number + 1,
+                partitions: Vec::new(),
+            };
+            request.changes.push(Change { item: None, entry });
+            taken += self.take_request(request).await?;
         }
         Ok(taken)
     }
@@ -111,15 +133,11 @@ impl Site {
     }
 }
 
-/// The parcels behind one, which is forgotten with all before it.
+/// The parcels behind one.
 fn next_parcels(
-    mut spool: Spool<SledDisk>,
+    spool: Spool<SledDisk>,
     after: u64,
 ) -> Result<(Spool<SledDisk>, Vec<Parcel>), OpenError> {
-    if after > 0 {
-        spool.forget(after);
-        while spool.maintain() {}
-    }
     let read = spool.read(after);
     let read = read.map_err(|error| OpenError::Storage(error.to_string()))?;
     let parcels = read.into_iter().map(Parcel::decode).collect();
@@ -130,4 +148,41 @@ fn next_parcels(
 
 fn stopped(refused: &Refused) -> OpenError {
     OpenError::Storage(refused.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_wire::Record;
+    use smol::block_on;
+
+    use super::*;
+    use crate::SiteConfig;
+
+    /// The second folder is the first one after a power cut, with one more parcel to go.
+    #[test]
+    fn an_old_spool_that_is_handed_in_again_doubles_nothing() {
+        let (folder, config) = (tempfile::tempdir().unwrap(), SiteConfig::default());
+        let (site, _) = Site::open(&folder.path().join("log"), config.clone()).unwrap();
+        let tp = block_on(site.ensure_topic("mqtt")).unwrap().partition(0);
+        let request = AppendRequest::records(vec![(tp, Record::default())], AckLevel::Disk);
+        let parcel = |number: u64| Parcel {
+            store_id: 9,
+            boot_id: 1,
+            boot_ms: 1,
+            number: (3 << 40) + number,
+            notes: Vec::new(),
+            requests: vec![request.clone(); 2],
+        };
+        for count in [2, 3] {
+            let dir = folder.path().join(count.to_string());
+            let small = Spool::<SledDisk>::config(&config.store);
+            let mut spool = Spool::open(SledDisk::open(&dir, &small).unwrap(), small).unwrap();
+            let parcels = (0..count).map(|number| parcel(number).encode());
+            spool.add(parcels.collect()).unwrap();
+            spool.close();
+            block_on(site.take_spool(&dir, &config.store)).unwrap();
+            assert_eq!(site.marks(tp).unwrap().committed_end, 2 * count as i64);
+        }
+        block_on(site.stop());
+    }
 }
