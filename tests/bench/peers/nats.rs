@@ -10,7 +10,7 @@ use crate::Options;
 use crate::network::{self, Network};
 use crate::process::{self, Server, Syncs};
 
-const MODULE: &str = "github.com/nats-io/nats-server/v2@latest";
+const MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
 /// Servers of a cluster, each with every message.
 const REPLICAS: u8 = 3;
 
@@ -78,7 +78,8 @@ fn start_one(
     })
 }
 
-fn install(options: &Options) -> io::Result<PathBuf> {
+/// The program, installed if it is missing.
+pub fn install(options: &Options) -> io::Result<PathBuf> {
     let bin = options.peers.join("bin");
     let program = bin.join("nats-server");
     if !program.exists() {

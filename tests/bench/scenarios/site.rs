@@ -33,6 +33,10 @@ const MESSAGE_BYTES: usize = 256;
 /// `site`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("site");
+    if !options.alone {
+        // The networks of the machines reach no registry.
+        nats::install(options)?;
+    }
     let mut rates = Vec::new();
     let (gateway, folder) = fresh(options, "site-alone", &Setup::default())?;
     publish(&mut table, "one gateway", &gateway, options)?;
