@@ -326,6 +326,11 @@ impl Clients {
         lock(&self.connected).contains_key(client_id)
     }
 
+    /// The number of a client's connection; a newer one has a higher one.
+    pub(crate) fn number_of(&self, client_id: &Bytes) -> Option<u64> {
+        lock(&self.connected).get(client_id).map(|one| one.number)
+    }
+
     /// Clients connected.
     pub(crate) fn len(&self) -> usize {
         lock(&self.connected).len()

@@ -136,6 +136,7 @@ async fn lose(hub: &Arc<Hub>, client_id: &Bytes, was_silent: bool) {
         let group = lock(&hub.sessions.groups).get(filter).cloned();
         return group.into_iter().for_each(|group| group.lose());
     }
+    let older = hub.clients.number_of(client_id);
     if was_silent {
         // A client that went on elsewhere is not to be thrown out there.
         smol::Timer::after(NOTED_WITHIN).await;
@@ -143,11 +144,9 @@ async fn lose(hub: &Arc<Hub>, client_id: &Bytes, was_silent: bool) {
     // A newer connection here may have said so already: then the log has that by now.
     let _ = hub.sessions.say(Vec::new()).await;
     let found = hub.sessions.whereabouts(client_id).await;
-    let (has, own) = (
-        found.as_ref().map(|found| found.gateway),
-        hub.site.store_id(),
-    );
-    if has == Some(own) {
+    let has = found.as_ref().map(|found| found.gateway);
+    // A connection that came meanwhile asks for the session itself.
+    if has == Some(hub.site.store_id()) || hub.clients.number_of(client_id) > older {
         return;
     }
     let is_nowhere = found.is_none_or(|found| found.is_away);

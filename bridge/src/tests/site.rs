@@ -301,12 +301,14 @@ fn one_client_id_at_two_gateways_ends_with_one_connection() {
         newer.publish("a", "here");
         plant.gateways.heal();
         ends.into_iter().for_each(|end| end.join().unwrap());
-        newer.publish("a", "still here");
         // An election may come between.
         newer
             .stream
             .set_read_timeout(Some(2 * gateways::PATIENCE))
             .unwrap();
+        // At QoS 2 the answer says that the log has all that this gateway said.
+        newer.throw(0x34, "a", "still here");
+        assert_eq!(newer.packet()[0], 0x50, "round {round}");
         older = Some(newer);
     }
 }
