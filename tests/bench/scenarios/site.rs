@@ -163,6 +163,8 @@ fn copy(table: &mut Table, options: &Options) -> io::Result<()> {
         bytes / MESSAGE_BYTES as u64,
     )?;
     let load = paced(first, 10, MODERATE, MESSAGE_BYTES, options.seconds);
+    // The disk still works on what was filled in.
+    std::thread::sleep(SETTLED);
     let before = load::run(load)?;
     let (meanwhile, took) = std::thread::scope(|scope| {
         let joining = scope.spawn(|| {
