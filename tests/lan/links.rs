@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use crate::faults::Fault;
+use crate::gateways::{AGREED, all_may_fail};
 use crate::plant::Plant;
 use crate::relay::Relay;
 use crate::support::lan::Lan;
-use crate::support::{proved, setting};
+use crate::support::{eventually, proved, setting};
 
 /// Strikes with every fault that a power cut is not.
 fn all_faults(count: u8) {
@@ -66,11 +67,37 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
     leader.ask(&["topic", "create", "far"]);
     assert!(begun.elapsed() >= 2 * delay, "they found a shorter way");
     plant.round(1000, |plant, load| {
-        load.wait_for_each(100, Duration::from_secs(60));
+        load.wait_for_each(100, AGREED);
         plant.strike(load, Fault::LeaderCut, Duration::from_secs(3));
     });
     proved(
         "site",
         &format!("50 ms between the gateways: {}", plant.finish()),
+    );
+}
+
+/// The link ends with parcels in it, and the leader stays the same: the next parcel follows a gap.
+#[test]
+fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
+    let mut plant = Plant::new(2, "");
+    let leader = plant.leader();
+    all_may_fail(plant.gateway(leader), 2);
+    plant.round(8, |plant, load| {
+        load.wait_for_each(1, AGREED);
+        plant.lan.cut(3 - leader, leader);
+        eventually("the link ends", AGREED, || {
+            let said = plant.gateway(3 - leader).said();
+            let mut since = said
+                .iter()
+                .rev()
+                .take_while(|line| !line.contains("linked to"));
+            since.any(|line| line.contains("has ended")).then_some(())
+        });
+        plant.lan.heal(3 - leader, leader);
+        plant.wait_until_whole();
+    });
+    proved(
+        "site",
+        &format!("a link ends with parcels in it: {}", plant.finish()),
     );
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::plant::{Plant, time_without_leader};
-use crate::support::proved;
+use crate::gateways::{AGREED, all_may_fail};
+use crate::plant::{Plant, members, time_without_leader};
+use crate::support::{eventually, proved};
 
 /// Cuts the power of the leader so many times. Gives how long each time nothing was acknowledged,
 /// and a line about the logs.
@@ -45,4 +46,39 @@ fn power_cuts_of_the_leader_lose_nothing() {
         let text = format!("{CUTS} power cuts of the leader of {count}: {found}; {pauses}");
         proved("site", &text);
     }
+}
+
+/// Its disk may not say yet that the other one's vote was committed.
+#[test]
+fn a_gateway_that_has_just_taken_the_other_back_does_not_start_as_if_it_were_alone() {
+    let mut plant = Plant::new(2, "");
+    for _ in 0..3 {
+        let leader = plant.leader();
+        let other = 3 - leader;
+        all_may_fail(plant.gateway(other), 2);
+        plant.cut_power(other);
+        let wait_for = |plant: &Plant, key: &str, is_so: bool| {
+            eventually(key, AGREED, || {
+                let all = members(plant.gateway(leader))
+                    .iter()
+                    .all(|one| one[key] == true);
+                (all == is_so).then_some(())
+            });
+        };
+        wait_for(&plant, "votes", false);
+        plant.start(other);
+        wait_for(&plant, "may_fail", true);
+        plant.cut_power(leader);
+        plant.lan.part(leader, other);
+        plant.start(leader);
+        plant.round(500, |plant, load| {
+            load.wait_for_each(150, AGREED);
+            plant.lan.join(leader, other);
+            plant.wait_until_whole();
+        });
+    }
+    proved(
+        "site",
+        &format!("power cuts as a pair is whole again: {}", plant.finish()),
+    );
 }
