@@ -8,6 +8,8 @@ mod support;
 
 #[path = "site/commands.rs"]
 mod commands;
+#[path = "site/damage.rs"]
+mod damage;
 #[path = "site/gateways.rs"]
 mod gateways;
 #[path = "site/joining.rs"]

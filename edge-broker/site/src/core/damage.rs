@@ -36,7 +36,7 @@ impl<T> SiteCore<T> {
     /// somebody removed a slice. What is still being rescued is waited for.
     pub(super) fn look_for_holes(&mut self, now: Now) {
         let rescuing = self.disk.usage.slices.iter().any(|slice| slice.rescuing);
-        if rescuing || !self.leads {
+        if rescuing || !self.is_up_to_date() {
             return;
         }
         let Some(ends) = self.disk.ends_at_start.take() else {
@@ -47,14 +47,45 @@ impl<T> SiteCore<T> {
             let text = self.words_of(&missing);
             self.lose(now, text, missing);
         }
+        self.disk.is_copy = false;
+    }
+
+    /// Whether the state knows all that was deleted on purpose before this start.
+    fn is_up_to_date(&self) -> bool {
+        let leader = self.leader();
+        let leader = leader.filter(|(_, term)| *term == self.state.applied_term);
+        let heard = leader.and_then(|(id, _)| self.heard(id));
+        self.leads || heard.is_some_and(|it| it.hello.applied_index <= self.state.applied_index)
+    }
+
+    /// Whether this store was taken into its site, and has never run there.
+    pub(super) fn is_newcomer(&self) -> bool {
+        let has_run = self.state.members.reached.contains_key(&self.store_id);
+        !has_run && self.state.learners().any(|id| id == self.store_id)
+    }
+
+    /// Asks for a copy of what the disk lost, once the site goes on without this gateway.
+    pub(super) fn ask_for_copy(&mut self) {
+        if !self.disk.wants_copy {
+            return;
+        }
+        if self.leads {
+            return self.hand_over(self.state.applied_index);
+        }
+        let (own, voters) = (self.store_id, self.newest_members().0);
+        let goes_on = |(id, _)| id != own && (voters.len() > 2 || self.may_go_on(id));
+        if !voters.contains(&own) || self.leader().is_some_and(goes_on) {
+            self.disk.wants_copy = false;
+            self.out.push_back(Output::Lacks(Lack::Place));
+        }
     }
 
     /// Takes what is lost into the ledger and raises the alarm.
     fn lose(&mut self, now: Now, mut text: String, lost: Vec<Span>) {
         let voters = self.newest_members().0;
-        if voters.iter().any(|id| *id != self.store_id) {
+        if voters.iter().any(|id| *id != self.store_id) && !self.disk.is_copy {
             text += "; the other gateways have them, and they are copied";
-            self.out.push_back(Output::Lacks(Lack::Place));
+            self.disk.wants_copy = true;
         } else if !lost.is_empty() {
             self.handle_note(now, Control::Lost { lost });
         }

@@ -216,8 +216,8 @@ impl<T> SiteCore<T> {
         if opened.recovery.read_only {
             self.note_read_only(now);
         }
-        // With others a follower may lack what a checkpoint stands for.
-        self.disk.ends_at_start = self.is_alone().then(|| holes::ends(&self.state));
+        self.disk.ends_at_start = Some(holes::ends(&self.state));
+        self.disk.is_copy = self.is_newcomer();
         self.check_level(now);
         if self.halted.is_some() {
             // No starts: a state that is not complete would call other topics' records dead.
