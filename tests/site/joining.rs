@@ -15,6 +15,7 @@ fn two_gateways_share_one_log() {
     reader.subscribe(&[("#", 1)]);
     let said = join(&second, &invite(&first, "gw1"), "gw2", &[]);
     assert!(said.ends_with("member of plant-north, 2 of 2\n"), "{said}");
+    assert_eq!(site_status(&second)["before_left"], 0);
     publish(&first, "3");
     publish(&second, "4");
     for gateway in [&first, &second] {
@@ -26,9 +27,6 @@ fn two_gateways_share_one_log() {
     assert_eq!(received, [b"3", b"4"]);
     let meaning = site_status(&second)["acknowledged"].clone();
     assert_eq!(meaning, "on the disks of two gateways");
-    eventually("the old log is gone", AGREED, || {
-        (site_status(&second)["before_left"] == 0).then_some(())
-    });
     proved(
         "site",
         "two gateways share one log; what each had before is there once",

@@ -53,6 +53,7 @@ pub async fn report(app: &App) -> Report {
         members: members::of(&site),
         joining: app.peering.joining(),
         before_left: app.peering.left(),
+        brings: app.peering.brings(),
         topics: topics(&site, &central, &rates),
         ledger: ledger(&site),
         ..Report::default()

@@ -80,7 +80,7 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::new(Exit::NO_GATEWAY, text)
             .fix("it goes on with its next start; see edge-broker site status"));
     }
-    let report = member_again(&gateway)?;
+    let report = brought(&gateway, member_again(&gateway)?)?;
     match json {
         true => print_json(&Site::of(&report)),
         false => print(&member_of(&report)),
@@ -204,6 +204,22 @@ fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
         }
         std::thread::sleep(LOOK);
     }
+}
+
+/// Waits until the site's log has the messages of before, too.
+fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
+    let mut told = Instant::now();
+    while report.brings {
+        if told.elapsed().as_secs() >= 5 {
+            told = Instant::now();
+            let left = show_count(report.before_left);
+            // A closed stderr leaves nobody to tell.
+            let _ = writeln!(std::io::stderr(), "{left} messages of before are left");
+        }
+        std::thread::sleep(LOOK);
+        report = gateway.get(path::STATUS)?;
+    }
+    Ok(report)
 }
 
 fn member_of(report: &Report) -> String {

@@ -7,6 +7,9 @@
 //! far it is. After a power cut the newest ones are sent again, and the site knows them by the
 //! numbers that they bring, as it knows those of devices.
 //!
+//! The gateway votes and serves its devices meanwhile: hours of messages must not keep them
+//! waiting. So their new messages may stand before their old ones.
+//!
 //! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
 //! since a door must not open a second time. In a compacted topic the site's message of a key wins.
 //!
@@ -110,6 +113,7 @@ impl Peering {
                 failure.message
             );
         }
+        self.brings.store(false, Ordering::Relaxed);
     }
 
     async fn try_bring(&self, before: &Path) -> Result<(), Failure> {

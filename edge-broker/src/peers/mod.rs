@@ -26,7 +26,7 @@ mod words;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -69,6 +69,7 @@ pub struct Peering {
     fault: Mutex<Option<String>>,
     /// Messages of before it joined that the site does not have yet.
     left: AtomicU64,
+    brings: AtomicBool,
     /// The copy of a site's log that is under way.
     copied: Shown,
     restart: (Sender<()>, Receiver<()>),
@@ -92,22 +93,30 @@ impl Peering {
             changes: Semaphore::new(1),
             fault: Mutex::default(),
             left: AtomicU64::default(),
+            brings: swap::before(&config.storage.dir).exists().into(),
             copied: Shown::default(),
             restart: bounded(1),
             tasks: Mutex::default(),
         });
-        let lanes = peering.lanes.clone();
-        site.speak_by(move |to, message| lanes.speak(to, &message));
-        let followed = peering.clone();
-        let follow = site.spawn("links of the site", async move { followed.follow().await });
-        let brought = peering.clone();
-        let bring = smol::spawn(async move { brought.bring().await });
-        let behind = peering.clone();
-        let catch_up = smol::spawn(async move { behind.catch_up().await });
-        let moving = peering.clone();
-        let tell = smol::spawn(async move { moving.tell_moves().await });
-        peering.tasks().extend([follow, bring, catch_up, tell]);
+        peering.spawn_tasks();
         peering
+    }
+
+    fn spawn_tasks(self: &Arc<Self>) {
+        let lanes = self.lanes.clone();
+        self.site
+            .speak_by(move |to, message| lanes.speak(to, &message));
+        let followed = self.clone();
+        let follow = self
+            .site
+            .spawn("links of the site", async move { followed.follow().await });
+        let brought = self.clone();
+        let bring = smol::spawn(async move { brought.bring().await });
+        let behind = self.clone();
+        let catch_up = smol::spawn(async move { behind.catch_up().await });
+        let moving = self.clone();
+        let tell = smol::spawn(async move { moving.tell_moves().await });
+        self.tasks().extend([follow, bring, catch_up, tell]);
     }
 
     /// Carries messages at QoS 0 between clients of this gateway and those of others.
@@ -140,6 +149,11 @@ impl Peering {
     /// Messages of before it joined that are still on their way into the site's log.
     pub fn left(&self) -> u64 {
         self.left.load(Ordering::Relaxed)
+    }
+
+    /// Whether its log of before is still being handed in.
+    pub fn brings(&self) -> bool {
+        self.brings.load(Ordering::Relaxed)
     }
 
     /// The site that it is about to join.

@@ -94,6 +94,7 @@ fn in_trouble() -> Report {
         }],
         joining: Some(Joining::default()),
         before_left: 1,
+        brings: true,
         letters: Some(Letters {
             unseen: 20,
             since_ms: NOW_MS - 86_400_000,
@@ -308,7 +309,7 @@ fn shape(prefix: &str, value: &Value, out: &mut Vec<String>) {
 
 const SHAPE: &str = "\
 alarms[].about alarms[].code alarms[].fix alarms[].message alarms[].since_ms alarms[].tries \
-before_left clock.synced clock.trusted
+before_left brings clock.synced clock.trusted
     device_door.connected device_door.damaged device_door.received device_door.refused
     device_door.repeats \
 devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.id_conflicts devices.in_per_s \
