@@ -1,6 +1,7 @@
 //! Old records that the disk of one gateway loses come back from the other one.
 
 use std::fs;
+use std::path::PathBuf;
 
 use crate::gateways::{AGREED, Network, both_vote, invite, join, sees_lead};
 use crate::support::gateway::Gateway;
@@ -23,17 +24,21 @@ fn filled(network: &Network) -> [Gateway; 2] {
     [first, second]
 }
 
-/// Removes old slices, as a check of the filesystem may.
-fn lose_slices(network: &Network, number: u8) {
+fn old_slices(network: &Network, number: u8) -> Vec<PathBuf> {
     let folder = network.data(number).join("slices");
     let slices = fs::read_dir(folder)
         .unwrap()
         .map(|slice| slice.unwrap().path());
     let mut slices: Vec<_> = slices.collect();
     slices.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
-    slices[2..5]
-        .iter()
-        .for_each(|slice| fs::remove_dir_all(slice).unwrap());
+    slices[2..5].to_vec()
+}
+
+/// Removes old slices, as a check of the filesystem may.
+fn lose_slices(network: &Network, number: u8) {
+    for slice in old_slices(network, number) {
+        fs::remove_dir_all(slice).unwrap();
+    }
 }
 
 /// Records that can be read; none while the gateway starts again.
@@ -67,6 +72,22 @@ fn records_that_one_disk_lost_come_back_whoever_leads() {
         "site",
         "records that a disk lost come back from the other gateway",
     );
+}
+
+#[test]
+fn a_leader_that_finds_damage_while_it_runs_copies_the_log() {
+    let network = Network::new();
+    let [first, second] = filled(&network);
+    // Only the file: a folder that is gone looks like a disk that is not mounted.
+    fs::remove_file(old_slices(&network, 1)[0].join("db")).unwrap();
+    eventually("a reader meets it", AGREED, || {
+        (count(&first) < MESSAGES).then_some(())
+    });
+    sees_lead(&second, "gw2");
+    eventually("all is back", AGREED, || {
+        (count(&first) == MESSAGES).then_some(())
+    });
+    assert_eq!(second.status()["ledger"]["lost"], 0);
 }
 
 #[test]
