@@ -19,6 +19,9 @@ use super::shim::Shim;
 /// How long a start may take before a test gives up.
 const START_MAX: Duration = Duration::from_secs(30);
 
+/// Lines of each gateway that a failed test shows.
+const LAST_WORDS: usize = 20;
+
 /// How a gateway is to be started.
 pub struct Setup {
     dir: PathBuf,
@@ -417,6 +420,10 @@ impl Drop for Gateway {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if let (true, Ok(said)) = (std::thread::panicking(), self.said.lock()) {
+            let last = said[said.len().saturating_sub(LAST_WORDS)..].join("\n");
+            println!("last words of {}:\n{last}", self.dir.display());
+        }
     }
 }
 
