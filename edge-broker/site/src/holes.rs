@@ -110,19 +110,21 @@ pub fn missing(
     }
     let mut missing = Vec::new();
     for (&tp, &end) in ends {
-        let Some(marks) = state.partition(tp) else {
-            continue;
-        };
-        if state.holes.compacted.contains(&tp.topic) {
-            continue;
+        for (from, to) in uncovered(0, end, held.remove(&tp).unwrap_or_default()) {
+            missing.extend(expected(state, (tp, from, to)));
         }
-        let held = held.remove(&tp).unwrap_or_default();
-        let known = marks.gaps.iter().copied();
-        let covered = held.into_iter().chain(known).collect();
-        let uncovered = uncovered(marks.start, end.min(marks.end), covered);
-        missing.extend(uncovered.into_iter().map(|(from, to)| (tp, from, to)));
     }
     missing
+}
+
+/// Those of these offsets that should have a record, by all that the state knows.
+pub fn expected(state: &State, (tp, from, to): Span) -> Vec<Span> {
+    let marks = state.partition(tp);
+    let Some(marks) = marks.filter(|_| !state.holes.compacted.contains(&tp.topic)) else {
+        return Vec::new();
+    };
+    let parts = uncovered(from.max(marks.start), to.min(marks.end), marks.gaps.clone());
+    parts.into_iter().map(|(from, to)| (tp, from, to)).collect()
 }
 
 /// Parts of `start..end` that no range covers.

@@ -10,9 +10,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use edge_log::{Checkpoint, Entry, EntryKind, TopicPartition};
+use edge_log::{Checkpoint, Entry, EntryKind, Frame, Item, TopicPartition};
+use kafka_wire::RecordBatch;
 
 use super::{Copied, CopyAnswer, CopyError, CopyRequest};
+use crate::holes::{self, Span};
 use crate::state::State;
 
 /// The site may take a gateway in while it copies already; after so many answers it will not.
@@ -27,6 +29,8 @@ pub enum Todo {
     Free(BTreeMap<TopicPartition, i64>),
     /// Take these into the store.
     Store(Vec<Entry>),
+    /// Close the slice: the source lacks records here. A start finds holes between slices only.
+    Close,
     /// Everything up to this checkpoint is in the store. Save it, and start again.
     Save(Checkpoint),
 }
@@ -46,6 +50,10 @@ pub struct Copier {
     copied: Copied,
     left_bytes: u64,
     stranger: u32,
+    /// The site's state of this round.
+    state: Box<State>,
+    /// The next offset of each partition that came since the last hole.
+    ends: BTreeMap<TopicPartition, i64>,
 }
 
 enum Phase {
@@ -70,6 +78,8 @@ impl Copier {
             copied: Copied::default(),
             left_bytes: 0,
             stranger: 0,
+            state: Box::default(),
+            ends: BTreeMap::new(),
         }
     }
 
@@ -168,6 +178,7 @@ impl Copier {
             return Ok(false);
         }
         self.todo.push_back(Todo::Free(state.starts()));
+        *self.state = state;
         match self.next_index > checkpoint.index {
             true => self.save(checkpoint),
             false => self.phase = Phase::Frames(checkpoint),
@@ -195,9 +206,7 @@ impl Copier {
             .collect();
         self.copied.bytes += entries.iter().map(|e| e.data.len() as u64).sum::<u64>();
         self.mark_ends(&mut entries, first, next, &checkpoint);
-        if !entries.is_empty() {
-            self.todo.push_back(Todo::Store(entries));
-        }
+        entries.into_iter().for_each(|entry| self.store(entry));
         (self.next_index, self.left_bytes) = (next, bytes_left);
         if next <= last {
             self.phase = Phase::Frames(checkpoint);
@@ -205,6 +214,23 @@ impl Copier {
             self.save(checkpoint);
         }
         true
+    }
+
+    fn store(&mut self, entry: Entry) {
+        let batches = batches_of(&entry);
+        let mut follows_hole = false;
+        for &(tp, from, to) in &batches {
+            let end = self.ends.insert(tp, to).unwrap_or(from);
+            follows_hole |= end < from && !holes::expected(&self.state, (tp, end, from)).is_empty();
+        }
+        if follows_hole {
+            self.ends = batches.iter().map(|&(tp, _, to)| (tp, to)).collect();
+            self.todo.push_back(Todo::Close);
+        }
+        match self.todo.back_mut() {
+            Some(Todo::Store(entries)) => entries.push(entry),
+            _ => self.todo.push_back(Todo::Store(vec![entry])),
+        }
     }
 
     fn save(&mut self, checkpoint: Checkpoint) {
@@ -233,6 +259,23 @@ impl Copier {
             entries.push(empty(checkpoint.index, checkpoint.term));
         }
     }
+}
+
+/// The offsets of each batch of an entry.
+fn batches_of(entry: &Entry) -> Vec<Span> {
+    let span = |item| match item {
+        Item::Batch { partition, batch } => {
+            let batch = RecordBatch::parse_stored(batch).ok()?;
+            Some((partition, batch.base_offset(), batch.next_offset()))
+        }
+        Item::Control(_) => None,
+    };
+    let frame = Frame::decode(entry.data.clone());
+    frame
+        .iter()
+        .flat_map(Frame::items)
+        .filter_map(span)
+        .collect()
 }
 
 fn entry((index, term, data): (u64, u64, Bytes)) -> Entry {

@@ -131,6 +131,7 @@ async fn fill(
             Todo::Store(entries) => {
                 import = with(import, move |import| import.add(entries)).await?;
             }
+            Todo::Close => import = with(import, |import| import.close()).await?,
             Todo::Save(checkpoint) => {
                 with(import, |import| import.close()).await?;
                 return Ok((checkpoint, copier.copied()));

@@ -312,6 +312,7 @@ impl Growing {
                 Ok(())
             }
             Todo::Store(entries) => copy.import.add(entries),
+            Todo::Close => panic!("no disk loses old records here"),
             Todo::Save(checkpoint) => {
                 if copy.import.close().is_ok() && self.save(number, copy.store, &checkpoint) {
                     self.copied[number] += 1;

@@ -41,7 +41,7 @@ fn poll(copier: &mut Copier) -> (Vec<u64>, Option<u64>, Option<CopyRequest>) {
     loop {
         match copier.poll() {
             Todo::Ask(request) => return (stored, saved, Some(request)),
-            Todo::Free(_) => {}
+            Todo::Free(_) | Todo::Close => {}
             Todo::Store(entries) => stored.extend(entries.iter().map(|entry| entry.index)),
             Todo::Save(checkpoint) => {
                 saved = Some(checkpoint.index);
