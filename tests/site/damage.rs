@@ -1,73 +1,37 @@
-//! Old records that the disk of one gateway loses come back from the other one.
+//! Old records that the disk of a gateway loses come back from the others.
 
 use std::fs;
-use std::path::PathBuf;
 
-use crate::gateways::{AGREED, Network, both_vote, invite, join, sees_lead};
+use crate::gateways::{
+    AGREED, Network, PICTURES, SMALL, both_vote, count, has_all_pictures, sees_lead,
+};
 use crate::support::gateway::Gateway;
-use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello};
 use crate::support::{eventually, proved};
 
-const SMALL: &str = "[storage]\nslice_bytes = \"1MiB\"\nraft_window_bytes = \"16MiB\"\n";
-const MESSAGES: usize = 48;
-
-/// A pair with more than raft keeps.
-fn filled(network: &Network) -> [Gateway; 2] {
-    let (first, second) = (network.start(1, SMALL), network.start(2, SMALL));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
-    let mut camera = Client::connect(first.mqtt(), &Hello::v3("camera"));
-    let picture = value(0, 0, 500_000);
-    for _ in 0..MESSAGES {
-        camera.publish_acked("pictures", picture.as_bytes());
-    }
-    [first, second]
-}
-
-fn old_slices(network: &Network, number: u8) -> Vec<PathBuf> {
-    let folder = network.data(number).join("slices");
-    let slices = fs::read_dir(folder)
-        .unwrap()
-        .map(|slice| slice.unwrap().path());
-    let mut slices: Vec<_> = slices.collect();
-    slices.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
-    slices[2..5].to_vec()
-}
-
-/// Removes old slices, as a check of the filesystem may.
-fn lose_slices(network: &Network, number: u8) {
-    for slice in old_slices(network, number) {
-        fs::remove_dir_all(slice).unwrap();
-    }
-}
-
-/// Records that can be read; none while the gateway starts again.
-fn count(gateway: &Gateway) -> usize {
-    let out = gateway.run(&["tail", "mqtt", "--from-beginning", "-e", "--format", "x"]);
-    out.stdout.iter().filter(|byte| **byte == b'x').count()
+/// Records in the ledger; none while the gateway starts again.
+fn lost(gateway: &Gateway) -> Option<usize> {
+    let status = gateway.run(&["status", "--json"]).stdout;
+    let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
+    status["ledger"]["lost"].as_u64().map(|lost| lost as usize)
 }
 
 /// Only a gateway without others looked for holes: this one said OK, and its readers missed them.
 #[test]
 fn records_that_one_disk_lost_come_back_whoever_leads() {
     let network = Network::new();
-    let [first, second] = filled(&network);
+    let [first, second] = network.filled(SMALL);
     second.stop();
-    lose_slices(&network, 2);
+    network.lose_slices(2, 2..5);
     let second = network.start(2, SMALL);
-    eventually("all at the follower", AGREED, || {
-        (count(&second) == MESSAGES).then_some(())
-    });
+    has_all_pictures(&second);
     both_vote(&second);
     sees_lead(&second, "gw1");
     first.stop();
-    lose_slices(&network, 1);
+    network.lose_slices(1, 2..5);
     let first = network.start(1, SMALL);
     sees_lead(&second, "gw2");
-    eventually("all at the leader", AGREED, || {
-        (count(&first) == MESSAGES).then_some(())
-    });
-    assert_eq!(second.status()["ledger"]["lost"], 0);
+    has_all_pictures(&first);
+    assert_eq!(lost(&second), Some(0));
     proved(
         "site",
         "records that a disk lost come back from the other gateway",
@@ -77,30 +41,59 @@ fn records_that_one_disk_lost_come_back_whoever_leads() {
 #[test]
 fn a_leader_that_finds_damage_while_it_runs_copies_the_log() {
     let network = Network::new();
-    let [first, second] = filled(&network);
+    let [first, second] = network.filled(SMALL);
     // Only the file: a folder that is gone looks like a disk that is not mounted.
-    fs::remove_file(old_slices(&network, 1)[0].join("db")).unwrap();
+    fs::remove_file(network.slices(1)[2].join("db")).unwrap();
     eventually("a reader meets it", AGREED, || {
-        (count(&first) < MESSAGES).then_some(())
+        (count(&first) < PICTURES).then_some(())
     });
     sees_lead(&second, "gw2");
-    eventually("all is back", AGREED, || {
-        (count(&first) == MESSAGES).then_some(())
-    });
-    assert_eq!(second.status()["ledger"]["lost"], 0);
+    has_all_pictures(&first);
+    assert_eq!(lost(&second), Some(0));
 }
 
+/// One of them took the other's log with its hole, and threw its own away.
+#[test]
+fn two_disks_that_lost_different_records_mend_each_other() {
+    let network = Network::new();
+    for gateway in network.filled::<2>(SMALL) {
+        gateway.stop();
+    }
+    network.lose_slices(1, 1..2);
+    network.lose_slices(2, 4..5);
+    let both = [1, 2].map(|number| network.start(number, SMALL));
+    both.iter().for_each(has_all_pictures);
+    assert_eq!(both.each_ref().map(lost), [Some(0); 2]);
+    proved("site", "two damaged disks mend each other: lost 0");
+}
+
+/// Two of them left at once to copy, and the third could take nobody in.
+#[test]
+fn three_damaged_gateways_copy_in_turn() {
+    let network = Network::new();
+    for gateway in network.filled::<3>(SMALL) {
+        gateway.stop();
+    }
+    network.lose_slices(1, 1..2);
+    network.lose_slices(2, 3..4);
+    network.lose_slices(3, 5..6);
+    let all = [1, 2, 3].map(|number| network.start(number, SMALL));
+    all.iter().for_each(has_all_pictures);
+    assert_eq!(all.each_ref().map(lost), [Some(0); 3]);
+}
+
+/// Slices of the copy are larger here: a hole within one of them was not seen.
 #[test]
 fn records_that_both_disks_lost_are_counted() {
     let network = Network::new();
-    for (number, gateway) in (1..).zip(filled(&network)) {
+    for (number, gateway) in (1..).zip(network.filled::<2>(SMALL)) {
         gateway.stop();
-        lose_slices(&network, number);
+        network.lose_slices(number, 2..5);
     }
-    let both = [1, 2].map(|number| network.start(number, SMALL));
-    eventually("the ledger has them", 2 * AGREED, || {
-        let status = both[0].run(&["status", "--json"]).stdout;
-        let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
-        (status["ledger"]["lost"].as_u64()? > 0).then_some(())
-    });
+    for gateway in &[1, 2].map(|number| network.start(number, "")) {
+        eventually("the ledger has just those", AGREED, || {
+            let lost = lost(gateway).filter(|lost| *lost > 0)?;
+            (lost + count(gateway) == PICTURES).then_some(())
+        });
+    }
 }

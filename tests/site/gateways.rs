@@ -3,7 +3,9 @@
 //! Every test has a network of its own: three random numbers behind 127 are one, so the usual ports
 //! are free there.
 
+use std::fs;
 use std::io::{BufRead, BufReader};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -11,11 +13,16 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::gateway::{Gateway, Setup, program};
+use crate::support::load::value;
 use crate::support::mqtt::{Client, Hello};
 use crate::support::{eventually, scratch};
 
 /// How long a site may take to agree on something.
 pub const AGREED: Duration = Duration::from_secs(60);
+
+/// Settings with which a log has many slices soon.
+pub const SMALL: &str = "[storage]\nslice_bytes = \"1MiB\"\nraft_window_bytes = \"16MiB\"\n";
+pub const PICTURES: usize = 48;
 
 /// Addresses and folders of one site.
 pub struct Network {
@@ -55,6 +62,36 @@ impl Network {
     /// The data folder of a gateway.
     pub fn data(&self, number: u8) -> PathBuf {
         self.folder.path().join(format!("gw{number}"))
+    }
+
+    /// The folders of a gateway's slices, oldest first.
+    pub fn slices(&self, number: u8) -> Vec<PathBuf> {
+        let slices = fs::read_dir(self.data(number).join("slices")).unwrap();
+        let mut slices: Vec<_> = slices.map(|slice| slice.unwrap().path()).collect();
+        slices.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
+        slices
+    }
+
+    /// Removes slices, as a check of the filesystem may.
+    pub fn lose_slices(&self, number: u8, places: Range<usize>) {
+        for slice in &self.slices(number)[places] {
+            fs::remove_dir_all(slice).unwrap();
+        }
+    }
+
+    /// Gateways of a site with [`PICTURES`] messages: more than raft keeps with [`SMALL`].
+    pub fn filled<const N: usize>(&self, settings: &str) -> [Gateway; N] {
+        let all: [Gateway; N] = std::array::from_fn(|at| self.start(at as u8 + 1, settings));
+        for (number, other) in (2..).zip(&all[1..]) {
+            join(other, &invite(&all[0], "gw1"), &format!("gw{number}"), &[]);
+        }
+        let mut camera = Client::connect(all[0].mqtt(), &Hello::v3("camera"));
+        let picture = value(0, 0, 500_000);
+        for _ in 0..PICTURES {
+            camera.publish_acked("pictures", picture.as_bytes());
+        }
+        all.iter().for_each(has_all_pictures);
+        all
     }
 
     pub fn referee(&self) -> Referee {
@@ -115,6 +152,21 @@ pub fn has(gateway: &Gateway, payloads: &[&str]) {
         let mut found: Vec<String> = found.map(|one| one.value).collect();
         found.sort();
         (found == expected).then_some(())
+    });
+}
+
+/// Records that can be read; none while the gateway starts again.
+pub fn count(gateway: &Gateway) -> usize {
+    let out = gateway.run(&["tail", "mqtt", "--from-beginning", "-e", "--format", "x"]);
+    out.stdout.iter().filter(|byte| **byte == b'x').count()
+}
+
+/// Waits until this gateway has all that its site was filled with.
+pub fn has_all_pictures(gateway: &Gateway) {
+    eventually("all pictures", AGREED, || {
+        // Each look reads them all.
+        std::thread::sleep(Duration::from_millis(300));
+        (count(gateway) == PICTURES).then_some(())
     });
 }
 

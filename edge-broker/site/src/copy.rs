@@ -15,6 +15,7 @@
 mod copier;
 mod error;
 mod filling;
+mod mending;
 mod serving;
 
 use bytes::Bytes;

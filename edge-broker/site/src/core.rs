@@ -199,7 +199,7 @@ impl<T> SiteCore<T> {
         self.look_at_spool(now);
         self.ask_leader(now);
         self.look_for_gap(now);
-        self.ask_for_copy();
+        self.ask_for_copy(now);
         self.keep_for_copies(now);
         self.say_hello(now);
         self.promote(now);

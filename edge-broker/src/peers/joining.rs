@@ -31,7 +31,7 @@ use crate::admin::api::{JoinSite, JoinStep};
 use crate::admin::report::Joining;
 use crate::failure::{Exit, Failure};
 use edge_site::Members;
-use edge_site::copy::{copy_into, new_store};
+use edge_site::copy::{CopyRequest, copy_into, new_store};
 
 /// A member asks the others before it answers.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
@@ -46,6 +46,8 @@ pub struct Plan {
     store_id: u64,
     welcome: Welcome,
     forget: bool,
+    /// Frames of the old store up to this index go into the copy; 0 = none.
+    own_index: u64,
 }
 
 impl Plan {
@@ -110,7 +112,8 @@ impl Peering {
     }
 
     /// Joins its own site anew, with an empty store. What only the old one has is handed in later.
-    pub(super) async fn join_anew(self: &Arc<Self>) -> Result<(), Failure> {
+    /// Its frames up to `own_index` are known to be the site's.
+    pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
         let Some(_alone) = self.changes.try_acquire() else {
             return Err(Failure::new(Exit::REFUSED, "it is about to join already"));
         };
@@ -119,7 +122,8 @@ impl Peering {
         self.hang_up().await;
         let order = JoinSite::default();
         let (told, _) = smol::channel::bounded(1);
-        let joined = self.join_by(Way::Member(&members), &order, &told).await;
+        let way = Way::Member(&members, own_index);
+        let joined = self.join_by(way, &order, &told).await;
         if joined.is_err() {
             // So that people see the others in the status, and the others this one.
             self.link(&members).await?;
@@ -155,6 +159,7 @@ impl Peering {
             store_id,
             welcome,
             forget: order.forget,
+            own_index: way.own_index(),
         };
         let (data, written) = (self.data.clone(), plan.clone());
         let written = smol::unblock(move || written.write(&data)).await;
@@ -258,12 +263,16 @@ impl Peering {
     }
 
     /// Copies on a thread of its own, since writing takes its time.
-    async fn copy_by(&self, courier: Courier, site: &str, told: &Told) -> Result<(), Failure> {
+    async fn copy_by(&self, courier: Courier, plan: &Plan, told: &Told) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
-        let progress = self.progress(site, told);
+        let progress = self.progress(&plan.welcome.site_name, told);
+        let (old, own_index) = (self.site.clone(), plan.own_index);
         let copied = smol::unblock(move || {
             smol::block_on(async {
-                let ask = async |request| courier.ask(request).await;
+                let ask = async |request: CopyRequest| {
+                    let answer = courier.ask(request.clone()).await?;
+                    Some(old.add_own_frames(&request, answer, own_index).await)
+                };
                 copy_into(&dir, &config, ask, progress).await
             })
         });
@@ -304,7 +313,7 @@ impl Peering {
         let (listening, linked) = (copies.clone(), links.clone());
         let _listening = smol::spawn(async move { listening.run(None, &linked).await });
         let courier = Courier::new(links.clone(), copies, self.config.copy_mbit_max);
-        let copied = self.copy_by(courier, &welcome.site_name, told).await;
+        let copied = self.copy_by(courier, plan, told).await;
         links.close().await;
         self.copied.set(None);
         copied?;
@@ -339,8 +348,8 @@ impl Peering {
 enum Way<'a> {
     /// Somebody invited it.
     Token(&'a Token),
-    /// It is known by its key: a member of this site.
-    Member(&'a Members),
+    /// It is known by its key: a member of this site, with the site's frames up to an index.
+    Member(&'a Members, u64),
 }
 
 impl Way<'_> {
@@ -352,7 +361,7 @@ impl Way<'_> {
                 .iter()
                 .map(|at| (at.clone(), None))
                 .collect(),
-            Way::Member(members) => {
+            Way::Member(members, _) => {
                 let others = members.list.values().filter(|one| one.key != own.0);
                 let doors = others.flat_map(|one| {
                     let addresses = one.addresses.iter();
@@ -366,7 +375,14 @@ impl Way<'_> {
     fn secret(&self) -> Option<&Secret> {
         match self {
             Way::Token(token) => Some(&token.secret),
-            Way::Member(_) => None,
+            Way::Member(..) => None,
+        }
+    }
+
+    fn own_index(self) -> u64 {
+        match self {
+            Way::Token(_) => 0,
+            Way::Member(_, own_index) => own_index,
         }
     }
 }

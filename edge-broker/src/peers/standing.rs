@@ -4,7 +4,7 @@
 //! ```text
 //! away for too long                          copy the difference ─▶ restart
 //! an older image of the disk, or overruled   join anew: a new store, a copy of all ─▶ restart
-//! the disk lost something                    the same: the store goes on under another id
+//! the disk lost something                    the same; old records that only it has stay
 //! ```
 
 use std::sync::Arc;
@@ -74,13 +74,15 @@ impl Peering {
     /// Gets from the others what raft cannot bring, whenever something is missing.
     pub(super) async fn catch_up(self: Arc<Self>) {
         let mut pause = COPY_RETRY;
+        let said = |failure: Failure| failure.message;
         loop {
             let lack = match self.is_unknown().await {
                 true => Lack::Place,
                 false => self.site.lacks().await,
             };
             let caught_up = match lack {
-                Lack::Place => self.join_anew().await.map_err(|failure| failure.message),
+                Lack::Place => self.join_anew(0).await.map_err(said),
+                Lack::Records { own_index } => self.join_anew(own_index).await.map_err(said),
                 _ => self.copy_missing().await,
             };
             match caught_up {

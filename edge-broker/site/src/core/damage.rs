@@ -1,10 +1,11 @@
 //! Records that the disk lost: found at a start or by upkeep, told by an alarm and the ledger.
 //!
-//! In a site the other gateways have them. Then nothing is lost, and this one copies the log anew.
+//! In a site the other gateways may have them, so this one copies the log anew. Several do it in
+//! turn, the leader last. Only records that the copy lacks as well go into the ledger.
 
 use edge_log::{LostRange, Maintained, Recovery, TopicPartition};
 
-use super::{Lack, Output, SiteCore};
+use super::{AWAY_MS, Lack, Output, SiteCore};
 use crate::append::Now;
 use crate::control::Control;
 use crate::holes::{self, Span};
@@ -14,6 +15,19 @@ const QUARANTINED_FIX: &str = "see what was lost in status; copy quarantine/ awa
 
 /// So many ranges stand in an alarm; the ledger has them all.
 const SPANS_SHOWN: usize = 4;
+
+/// A leader waits so long for a gateway that has its lost records. Then they count as lost: newer
+/// ones wait behind them for central.
+const PATIENCE_MS: u64 = 3_600_000;
+
+/// Records that this disk lost, and that other gateways may have.
+pub(super) struct Damage {
+    since_ms: u64,
+    /// Those that are not in the ledger.
+    uncounted: Vec<Span>,
+    /// The shell was told to copy.
+    has_asked: bool,
+}
 
 impl<T> SiteCore<T> {
     /// Stands while damaged files are aside, and until the next start after a loss.
@@ -64,28 +78,76 @@ impl<T> SiteCore<T> {
         !has_run && self.state.learners().any(|id| id == self.store_id)
     }
 
-    /// Asks for a copy of what the disk lost, once the site goes on without this gateway.
-    pub(super) fn ask_for_copy(&mut self) {
-        if !self.disk.wants_copy {
+    /// Whether this disk was looked at, and lacks nothing that the ledger does not name.
+    pub(super) fn is_whole(&self) -> bool {
+        self.disk.ends_at_start.is_none() && self.disk.damage.is_none()
+    }
+
+    /// Asks for a copy of what the disk lost, while the site goes on without this gateway.
+    pub(super) fn ask_for_copy(&mut self, now: Now) {
+        let is_running = self.halted.is_none();
+        let Some(mut damage) = self.disk.damage.take_if(|_| is_running) else {
             return;
+        };
+        let asks = !self.leads && self.is_up_to_date() && self.can_be_spared();
+        if std::mem::replace(&mut damage.has_asked, asks) != asks {
+            let own_index = self.state.applied_index.min(self.durable_index);
+            let lack = asks.then_some(Lack::Records { own_index });
+            self.out.push_back(Output::Lacks(lack.unwrap_or_default()));
         }
         if self.leads {
-            return self.hand_over(self.state.applied_index);
+            self.make_way(now, &mut damage);
         }
-        let (own, voters) = (self.store_id, self.newest_members().0);
-        let goes_on = |(id, _)| id != own && (voters.len() > 2 || self.may_go_on(id));
-        if !voters.contains(&own) || self.leader().is_some_and(goes_on) {
-            self.disk.wants_copy = false;
-            self.out.push_back(Output::Lacks(Lack::Place));
+        self.disk.damage = (!self.leads || self.has_peers()).then_some(damage);
+    }
+
+    /// Gives the lead to a gateway with a whole disk. If none comes, the records are lost.
+    fn make_way(&mut self, now: Now, damage: &mut Damage) {
+        let whole = self.voters_in_sight().filter(|(_, is_whole)| *is_whole);
+        let whole: Vec<u64> = whole.map(|(id, _)| id).collect();
+        self.hand_over_to(self.state.applied_index, |id| whole.contains(&id));
+        let gives_up = !self.has_peers() || now.mono_ms >= damage.since_ms + PATIENCE_MS;
+        if gives_up && whole.is_empty() && !damage.uncounted.is_empty() {
+            let lost = std::mem::take(&mut damage.uncounted);
+            self.handle_note(now, Control::Lost { lost });
         }
     }
 
-    /// Takes what is lost into the ledger and raises the alarm.
+    /// Whether the site goes on without this follower. Damaged ones with a lower id leave first.
+    fn can_be_spared(&self) -> bool {
+        let (own, voters) = (self.store_id, self.newest_members().0);
+        let Some((leader, _)) = self.leader().filter(|(id, _)| *id != own) else {
+            return false;
+        };
+        let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own;
+        match voters.len() {
+            _ if !voters.contains(&own) => true,
+            2 => self.may_go_on(leader),
+            count => 2 * self.voters_in_sight().filter(stays).count() > count,
+        }
+    }
+
+    /// The other voters that run, each with whether its disk is whole.
+    fn voters_in_sight(&self) -> impl Iterator<Item = (u64, bool)> {
+        self.newest_members().0.into_iter().filter_map(|id| {
+            let hello = &self.heard(id)?.hello;
+            (self.silent_ms(id) < AWAY_MS && !hello.is_stuck).then_some((id, hello.is_whole))
+        })
+    }
+
+    /// Raises the alarm. Records that no other gateway can have go into the ledger.
     fn lose(&mut self, now: Now, mut text: String, lost: Vec<Span>) {
-        let voters = self.newest_members().0;
-        if voters.iter().any(|id| *id != self.store_id) && !self.disk.is_copy {
-            text += "; the other gateways have them, and they are copied";
-            self.disk.wants_copy = true;
+        let (voters, learners) = self.newest_members();
+        let mut members = voters.iter().chain(&learners);
+        if members.any(|id| *id != self.store_id) && !self.disk.is_copy {
+            text += "; they are copied from the other gateways";
+            let damage = self.disk.damage.get_or_insert(Damage {
+                since_ms: now.mono_ms,
+                uncounted: Vec::new(),
+                has_asked: false,
+            });
+            damage.uncounted.retain(|span| !lost.contains(span));
+            damage.uncounted.extend(lost);
         } else if !lost.is_empty() {
             self.handle_note(now, Control::Lost { lost });
         }

@@ -45,8 +45,8 @@ pub(super) struct Disk {
     pub(super) read_only: bool,
     /// The last loss that was found, in words.
     pub(super) lost: Option<String>,
-    /// Other gateways have what this disk lost, and no copy was asked for yet.
-    pub(super) wants_copy: bool,
+    /// The records that a copy is to bring back.
+    pub(super) damage: Option<super::damage::Damage>,
     /// This is the first start on a copy: records that it lacks are missing at its source, too.
     pub(super) is_copy: bool,
     /// Ends that the slices must reach; taken once that was looked at.

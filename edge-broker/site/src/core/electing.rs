@@ -133,6 +133,11 @@ impl<T> SiteCore<T> {
 
     /// Gives the lead to another voter that has the log up to this index on its disk.
     pub(super) fn hand_over(&mut self, index: u64) {
+        self.hand_over_to(index, |_| true);
+    }
+
+    /// The same, to one of those that are fit.
+    pub(super) fn hand_over_to(&mut self, index: u64, is_fit: impl Fn(u64) -> bool) {
         let own = self.store_id;
         let Some(raw) = &mut self.raw else { return };
         if raw.raft.lead_transferee.is_some() {
@@ -142,7 +147,8 @@ impl<T> SiteCore<T> {
         let voters = progress.conf().voters();
         let others = progress
             .iter()
-            .filter(|(id, other)| **id != own && other.matched >= index && voters.contains(**id));
+            .filter(|(id, _)| **id != own && voters.contains(**id) && is_fit(**id))
+            .filter(|(_, other)| other.matched >= index);
         if let Some((&best, _)) = others.max_by_key(|(_, other)| other.matched) {
             raw.transfer_leader(best);
         }

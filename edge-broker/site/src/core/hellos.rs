@@ -46,6 +46,8 @@ pub struct Hello {
     pub spools: bool,
     /// It takes nothing: its disk has not for long, or its log has stopped.
     pub is_stuck: bool,
+    /// Its disk has all old records, as far as it knows.
+    pub is_whole: bool,
     /// The highest generation of the referee's line that it knows.
     pub generation: u64,
     /// So often a person named the leader, as far as its log knows.
@@ -166,6 +168,7 @@ impl<T> SiteCore<T> {
             serves_copy: self.serves_copy(now),
             spools: self.spools(),
             is_stuck: self.disk_is_stuck(now) || self.halted.is_some(),
+            is_whole: self.is_whole(),
             generation: self.generation(),
             reign: self.state.members.line.reign(),
             reached: self.reached(),

@@ -178,6 +178,11 @@ pub enum Lack {
     /// Its place in the site: the others do not know this store, or must not trust it. It joins
     /// anew, with an empty one.
     Place,
+    /// Old records that its disk lost. It joins anew, too, and keeps those that only it has.
+    Records {
+        /// Frames up to this index are the site's here.
+        own_index: u64,
+    },
 }
 
 /// A thing that the core wants done. `T` is the caller's ticket.
