@@ -1,9 +1,9 @@
-//! A pair with a real Kafka as central and as referee: each gateway dies once, under load.
+//! A pair with a real Kafka as central and as referee: gateways die, and a disk loses records.
 
 use std::collections::BTreeSet;
 
-use crate::forwarding::versions;
-use crate::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
+use crate::forwarding::{read_until, versions};
+use crate::gateways::{AGREED, Network, PICTURES, SMALL, all_may_fail, invite, join, sees_lead};
 use crate::support::kafka::Kafka;
 use crate::support::load::{Load, Plan, identity};
 use crate::support::mqtt::{Client, Hello, Packet};
@@ -59,4 +59,22 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
     let acked = acked.len();
     let text = format!("a pair forwards, each dies once: {acked} acked, lost 0, {repeats} repeats");
     proved("peers", &text);
+}
+
+/// The leader passed over its hole. The records came back to it later, and never to central.
+#[test]
+fn central_gets_the_records_that_the_disk_of_the_leader_lost() {
+    let (scratch, network) = (scratch(), Network::new());
+    let settings = format!("referee = \"none\"\n{SMALL}[central]\ndrain_jitter_s = 0\n");
+    for gateway in network.filled::<2>(&format!("{settings}bootstrap = [\"127.0.0.1:1\"]")) {
+        gateway.stop();
+    }
+    network.lose_slices(1, 2..5);
+    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let setup = |number| network.setup(number, &settings).central(&kafka.address());
+    let _first = setup(1).start();
+    read_until(&kafka, "mqtt", 1, AGREED);
+    let second = setup(2).start();
+    read_until(&kafka, "mqtt", PICTURES, AGREED);
+    assert_eq!(second.status()["ledger"]["lost"], 0);
 }

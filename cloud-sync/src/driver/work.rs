@@ -176,7 +176,8 @@ async fn read_and_pack(
     request: ReadRequest,
     mut packing: Packing,
 ) -> ReadOutcome {
-    let batches = match site.read(request.tp, request.from, request.bytes_max).await {
+    let read = site.read_unbroken(request.tp, request.from, request.bytes_max);
+    let batches = match read.await {
         Ok(batches) => batches,
         Err(ReadError::OffsetOutOfRange { start, end }) => {
             return ReadOutcome::OutOfRange { start, end };

@@ -67,6 +67,8 @@ pub(crate) enum Event {
     /// So many parcels of the spool are lost.
     SpoolLost(u64),
     Asked(Question),
+    /// A reader did not find these records.
+    Missing(crate::holes::Span),
     /// Somebody copies the log from here.
     CopyServed,
     /// Another log is to take the place of this one.

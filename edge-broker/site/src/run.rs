@@ -151,6 +151,7 @@ impl SiteLoop {
             Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
+            Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {
                 let begins = self.core.handle_copy_wanted(now).then_some(begins);

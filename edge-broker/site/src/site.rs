@@ -7,6 +7,7 @@ mod leftover;
 mod peers;
 mod reaching;
 mod start;
+mod unbroken;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -169,6 +169,16 @@ impl<T> SiteCore<T> {
         format!("the disk lost records: {}{more}", shown.join(", "))
     }
 
+    /// A reader did not find these records.
+    pub fn handle_missing(&mut self, now: Now, span: Span) {
+        let missing = holes::expected(&self.state, span);
+        // Before that, records that are being rescued are missing, too.
+        if self.disk.ends_at_start.is_none() && !missing.is_empty() {
+            let text = self.words_of(&missing);
+            self.lose(now, text, missing);
+        }
+    }
+
     /// Findings of maintenance.
     pub fn handle_maintained(&mut self, now: Now, maintained: &Maintained) {
         for lost in &maintained.lost {

@@ -23,6 +23,7 @@
 mod checker;
 mod clocks;
 mod copying;
+mod damage;
 mod disks;
 mod growing;
 mod hours;
