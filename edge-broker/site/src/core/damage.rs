@@ -20,11 +20,16 @@ const SPANS_SHOWN: usize = 4;
 /// ones wait behind them for central.
 const PATIENCE_MS: u64 = 3_600_000;
 
+/// A gateway leaves once it could be spared for so long: by then it knows who left before it.
+const SPARED_MS: u64 = 2 * AWAY_MS;
+
 /// Records that this disk lost, and that other gateways may have.
 pub(super) struct Damage {
     since_ms: u64,
     /// Those that are not in the ledger.
     uncounted: Vec<Span>,
+    /// When the site needed this gateway last, in time that this process lived.
+    needed_ms: u64,
     /// The shell was told to copy.
     has_asked: bool,
 }
@@ -89,7 +94,10 @@ impl<T> SiteCore<T> {
         let Some(mut damage) = self.disk.damage.take_if(|_| is_running) else {
             return;
         };
-        let asks = !self.leads && self.is_up_to_date() && self.can_be_spared();
+        if !self.can_be_spared() {
+            damage.needed_ms = self.elections.lived_ms;
+        }
+        let asks = self.elections.lived_ms >= damage.needed_ms + SPARED_MS && self.is_up_to_date();
         if std::mem::replace(&mut damage.has_asked, asks) != asks {
             let own_index = self.state.applied_index.min(self.durable_index);
             let lack = asks.then_some(Lack::Records { own_index });
@@ -115,13 +123,15 @@ impl<T> SiteCore<T> {
 
     /// Whether the site goes on without this follower. Damaged ones with a lower id leave first.
     fn can_be_spared(&self) -> bool {
-        let (own, voters) = (self.store_id, self.newest_members().0);
+        let (own, (voters, learners)) = (self.store_id, self.newest_members());
         let Some((leader, _)) = self.leader().filter(|(id, _)| *id != own) else {
             return false;
         };
         let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own;
         match voters.len() {
             _ if !voters.contains(&own) => true,
+            // One that copies knows the others by the stores that they have now.
+            _ if !learners.is_empty() => false,
             2 => self.may_go_on(leader),
             count => 2 * self.voters_in_sight().filter(stays).count() > count,
         }
@@ -144,6 +154,7 @@ impl<T> SiteCore<T> {
             let damage = self.disk.damage.get_or_insert(Damage {
                 since_ms: now.mono_ms,
                 uncounted: Vec::new(),
+                needed_ms: self.elections.lived_ms,
                 has_asked: false,
             });
             damage.uncounted.retain(|span| !lost.contains(span));

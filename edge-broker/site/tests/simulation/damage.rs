@@ -29,16 +29,18 @@ fn leaves(site: &Growing, number: usize) -> bool {
     up.is_some_and(|up| matches!(up.lack, Lack::Records { .. }))
 }
 
+/// It counted on the third gateway, which had left a moment before.
 #[test]
 fn a_damaged_gateway_stays_while_the_site_needs_it() {
     let (mut site, tp) = filled(1);
     let damaged = site.follower();
     let third = 3 - damaged - site.leader().unwrap();
     site.stop(third);
-    site.run(200);
     damage(&mut site, damaged, tp);
-    site.run(500);
-    assert!(!leaves(&site, damaged));
+    for _ in 0..500 {
+        site.run(1);
+        assert!(!leaves(&site, damaged));
+    }
     site.start(third);
     site.run_until("it leaves", |site| leaves(site, damaged));
 }
