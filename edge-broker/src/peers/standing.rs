@@ -4,7 +4,8 @@
 //! ```text
 //! away for too long                          copy the difference ─▶ restart
 //! an older image of the disk, or overruled   join anew: a new store, a copy of all ─▶ restart
-//! the disk lost something                    the same; old records that only it has stay
+//! the disk lost its newest writes            the same: the store goes on under another id
+//! the disk lost old records                  the same; those that only it has stay
 //! ```
 
 use std::sync::Arc;

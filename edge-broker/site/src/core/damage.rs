@@ -17,7 +17,7 @@ const QUARANTINED_FIX: &str = "see what was lost in status; copy quarantine/ awa
 const SPANS_SHOWN: usize = 4;
 
 /// A leader waits so long for a gateway that has its lost records. Then they count as lost: newer
-/// ones wait behind them for central.
+/// ones wait behind them for central. The time begins anew with each start.
 const PATIENCE_MS: u64 = 3_600_000;
 
 /// A gateway leaves once it could be spared for so long: by then it knows who left before it.
@@ -183,7 +183,7 @@ impl<T> SiteCore<T> {
     /// A reader did not find these records.
     pub fn handle_missing(&mut self, now: Now, span: Span) {
         let missing = holes::expected(&self.state, span);
-        // Before that, records that are being rescued are missing, too.
+        // Records may still be in rescue until the start has looked for holes.
         if self.disk.ends_at_start.is_none() && !missing.is_empty() {
             let text = self.words_of(&missing);
             self.lose(now, text, missing);
