@@ -178,6 +178,15 @@ impl Decompressor {
     }
 }
 
+/// Makes room for `more` bytes. It doubles as a vector does, but not beyond `bytes_end`.
+fn make_room(to: &mut Vec<u8>, more: usize, bytes_end: usize) {
+    let needed = to.len() + more;
+    if needed > to.capacity() {
+        let doubled = to.capacity().saturating_mul(2).min(bytes_end);
+        to.reserve_exact(doubled.max(needed) - to.len());
+    }
+}
+
 /// Why a codec gave up.
 #[derive(Debug)]
 enum Refused {

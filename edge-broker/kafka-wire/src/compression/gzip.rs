@@ -39,21 +39,24 @@ impl Context {
 
 pub(super) fn decompress(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Result<(), Refused> {
     let mut decoder = MultiGzDecoder::new(from);
-    let start = to.len();
+    let mut filled = 0;
     loop {
-        // Doubles, but never beyond the cap and the one byte that shows it is exceeded.
-        let (filled, count) = (to.len(), to.len() - start);
-        let room = count
-            .max(CHUNK_BYTES)
-            .min((bytes_max - count).saturating_add(1));
-        to.reserve_exact(room);
-        to.resize(filled + room, 0);
+        // Only a full buffer grows: a read ends with each member, and members may be tiny.
+        if filled == to.len() {
+            // Doubles, but never beyond the cap and the one byte that shows it is exceeded.
+            let room = filled
+                .max(CHUNK_BYTES)
+                .min((bytes_max - filled).saturating_add(1));
+            to.reserve_exact(room);
+            to.resize(filled + room, 0);
+        }
         let read = decoder.read(&mut to[filled..]).map_err(Refused::damaged)?;
-        to.truncate(filled + read);
+        filled += read;
         if read == 0 {
+            to.truncate(filled);
             return Ok(());
         }
-        if count + read > bytes_max {
+        if filled > bytes_max {
             return Err(Refused::TooLarge);
         }
     }

@@ -8,7 +8,7 @@ use lz4_flex::block::{
     get_maximum_output_size,
 };
 
-use super::{BUFFER_BYTES_KEPT, Refused};
+use super::{BUFFER_BYTES_KEPT, Refused, make_room};
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 const SKIPPABLE_MAGIC: u32 = 0x184d_2a50;
@@ -136,6 +136,7 @@ fn frame<'a>(
         if length & STORED_BIT == 0 {
             header.unpack(block, buffer, to, frame_start, room)?;
         } else if block.len() <= room {
+            make_room(to, block.len(), bytes_end);
             to.extend_from_slice(block);
         } else {
             return Err(Refused::TooLarge);
@@ -207,6 +208,7 @@ impl FrameHeader {
         let window = &to[frame_start.max(to.len().saturating_sub(WINDOW_BYTES))..];
         match decompress_into_with_dict(block, &mut buffer[..bytes], window) {
             Ok(written) => {
+                make_room(to, written, to.len() + room);
                 to.extend_from_slice(&buffer[..written]);
                 Ok(())
             }

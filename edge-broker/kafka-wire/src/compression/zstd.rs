@@ -59,6 +59,9 @@ impl Decoder {
             room = room.min(bytes_max);
             // zstd writes from the start of a vector, up to its capacity.
             to.clear();
+            if to.capacity() < room {
+                *to = Vec::new(); // growing would hold the old room and the new one at once
+            }
             to.reserve_exact(room);
             match self.0.decompress_to_buffer(from, to) {
                 Ok(_) if to.len() > bytes_max => return Err(Refused::TooLarge),
