@@ -12,7 +12,7 @@
 
 use std::collections::HashMap;
 
-use kafka_wire::{BatchError, Bytes, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
+use kafka_wire::{BatchError, Bytes, DECOMPRESSED_BYTES_MAX, RecordBatch};
 
 /// Values by key, as far as the partition was read.
 #[derive(Debug, Default)]
@@ -81,14 +81,21 @@ impl Table {
 
     fn handle_batch(&mut self, batch: &RecordBatch, from: i64) -> Result<(), BatchError> {
         let header = batch.header();
+        if header.is_control() {
+            if let Some(commits) = batch
+                .marker_commits()
+                .filter(|_| header.base_offset >= from)
+            {
+                self.handle_marker(header.producer_id, commits);
+            }
+            return Ok(());
+        }
         for record in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let record = record?;
             if record.offset < from {
                 continue; // a broker gives whole batches
             }
-            if header.is_control() {
-                self.handle_marker(header.producer_id, &record);
-            } else if let Some(key) = record.key.filter(|key| key.starts_with(&self.prefix)) {
+            if let Some(key) = record.key.filter(|key| key.starts_with(&self.prefix)) {
                 let value = Value {
                     offset: record.offset,
                     bytes: record.value.map(<[u8]>::to_vec),
@@ -104,14 +111,9 @@ impl Table {
         Ok(())
     }
 
-    /// The key of a marker is its version and its kind, two bytes each; kind 0 aborts, 1 commits.
-    fn handle_marker(&mut self, producer_id: i64, marker: &RecordView<'_>) {
-        let is_commit = match marker.key {
-            Some([_, _, 0, kind @ (0 | 1)]) => *kind == 1,
-            _ => return,
-        };
+    fn handle_marker(&mut self, producer_id: i64, commits: bool) {
         let records = self.open.remove(&producer_id).unwrap_or_default();
-        if is_commit {
+        if commits {
             for (key, value) in records {
                 self.settle(key, value);
             }

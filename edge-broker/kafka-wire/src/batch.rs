@@ -8,8 +8,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::compression;
 use crate::crc;
 use crate::header::{
-    ATTRIBUTES_AT, BASE_OFFSET_AT, BASE_SEQUENCE_AT, CRC_AT, LEADER_EPOCH_AT, LENGTH_PREFIX_BYTES,
-    MAGIC, PRODUCER_EPOCH_AT, PRODUCER_ID_AT, RECORD_COUNT_AT, TRANSACTIONAL_BIT, put,
+    ATTRIBUTES_AT, BASE_OFFSET_AT, CRC_AT, LEADER_EPOCH_AT, LENGTH_PREFIX_BYTES,
+    LOG_APPEND_TIME_BIT, MAGIC, TRANSACTIONAL_BIT, put,
 };
 use crate::{
     BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, Producer, Records, RecordsBytes,
@@ -157,6 +157,35 @@ impl RecordBatch {
         })
     }
 
+    /// Gives every record the time `ms`, as a topic with `LogAppendTime` does.
+    #[must_use]
+    pub fn with_log_append_time(self, ms: i64) -> Self {
+        self.with_header(|header| {
+            header.attributes |= LOG_APPEND_TIME_BIT;
+            header.max_timestamp_ms = ms;
+        })
+    }
+
+    /// Sets the largest timestamp in the header; some producers leave -1 there.
+    #[must_use]
+    pub fn with_max_timestamp(self, ms: i64) -> Self {
+        if self.max_timestamp_ms() == ms {
+            return self;
+        }
+        self.with_header(|header| header.max_timestamp_ms = ms)
+    }
+
+    /// Marks the batch as a part of its producer's transaction.
+    #[must_use]
+    pub fn in_transaction(self) -> Self {
+        self.with_header(|header| header.attributes |= TRANSACTIONAL_BIT)
+    }
+
+    /// Changes fields of the header. The checksum follows without a pass over the records.
+    pub(crate) fn with_header(self, change: impl FnOnce(&mut BatchHeader)) -> Self {
+        self.patched(|bytes| change_header(bytes, change))
+    }
+
     /// Reads the records, decompressing at most `decompressed_bytes_max` bytes.
     ///
     /// # Errors
@@ -218,24 +247,28 @@ impl RecordBatch {
 /// Writes the producer fields and the checksum that follows from them. A batch `in_transaction` is
 /// marked as such.
 pub(crate) fn set_producer(bytes: &mut [u8], producer: Producer, in_transaction: bool) {
-    let stored = BatchHeader::read(bytes)
-        .expect("checked when the batch was made")
-        .crc;
-    let old = crc32c::crc32c(&bytes[ATTRIBUTES_AT..RECORD_COUNT_AT]);
-    if in_transaction {
-        bytes[ATTRIBUTES_AT + 1] |= TRANSACTIONAL_BIT as u8;
-    }
-    put(bytes, PRODUCER_ID_AT, &producer.id.to_be_bytes());
-    put(bytes, PRODUCER_EPOCH_AT, &producer.epoch.to_be_bytes());
-    put(
-        bytes,
-        BASE_SEQUENCE_AT,
-        &producer.base_sequence.to_be_bytes(),
-    );
-    let new = crc32c::crc32c(&bytes[ATTRIBUTES_AT..RECORD_COUNT_AT]);
-    let rest_bytes = bytes.len() - RECORD_COUNT_AT;
-    let crc = crc::replace_prefix(stored, old, new, rest_bytes);
-    put(bytes, CRC_AT, &crc.to_be_bytes());
+    change_header(bytes, |header| {
+        if in_transaction {
+            header.attributes |= TRANSACTIONAL_BIT;
+        }
+        header.producer_id = producer.id;
+        header.producer_epoch = producer.epoch;
+        header.base_sequence = producer.base_sequence;
+    });
+}
+
+fn change_header(bytes: &mut [u8], change: impl FnOnce(&mut BatchHeader)) {
+    let checked = "checked when the batch was made";
+    let (head, records) = bytes
+        .split_first_chunk_mut::<BATCH_HEADER_BYTES>()
+        .expect(checked);
+    let mut header = BatchHeader::read(head).expect(checked);
+    let old = crc32c::crc32c(&head[ATTRIBUTES_AT..]);
+    change(&mut header);
+    header.write(head);
+    let new = crc32c::crc32c(&head[ATTRIBUTES_AT..]);
+    let crc = crc::replace_prefix(header.crc, old, new, records.len());
+    put(head, CRC_AT, &crc.to_be_bytes());
 }
 
 /// Sets where the batch stands in its partition; outside of what the checksum covers.

@@ -35,7 +35,7 @@ pub(crate) const MAGIC: i8 = 2;
 pub(crate) const COMPRESSION_BITS: i16 = 0x07;
 pub(crate) const LOG_APPEND_TIME_BIT: i16 = 0x08;
 pub(crate) const TRANSACTIONAL_BIT: i16 = 0x10;
-const CONTROL_BIT: i16 = 0x20;
+pub(crate) const CONTROL_BIT: i16 = 0x20;
 
 /// The producer fields of a batch: who wrote it and where it stands in that producer's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,12 +32,14 @@ mod compression;
 mod crc;
 mod error;
 mod header;
+mod marker;
 mod merge;
 mod murmur2;
 pub mod protocol;
 mod record;
 mod records;
 mod retain;
+mod validate;
 mod varint;
 
 pub use batch::RecordBatch;
@@ -49,5 +51,5 @@ pub use header::{BATCH_HEADER_BYTES, BatchHeader, Producer};
 pub use merge::{Merger, merge};
 pub use murmur2::{murmur2, partition_for_key};
 pub use record::{Header, HeaderViews, Record, RecordParts, RecordView, record_bytes};
-
 pub use records::{DECOMPRESSED_BYTES_MAX, RecordViews, Records, RecordsBytes};
+pub use validate::{BatchRules, InvalidBatch, Validated};

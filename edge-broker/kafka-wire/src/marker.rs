@@ -1,0 +1,51 @@
+//! The marker that ends a transaction in a partition: a control batch of one record.
+//!
+//! ```text
+//! key    version i16 = 0 | kind i16: 0 aborts, 1 commits
+//! value  version i16 = 0 | epoch of the coordinator i32
+//! ```
+
+use bytes::Bytes;
+
+use crate::header::{CONTROL_BIT, TRANSACTIONAL_BIT};
+use crate::{BatchBuilder, Compression, Record, RecordBatch};
+
+impl RecordBatch {
+    /// A marker as Kafka writes it, at offset 0 and without a leader epoch.
+    #[must_use]
+    pub fn marker(producer_id: i64, producer_epoch: i16, commits: bool, timestamp_ms: i64) -> Self {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&Record {
+            timestamp_ms,
+            key: Some(Bytes::from_static(if commits { COMMIT } else { ABORT })),
+            value: Some(Bytes::from_static(VALUE)),
+            headers: Vec::new(),
+        });
+        builder.build(0, -1).with_header(|header| {
+            header.attributes |= CONTROL_BIT | TRANSACTIONAL_BIT;
+            header.producer_id = producer_id;
+            header.producer_epoch = producer_epoch;
+        })
+    }
+
+    /// Whether this marker commits its transaction; `None` for a batch that is no marker.
+    #[must_use]
+    pub fn marker_commits(&self) -> Option<bool> {
+        if !self.header().is_control() {
+            return None;
+        }
+        let records = self.decompress(MARKER_BYTES_MAX).ok()?;
+        // A later version may append fields to the key.
+        match records.views().next()?.ok()?.key? {
+            [_, _, 0, kind @ (0 | 1), ..] => Some(*kind == 1),
+            _ => None,
+        }
+    }
+}
+
+const ABORT: &[u8] = &[0, 0, 0, 0];
+const COMMIT: &[u8] = &[0, 0, 0, 1];
+/// The epoch of the coordinator stays 0: only brokers read it.
+const VALUE: &[u8] = &[0; 6];
+/// Kafka does not compress markers; the record of one has 17 bytes.
+const MARKER_BYTES_MAX: usize = 4096;
