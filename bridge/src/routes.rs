@@ -14,7 +14,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use door::fits;
-use edge_site::{AckLevel, check_topic_name, is_internal};
+use edge_site::{AckLevel, check_topic_name};
 
 use crate::codec::topic::{check_filter, shared};
 use crate::config::RouteConfig;
@@ -196,7 +196,7 @@ fn topic_name(template: &Template, values: Values) -> Result<String, Fallback> {
 
 /// A topic's name, and not one of the gateway's own (`_…`).
 fn is_topic_name(name: &str) -> bool {
-    check_topic_name(name).is_ok() && !is_internal(name)
+    check_topic_name(name).is_ok() && !name.starts_with('_')
 }
 
 /// The parts of a topic that the wildcards of a filter stand for; `None` = no match.

@@ -176,7 +176,10 @@ fn topics_of_the_gateway_itself_are_not_made_written_or_changed() {
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(said.contains(words), "{words:?} is missing: {said}");
     };
-    refused(&["topic", "create", "_foo"], "edge-broker topic create foo");
+    refused(
+        &["topic", "create", "_edge"],
+        "edge-broker topic create edge",
+    );
     let own = "only the gateway itself may write, change or delete this topic: ";
     refused(&["publish", "_retained", "evil"], own);
     let policy = ["topic", "set", "_retained", "cleanup.policy=delete"];

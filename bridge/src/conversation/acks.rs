@@ -326,7 +326,11 @@ fn answer_of(refused: &Refused) -> Answer {
         }
         Refused::Stopping => Answer::Lost(Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
         // The last two concern Kafka producers alone.
-        Refused::NoLeader | Refused::Unknown | Refused::OutOfOrder { .. } | Refused::Fenced => {
+        Refused::NoLeader
+        | Refused::Unknown
+        | Refused::OutOfOrder { .. }
+        | Refused::Fenced
+        | Refused::NoTransaction => {
             Answer::Lost(Reason::SERVER_BUSY, "a message has to be sent again")
         }
     }

@@ -21,9 +21,10 @@ pub(crate) fn cause_of(refused: &Refused) -> LossCause {
         Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => {
             LossCause::StorageFull
         }
-        Refused::UnknownTopic | Refused::OutOfOrder { .. } | Refused::Fenced => {
-            LossCause::QueueLimit
-        }
+        Refused::UnknownTopic
+        | Refused::OutOfOrder { .. }
+        | Refused::Fenced
+        | Refused::NoTransaction => LossCause::QueueLimit,
         Refused::NoLeader | Refused::Unknown | Refused::Stopping => LossCause::QosZeroOverload,
     }
 }

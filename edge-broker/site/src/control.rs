@@ -13,6 +13,7 @@
 //! ```
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -25,7 +26,7 @@ use crate::ledger::LossCause;
 use crate::link::LinkUse;
 use crate::parcel::LeftOut;
 use crate::referee::Line;
-use crate::state::{ClientChange, Member, Reached, Role, Session};
+use crate::state::{ClientChange, Decision, Member, Reached, Role, Session};
 use crate::topics::TopicConfig;
 
 /// How much of the log a program can read: every entry of its level and of those below.
@@ -43,8 +44,10 @@ impl Level {
     pub const FOURTH: Level = Level(4);
     /// How far each gateway was: an old image is known also to those that never heard the gateway.
     pub const FIFTH: Level = Level(5);
+    /// Kafka clients: groups, transactions, and all settings of topics.
+    pub const SIXTH: Level = Level(6);
     /// The level of this program.
-    pub const NEWEST: Level = Level::FIFTH;
+    pub const NEWEST: Level = Level::SIXTH;
 }
 
 impl Default for Level {
@@ -220,6 +223,20 @@ pub enum Control {
         /// How far.
         reached: Reached,
     },
+    /// The settings that somebody set for a topic; follows its creation or change.
+    TopicSettings {
+        /// Which.
+        id: TopicId,
+        /// By name.
+        given: BTreeMap<String, String>,
+    },
+    /// The coordinator decided something about a group or a transaction.
+    Decided {
+        /// When, in milliseconds that the site has run.
+        at_ms: u64,
+        /// The decision.
+        decision: Decision,
+    },
 }
 
 impl Control {
@@ -243,6 +260,7 @@ impl Control {
             Control::Founded { .. } | Control::Member { .. } => Level::FOURTH,
             Control::Line { .. } => Level::FOURTH,
             Control::Reached { .. } => Level::FIFTH,
+            Control::TopicSettings { .. } | Control::Decided { .. } => Level::SIXTH,
         }
     }
 
@@ -339,6 +357,17 @@ impl Control {
             _ => return false,
         }
         true
+    }
+
+    /// The entry that has to follow this one, where it sets settings of a topic.
+    pub(crate) fn settings_given(&self) -> Option<Control> {
+        let (Control::TopicCreated { id, config, .. } | Control::TopicAltered { id, config, .. }) =
+            self
+        else {
+            return None;
+        };
+        let (id, given) = (*id, config.given.clone());
+        (!given.is_empty()).then_some(Control::TopicSettings { id, given })
     }
 
     /// The MQTT client that subscribes with it.

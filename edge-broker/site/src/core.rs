@@ -16,9 +16,11 @@
 mod alarms;
 mod append;
 mod asking;
+mod calling;
 mod checkpoints;
 mod clock;
 mod controls;
+mod coordinating;
 mod copying;
 mod damage;
 mod disk;
@@ -56,9 +58,11 @@ use kafka_wire::BatchBuilder;
 use raft::{GetEntriesContext, RawNode};
 
 use self::asking::{Asker, Asking};
+use self::calling::Calling;
 use self::checkpoints::Checkpoints;
 use self::clock::SiteClock;
 use self::controls::PendingControl;
+use self::coordinating::Coordinating;
 use self::copying::Copying;
 use self::disk::Disk;
 use self::electing::Elections;
@@ -78,7 +82,7 @@ use crate::append::Now;
 use crate::control::Control;
 use crate::state::{ApplyError, State, Writer, Written};
 use crate::status::Alarm;
-use crate::topics::TopicTable;
+use crate::topics::{TopicConfig, TopicTable};
 use crate::wear::WearBudget;
 use crate::window::Window;
 
@@ -126,10 +130,14 @@ pub struct SiteCore<T> {
     /// When the leader last said to have something, or got it.
     handed_in_at_ms: u64,
     asking: Asking<T>,
+    calling: Calling<T>,
+    coordinating: Coordinating<T>,
     controls: VecDeque<PendingControl<T>>,
     /// Topics on their way, and whether they go to central.
     creating: BTreeMap<String, (TopicId, bool)>,
     deleting: Vec<TopicId>,
+    /// Partitions and settings of the topics that this leader changed: the next change adds to them.
+    altered: BTreeMap<TopicId, (u32, TopicConfig)>,
     notes: Notes,
     /// How far central has partitions, where the applied state does not say so yet.
     reported: BTreeMap<TopicPartition, i64>,
@@ -198,6 +206,8 @@ impl<T> SiteCore<T> {
         self.look_for_leader();
         self.look_at_spool(now);
         self.ask_leader(now);
+        self.look_at_calls(now);
+        self.coordinate(now);
         self.look_for_gap(now);
         self.ask_for_copy(now);
         self.keep_for_copies(now);

@@ -47,6 +47,8 @@ pub enum Refused {
     },
     /// A batch of a Kafka producer that a newer one has replaced.
     Fenced,
+    /// A batch of a transaction that is over, or that has not named the partition.
+    NoTransaction,
 }
 
 impl Refused {
@@ -56,7 +58,7 @@ impl Refused {
             Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => true,
             Refused::NoLeader | Refused::Unknown | Refused::Stopping => true,
             Refused::UnknownTopic | Refused::TooLarge { .. } => false,
-            Refused::OutOfOrder { .. } | Refused::Fenced => false,
+            Refused::OutOfOrder { .. } | Refused::Fenced | Refused::NoTransaction => false,
         }
     }
 }
@@ -99,6 +101,9 @@ impl fmt::Display for Refused {
                 )
             }
             Refused::Fenced => f.write_str("a newer producer has taken the place of this one"),
+            Refused::NoTransaction => {
+                f.write_str("this producer has no transaction with the partition; add it first")
+            }
         }
     }
 }

@@ -16,6 +16,7 @@ use smol::channel::Sender;
 
 use crate::append::{AppendRequest, TryAppendError};
 use crate::control::Control;
+use crate::coordinator::{Call, Outcome};
 use crate::copy::{Copier, Filling};
 use crate::core::{PeerMessage, SiteOp};
 use crate::error::Refused;
@@ -38,6 +39,8 @@ pub(crate) enum Waiter {
     Append(TicketSpender),
     /// A topic operation.
     Topic(Spender<TopicOutcome>),
+    /// A call for the coordinator.
+    Call(Spender<Outcome>),
 }
 
 /// Something that is asked of the state as it is applied.
@@ -49,6 +52,7 @@ pub(crate) type Begun = (Copier, Box<dyn Filling>);
 /// An event for the site thread, besides appends.
 pub(crate) enum Event {
     Topic(Spender<TopicOutcome>, SiteOp),
+    Call(Spender<Outcome>, Call),
     Persisted(u64, Result<Durable, PersistError>, u64),
     CheckpointSaved(u64, Result<(), PersistError>),
     Report(Box<Usage>),
@@ -203,7 +207,7 @@ impl Inbox {
     /// Something that needs no room.
     pub fn post(&self, event: Event) {
         let mut state = self.lock();
-        if state.closed.is_some() && matches!(event, Event::Topic(..)) {
+        if state.closed.is_some() && matches!(event, Event::Topic(..) | Event::Call(..)) {
             return; // its spender says so when it drops
         }
         state.waiting.events.push(event);

@@ -17,10 +17,12 @@ mod clock;
 mod compaction;
 mod config;
 pub mod control;
+pub mod coordinator;
 pub mod copy;
 pub mod core;
 mod damage;
 mod error;
+mod fetch_session;
 mod frames;
 mod holes;
 mod inbox;
@@ -42,6 +44,7 @@ mod storage;
 mod ticket;
 mod topics;
 mod walk;
+mod watchers;
 pub mod wear;
 mod window;
 mod wire;
@@ -57,6 +60,7 @@ pub use control::Level;
 pub use damage::{Reading, next_readable, read_up_to_damage};
 pub use edge_log::{Durations, StoreConfig, TopicId, TopicPartition};
 pub use error::{FrameReadError, OpenError, ReadError, Refused, TopicError};
+pub use fetch_session::{FetchSession, Wanted};
 pub use frames::FrameReader;
 pub use holes::LostOffsets;
 pub use items::Items;
@@ -67,14 +71,15 @@ pub use ledger::{LossCause, LossEntry};
 pub use link::{LinkMonth, LinkUse};
 pub use memory::{Gauge, Held, Memory, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT};
 pub use site::{CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site};
-pub use state::{Member, Members, Role};
+pub use state::{Aborted, Member, Members, Role};
 pub use status::{
     Alarm, Lead, Marks, MemberStatus, OpenReport, QueueStatus, SiteStatus, StorageStatus,
     SyncStatus, TopicStatus, WearStatus, node_id,
 };
 pub use ticket::Ticket;
 pub use topics::{
-    CleanupPolicy, LETTERS, MESSAGE_BYTES, Priority, RETAINED, Topic, TopicConfig, TopicTable,
-    TopicWhenFull, check_topic_name, is_internal,
+    CleanupPolicy, LETTERS, MESSAGE_BYTES, Priority, RETAINED, TOPIC_SETTINGS, Topic, TopicConfig,
+    TopicSetting, TopicTable, TopicWhenFull, Values, check_topic_name, is_internal,
 };
 pub use walk::{LogPosition, Unpacked};
+pub use watchers::PartitionWatch;

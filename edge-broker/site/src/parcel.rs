@@ -64,6 +64,8 @@ pub enum Why {
     },
     /// A newer producer has taken the place of this one.
     Fenced,
+    /// Its transaction is over, or has not named the partition. Only from level 6 on.
+    NoTransaction,
 }
 
 impl Why {
@@ -72,6 +74,7 @@ impl Why {
         match *refused {
             Refused::OutOfOrder { expected } => Why::OutOfOrder { expected },
             Refused::Fenced => Why::Fenced,
+            Refused::NoTransaction => Why::NoTransaction,
             _ => Why::TopicGone,
         }
     }
@@ -83,6 +86,7 @@ impl Why {
             Why::TopicGone => Some(Refused::UnknownTopic),
             Why::OutOfOrder { expected } => Some(Refused::OutOfOrder { expected }),
             Why::Fenced => Some(Refused::Fenced),
+            Why::NoTransaction => Some(Refused::NoTransaction),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use edge_log::{Durations, Usage};
+use edge_log::{Durations, TopicPartition, Usage};
 use rustix::time::{ClockId, clock_gettime};
 use smol::channel::Sender;
 
@@ -16,8 +16,10 @@ use crate::inbox::{Begun, Drained, Event, Waiter};
 use crate::link::LinkMonth;
 use crate::referee::Question;
 use crate::shared::Shared;
-use crate::state::{Member, Members};
-use crate::status::{MemberStatus, SiteStatus, StorageStatus, SyncStatus, TopicStatus, WearStatus};
+use crate::state::{Aborted, Member, Members};
+use crate::status::{
+    Marks, MemberStatus, SiteStatus, StorageStatus, SyncStatus, TopicStatus, WearStatus,
+};
 use crate::storage::{Job, Jobs};
 
 /// A disk that fails while the site is being stopped is tried again for so long.
@@ -134,6 +136,7 @@ impl SiteLoop {
     fn handle_event(&mut self, now: Now, event: Event) {
         match event {
             Event::Topic(spender, op) => self.core.handle_topic(now, Waiter::Topic(spender), op),
+            Event::Call(spender, call) => self.core.handle_call(now, Waiter::Call(spender), call),
             Event::Persisted(number, outcome, us) => {
                 self.persist_us.add(us);
                 self.core.handle_persisted(now, number, outcome);
@@ -190,6 +193,7 @@ impl SiteLoop {
         let mut released = (0, 0);
         let mut committed = false;
         let mut changed = false;
+        let mut readable = Vec::new();
         // Before the records that they are about can be read.
         if let Some(mends) = self.core.take_mends() {
             *self
@@ -216,9 +220,10 @@ impl SiteLoop {
                     self.shared.recent().push(frame);
                     committed = true;
                 }
-                Output::Touched(partitions) => self.publish_marks(&partitions),
+                Output::Touched(partitions) => readable.extend(self.publish_marks(&partitions)),
                 Output::Topics(table) => {
                     self.publish_topics(table);
+                    readable.extend(self.shared.watchers.partitions());
                     // Watchers of commits follow settings too, and may wait long for a record.
                     changed = true;
                 }
@@ -240,11 +245,14 @@ impl SiteLoop {
                 }
                 Output::AskReferee(question) => self.ask_referee(question),
                 Output::Sessions(moves) => self.shared.tell_moves(moves),
-                spend @ (Output::Spent { .. } | Output::TopicDone { .. }) => spent.push(spend),
+                Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
+                    spent.push(output);
+                }
             }
         }
         self.shared.show_lead(self.core.lead());
         let mut wakers: Vec<Waker> = spent.into_iter().filter_map(spend).collect();
+        wakers.extend(self.shared.watchers.ring(&readable));
         let memory = &self.shared.memory;
         memory.window.set(self.core.window_bytes());
         if committed {
@@ -264,13 +272,16 @@ impl SiteLoop {
         }
     }
 
-    fn publish_marks(&self, partitions: &[edge_log::TopicPartition]) {
+    /// Returns the partitions that have more to read.
+    fn publish_marks(&self, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
+        self.publish_aborted(partitions.iter().copied());
         let mut marks = self
             .shared
             .marks
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        let mut is_further = false;
+        let (mut is_further, mut readable) = (false, Vec::new());
+        let ends = |marks: Option<Marks>| marks.map(|one| (one.stable_end, one.committed_end));
         for &tp in partitions {
             let now = self.core.marks(tp);
             let before = match now {
@@ -278,10 +289,27 @@ impl SiteLoop {
                 None => marks.remove(&tp),
             };
             is_further |= before.map(|marks| marks.forwarded) != now.map(|marks| marks.forwarded);
+            readable.extend((ends(before) != ends(now)).then_some(tp));
         }
         drop(marks);
         if is_further {
             self.shared.further.ring_now();
+        }
+        readable
+    }
+
+    fn publish_aborted(&self, partitions: impl Iterator<Item = TopicPartition>) {
+        let (state, shown) = (self.core.state(), self.shared.aborted.write());
+        let mut shown = shown.unwrap_or_else(PoisonError::into_inner);
+        for tp in partitions {
+            let now = state.transactions.aborted(tp);
+            // The list only grows at its end and shrinks at its beginning.
+            let ends = |all: &[Aborted]| (all.len(), all.last().copied());
+            match shown.get(&tp) {
+                _ if now.is_empty() => drop(shown.remove(&tp)),
+                Some(before) if ends(before) == ends(now) => {}
+                _ => drop(shown.insert(tp, now.to_vec())),
+            }
         }
     }
 
@@ -314,6 +342,12 @@ impl SiteLoop {
     }
 
     fn publish_topics(&self, table: Arc<crate::topics::TopicTable>) {
+        // Those of before, too: their topics may be gone.
+        let before = self.shared.topics();
+        let topics = before.iter().chain(table.iter());
+        self.publish_aborted(
+            topics.flat_map(|one| (0..one.partitions).map(|at| one.partition(at))),
+        );
         let mut marks = self
             .shared
             .marks
@@ -490,6 +524,10 @@ fn spend(output: Output<Waiter>) -> Option<Waker> {
         } => spender.spend(outcome),
         Output::TopicDone {
             ticket: Waiter::Topic(spender),
+            outcome,
+        } => spender.spend(outcome),
+        Output::Replied {
+            ticket: Waiter::Call(spender),
             outcome,
         } => spender.spend(outcome),
         _ => None,

@@ -19,10 +19,11 @@ use crate::link::LinkMonth;
 use crate::memory::Memory;
 use crate::recent::Recent;
 use crate::site::{AskReferee, Speak};
-use crate::state::{Members, SessionMove};
+use crate::state::{Aborted, Members, SessionMove};
 use crate::status::{Lead, Marks, OpenReport, SiteStatus};
 use crate::storage::Jobs;
 use crate::topics::TopicTable;
+use crate::watchers::Watchers;
 
 /// Reads of the log, whatever disk is below.
 pub(crate) trait LogReader: Send + Sync {
@@ -114,6 +115,9 @@ pub(crate) struct Shared {
     pub committed: Bell,
     pub recent: Mutex<Recent>,
     pub marks: RwLock<HashMap<TopicPartition, Marks>>,
+    /// Aborted transactions of the partitions that have any; published before their marks.
+    pub aborted: RwLock<HashMap<TopicPartition, Vec<Aborted>>>,
+    pub watchers: Watchers,
     pub topics: RwLock<Arc<TopicTable>>,
     pub mends: RwLock<Arc<Mends>>,
     pub members: RwLock<Arc<Members>>,

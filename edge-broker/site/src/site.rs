@@ -3,6 +3,7 @@
 //! Every method may be called from any task or thread. Nothing here blocks an executor for longer
 //! than a short lock; reads of the disk run on smol's blocking threads.
 
+mod clients;
 mod leftover;
 mod peers;
 mod reaching;
@@ -119,6 +120,8 @@ impl Site {
             recent: Mutex::new(Recent::new(memory.recent.bytes_max(), committed)),
             memory,
             marks: RwLock::default(),
+            aborted: RwLock::default(),
+            watchers: Default::default(),
             topics: RwLock::default(),
             mends: RwLock::default(),
             members: RwLock::default(),
@@ -245,7 +248,8 @@ impl Site {
         .map(drop)
     }
 
-    /// Moves the start of a partition (compaction by re-appending); committed when it returns.
+    /// Moves the start of a partition; committed when it returns. Records that central lacks go
+    /// into the ledger.
     pub async fn trim(&self, tp: TopicPartition, start: i64) -> Result<(), TopicError> {
         self.operate(SiteOp::Trim { tp, start }).await.map(drop)
     }

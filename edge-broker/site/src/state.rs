@@ -18,6 +18,7 @@
 //! them: a repeat is found by the leader, before it writes anything.
 
 mod clients;
+mod coordinated;
 mod error;
 mod losses;
 mod members;
@@ -25,6 +26,7 @@ mod partition;
 mod sessions;
 mod stored;
 mod topic;
+mod transactions;
 mod writers;
 
 use std::collections::BTreeMap;
@@ -38,6 +40,10 @@ pub(crate) use self::clients::News;
 pub use self::clients::{
     ClientChange, ClientSession, Clients, RetainedBy, SessionMove, Subscribed,
 };
+pub use self::coordinated::{
+    Committed, Coordinated, Decision, Generation, GroupChange, GroupMember, GroupState, Offsets,
+    ProducerEpoch, Transaction, TransactionChange, TransactionPhase,
+};
 pub use self::error::ApplyError;
 pub use self::losses::INCARNATION_JUMP;
 pub use self::members::{Member, Members, Reached, Role};
@@ -45,6 +51,7 @@ pub use self::partition::PartitionState;
 pub use self::sessions::{Session, Sessions};
 pub use self::stored::UnknownCheckpoint;
 pub use self::topic::TopicState;
+pub use self::transactions::{Aborted, Transactions};
 pub use self::writers::{Writer, Writers, Written};
 use crate::age::{Ages, Moment};
 use crate::clock::{Clocks, Stretch};
@@ -101,6 +108,12 @@ pub struct State {
     /// The gateways of the site; kept from level 4 on.
     #[serde(skip)]
     pub members: Members,
+    /// Consumer groups and transactional ids; kept from level 6 on.
+    #[serde(skip)]
+    pub coordinated: Coordinated,
+    /// Open and aborted transactions of each partition; kept from level 6 on.
+    #[serde(skip)]
+    pub transactions: Transactions,
 }
 
 /// The effects of one entry.
@@ -151,6 +164,13 @@ impl State {
             .get(&tp.topic)?
             .partitions
             .get(tp.partition as usize)
+    }
+
+    /// The first offset of a partition's oldest open transaction, else its end.
+    pub fn stable_end(&self, tp: TopicPartition) -> i64 {
+        let (start, end) = self.partition(tp).map_or((0, 0), |p| (p.start, p.end));
+        let open = self.transactions.first_open(tp);
+        open.map_or(end, |first| first.max(start))
     }
 
     fn partition_mut(&mut self, tp: TopicPartition) -> Option<&mut PartitionState> {
@@ -247,7 +267,10 @@ impl State {
         marks.jump_to(span.0);
         marks.end = span.1;
         marks.sample(span.0, site_time_ms);
-        if about.producer_id >= 0 && self.level >= Level::SECOND {
+        if about.is_transactional() {
+            self.transactions.note(tp, &batch);
+        }
+        if about.producer_id >= 0 && !about.is_control() && self.level >= Level::SECOND {
             let writer = Writer::Producer(about.producer_id, tp);
             self.writers.writes(writer, index).note_batch(&about);
         }
@@ -278,6 +301,8 @@ impl State {
                 partitions,
                 config,
             } => self.alter_topic(id, partitions, config, applied),
+            Control::TopicSettings { id, given } => self.note_given(id, given),
+            Control::Decided { at_ms, decision } => self.coordinated.apply(at_ms, decision),
             Control::TopicDeleted { id, loss } => self.delete_topic(id, loss, applied),
             Control::StartsMoved { starts, loss } => {
                 let starts = starts.into_iter();
@@ -305,14 +330,7 @@ impl State {
                 from,
                 to,
                 partitions,
-            } => {
-                let writer = Writer::Device(device, boot);
-                let written = self.writers.writes(writer, self.applied_index);
-                written.note_range(from, to);
-                for tp in partitions {
-                    written.note_partition(tp);
-                }
-            }
+            } => self.note_numbered(Writer::Device(device, boot), (from, to), partitions),
             Control::Session { client, session } => self.sessions.set(by, client, session),
             Control::Looked { to, waiting } => self.sessions.looked(by, to, &waiting),
             Control::Client { client, changes } => {
@@ -349,6 +367,14 @@ impl State {
                 };
                 applied.mends_changed |= self.note_clock(header, to);
             }
+        }
+    }
+
+    fn note_numbered(&mut self, writer: Writer, span: (i64, i64), places: Vec<TopicPartition>) {
+        let written = self.writers.writes(writer, self.applied_index);
+        written.note_range(span.0, span.1);
+        for tp in places {
+            written.note_partition(tp);
         }
     }
 

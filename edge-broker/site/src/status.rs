@@ -23,6 +23,8 @@ pub fn node_id(store_id: u64) -> String {
 pub struct Marks {
     /// First offset there is.
     pub start: i64,
+    /// First offset of the oldest open transaction; without one the committed end.
+    pub stable_end: i64,
     /// First offset that readers may not see yet.
     pub committed_end: i64,
     /// First offset not given away.

@@ -1,13 +1,15 @@
 //! Topics: names, settings by their Kafka names, and the table that doors look them up in.
 
+mod settings;
+
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+pub use self::settings::{TOPIC_SETTINGS, TopicSetting, Values};
 use crate::config::WhenFull;
 use crate::error::TopicError;
 
@@ -22,7 +24,7 @@ pub enum CleanupPolicy {
     CompactDelete,
 }
 
-settings::names!(CleanupPolicy {
+::settings::names!(CleanupPolicy {
     Delete = "delete",
     Compact = "compact",
     CompactDelete = "compact,delete",
@@ -49,7 +51,7 @@ pub enum Priority {
     High,
 }
 
-settings::names!(Priority {
+::settings::names!(Priority {
     Normal = "normal",
     High = "high",
 });
@@ -65,7 +67,7 @@ pub enum TopicWhenFull {
     Refuse,
 }
 
-settings::names!(TopicWhenFull {
+::settings::names!(TopicWhenFull {
     Inherit = "inherit",
     DropOldest = "drop-oldest",
     Refuse = "refuse",
@@ -88,6 +90,9 @@ pub struct TopicConfig {
     pub priority: Priority,
     /// `edge.when_full`.
     pub when_full: TopicWhenFull,
+    /// The settings that somebody set for this topic, by name; kept from level 6 on.
+    #[serde(skip)]
+    pub given: BTreeMap<String, String>,
 }
 
 impl Default for TopicConfig {
@@ -100,46 +105,12 @@ impl Default for TopicConfig {
             forward: true,
             priority: Priority::Normal,
             when_full: TopicWhenFull::Inherit,
+            given: BTreeMap::new(),
         }
     }
 }
 
 impl TopicConfig {
-    /// Sets one setting by its name.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), TopicError> {
-        let Some((_, allowed, set)) = SETTINGS.iter().find(|(known, ..)| *known == name) else {
-            return Err(unknown_setting(name, value));
-        };
-        set(self, value).ok_or_else(|| TopicError::InvalidSetting {
-            name: name.to_owned(),
-            value: value.to_owned(),
-            allowed: (*allowed).to_owned(),
-        })
-    }
-
-    /// Sets several, all or none.
-    pub fn set_all(&mut self, settings: &BTreeMap<String, String>) -> Result<(), TopicError> {
-        let mut config = self.clone();
-        for (name, value) in settings {
-            config.set(name, value)?;
-        }
-        *self = config;
-        Ok(())
-    }
-
-    /// All settings by name, as text.
-    pub fn to_map(&self) -> BTreeMap<&'static str, String> {
-        BTreeMap::from([
-            ("retention.ms", self.retention_ms.to_string()),
-            ("retention.bytes", self.retention_bytes.to_string()),
-            ("max.message.bytes", self.max_message_bytes.to_string()),
-            ("cleanup.policy", self.cleanup_policy.to_string()),
-            ("edge.forward", self.forward.to_string()),
-            ("edge.priority", self.priority.to_string()),
-            ("edge.when_full", self.when_full.to_string()),
-        ])
-    }
-
     /// The rule for the topic when the store is full.
     pub fn when_full(&self, site: WhenFull) -> WhenFull {
         match self.when_full {
@@ -147,69 +118,6 @@ impl TopicConfig {
             TopicWhenFull::DropOldest => WhenFull::DropOldest,
             TopicWhenFull::Refuse => WhenFull::Refuse,
         }
-    }
-}
-
-/// A setting: its name, what it may be, and how text becomes it.
-type Setting = (
-    &'static str,
-    &'static str,
-    fn(&mut TopicConfig, &str) -> Option<()>,
-);
-
-/// Every setting there is.
-const SETTINGS: &[Setting] = &[
-    (
-        "retention.ms",
-        "-1 (for ever) or milliseconds",
-        |config, text| put(&mut config.retention_ms, text, |ms| *ms >= -1),
-    ),
-    (
-        "retention.bytes",
-        "-1 (no limit) or bytes",
-        |config, text| put(&mut config.retention_bytes, text, |bytes| *bytes >= -1),
-    ),
-    (
-        "max.message.bytes",
-        "1024 to 8388608 bytes",
-        |config, text| {
-            let allowed = |bytes: &u32| MESSAGE_BYTES.contains(bytes);
-            put(&mut config.max_message_bytes, text, allowed)
-        },
-    ),
-    (
-        "cleanup.policy",
-        "delete, compact or compact,delete",
-        |config, text| {
-            // Kafka takes the two in either order.
-            let text = text.replace("delete,compact", "compact,delete");
-            put(&mut config.cleanup_policy, &text, |_| true)
-        },
-    ),
-    ("edge.forward", "true or false", |config, text| {
-        put(&mut config.forward, text, |_| true)
-    }),
-    ("edge.priority", "normal or high", |config, text| {
-        put(&mut config.priority, text, |_| true)
-    }),
-    (
-        "edge.when_full",
-        "inherit, drop-oldest or refuse",
-        |config, text| put(&mut config.when_full, text, |_| true),
-    ),
-];
-
-fn put<T: FromStr>(to: &mut T, text: &str, allowed: fn(&T) -> bool) -> Option<()> {
-    *to = text.parse().ok().filter(allowed)?;
-    Some(())
-}
-
-fn unknown_setting(name: &str, value: &str) -> TopicError {
-    let known: Vec<_> = SETTINGS.iter().map(|(name, ..)| *name).collect();
-    TopicError::InvalidSetting {
-        name: name.to_owned(),
-        value: value.to_owned(),
-        allowed: format!("one of the settings {}", known.join(", ")),
     }
 }
 
@@ -277,9 +185,13 @@ impl Topic {
     }
 }
 
-/// Names that start with `_` are the gateway's own: never forwarded, not counted.
+/// Whether a name is that of one of the gateway's own topics: never forwarded, not counted.
+///
+/// Those of later versions begin with `_edge`. Other names with `_`, such as `_schemas`, belong to
+/// Kafka's tools.
 pub fn is_internal(name: &str) -> bool {
-    name.starts_with('_')
+    const OWN: [&str; 6] = [LETTERS, RETAINED, "_wills", "_users", "_groups", "_devices"];
+    name.starts_with('_') && (OWN.contains(&name) || name.starts_with("_edge"))
 }
 
 /// All topics at one moment.

@@ -11,6 +11,7 @@ use edge_log::{TopicId, TopicPartition};
 use raft::eraftpb::{Entry, MessageType};
 use serde::{Deserialize, Serialize};
 
+use crate::coordinator::{Call, Outcome};
 use crate::core::{Hello, Message, PeerMessage, SiteOp};
 use crate::error::TopicError;
 use crate::parcel::Raw;
@@ -27,6 +28,8 @@ enum Form<'a> {
     Answered(u64, u64, Result<Option<TopicId>, TopicError>),
     Gateways(u64, BTreeMap<u64, Member>),
     Starts(BTreeMap<TopicPartition, i64>),
+    Call(u64, u64, Option<Call>),
+    Replied(u64, u64, Outcome),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,6 +66,10 @@ impl PeerMessage {
                 changed_index,
                 list,
             } => Form::Gateways(*changed_index, list.clone()),
+            PeerMessage::Call { id, term, call } => Form::Call(*id, *term, call.clone()),
+            PeerMessage::Replied { id, index, outcome } => {
+                Form::Replied(*id, *index, outcome.clone())
+            }
             PeerMessage::Ask { id, op } => Form::Ask(*id, op.clone()),
             PeerMessage::Answered { id, index, outcome } => {
                 Form::Answered(*id, *index, outcome.clone())
@@ -95,6 +102,8 @@ impl PeerMessage {
                 changed_index,
                 list,
             },
+            Form::Call(id, term, call) => PeerMessage::Call { id, term, call },
+            Form::Replied(id, index, outcome) => PeerMessage::Replied { id, index, outcome },
             Form::Ask(id, op) => PeerMessage::Ask { id, op },
             Form::Answered(id, index, outcome) => PeerMessage::Answered { id, index, outcome },
         })

@@ -52,7 +52,7 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
 pub async fn create(app: &App, wanted: CreateTopic) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) {
         let text = format!(
-            "names that begin with _ are kept for the gateway's own topics: {}",
+            "this name is kept for the gateway's own topics: {}",
             wanted.topic
         );
         let other = wanted.topic.trim_start_matches('_');

@@ -65,7 +65,10 @@ impl Lanes {
 fn lane_of(message: &PeerMessage) -> Lane {
     match message {
         PeerMessage::Raft(_) => Lane::Raft,
-        PeerMessage::HandIn { .. } => Lane::HandIn,
+        // The metadata of a group may be large.
+        PeerMessage::HandIn { .. } | PeerMessage::Call { .. } | PeerMessage::Replied { .. } => {
+            Lane::HandIn
+        }
         _ => Lane::Control,
     }
 }

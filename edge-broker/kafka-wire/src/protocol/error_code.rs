@@ -3,7 +3,19 @@
 use std::fmt;
 
 /// An error code of a response. Numbers this build does not know are kept as they came.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub struct ErrorCode(pub i16);
 
 impl ErrorCode {

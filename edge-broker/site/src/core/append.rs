@@ -68,7 +68,8 @@ impl<T> SiteCore<T> {
             return None;
         }
         let records = room && !self.pending.queue.is_empty();
-        let waits = records || self.notes.since_ms.is_some();
+        let decided = self.coordinating.since_ms;
+        let waits = records || self.notes.since_ms.or(decided).is_some();
         let again = self.leads && self.intake.has_next();
         if !self.controls.is_empty() || again || (self.stopping && waits) {
             return Some(now.mono_ms);
@@ -82,6 +83,7 @@ impl<T> SiteCore<T> {
         let interval_ms = site.commit_interval_ms_max;
         let strict = self.pending.strict_since_ms.into_iter();
         let strict = strict.chain(handed_since_ms).min().filter(|_| room);
+        let strict = strict.into_iter().chain(decided).min();
         let strict = strict.map(|since| match self.leads {
             true => self
                 .wear
@@ -95,7 +97,8 @@ impl<T> SiteCore<T> {
     /// The leader has nothing to write before its spool is read.
     fn waits_for_spool(&self) -> bool {
         let reads = self.spooling.reads && matches!(self.intake.next(), Next::Spooled(_));
-        self.leads && reads && self.handed.waiting().1.is_none()
+        let others = self.handed.waiting().1.or(self.coordinating.since_ms);
+        self.leads && reads && others.is_none()
     }
 
     /// Something is under way: what arrives meanwhile joins the next frame for nothing.

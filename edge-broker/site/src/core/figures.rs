@@ -125,6 +125,7 @@ impl<T> SiteCore<T> {
         let forwarded = told.map_or(applied.forwarded, |&told| told.max(applied.forwarded));
         let marks = Marks {
             start: applied.start,
+            stable_end: self.state.stable_end(tp),
             committed_end: applied.end,
             end: self
                 .ends

@@ -21,7 +21,7 @@ use super::intake::{Next, Own};
 use super::refusing::Left;
 use super::repeats::Rows;
 use super::{FRAME_BYTES_MAX, Inflight, SiteCore};
-use crate::append::{AppendRequest, Now};
+use crate::append::{AckLevel, AppendRequest, Now};
 use crate::control::Control;
 use crate::items::Item;
 use crate::parcel::{LeftOut, Parcel, Why};
@@ -51,7 +51,10 @@ impl<T> SiteCore<T> {
 
     /// A frame for each parcel that waits: they share one sync. False if there is none now.
     fn propose_waiting(&mut self, now: Now) -> bool {
-        let mut proposed = false;
+        let mut proposed = self.coordinating.since_ms.is_some();
+        if proposed && !self.propose_decided(now) {
+            return false;
+        }
         while self.has_room_in_flight()
             && let Some(parcel) = self.handed.pop()
         {
@@ -152,11 +155,8 @@ impl<T> SiteCore<T> {
 
     /// Gives offsets to what a parcel holds, and hands the frame to raft.
     fn propose(&mut self, now: Now, parcel: &Parcel) -> Proposed {
-        let (builders, epoch) = (std::mem::take(&mut self.builders), self.term() as i32);
-        let mut forming = Forming::new(builders, epoch, self.config.site.compression);
-        let left_out = self.fill(&mut forming, parcel);
-        forming.close_all();
-        self.builders = std::mem::take(&mut forming.builders);
+        let mut left_out = Vec::new();
+        let forming = self.form(|core, forming| left_out = core.fill(forming, parcel));
         let is_own = parcel.store_id == self.store_id;
         let controls = match is_own {
             true => std::mem::take(&mut self.controls),
@@ -172,20 +172,57 @@ impl<T> SiteCore<T> {
         let entries = entries.chain(&about);
         let readable = entries.filter(|entry| entry.level() <= level);
         let data = self.encode(now, parcel, readable, &forming.batches);
-        let frame_bytes = data.len();
-        let Some(at) = self.propose_to_raft(data) else {
+        let Some(frame) = self.propose_formed(data, forming) else {
             self.controls = controls;
             return Proposed::Refused;
         };
+        let topics = controls.into_iter().flat_map(waiters_of);
+        self.inflight
+            .entry(frame)
+            .and_modify(|frame| frame.topics.extend(topics));
+        Proposed::Frame
+    }
+
+    /// Proposes entries and batches of the leader itself. Returns the index of their frame.
+    pub(super) fn propose_with(
+        &mut self,
+        now: Now,
+        entries: &[Control],
+        batches: Vec<(TopicPartition, RecordBatch)>,
+    ) -> Option<u64> {
+        let request = AppendRequest::batches(batches, AckLevel::Disk);
+        let forming = self.form(|core, forming| {
+            forming.take(&request, &Left::default(), |tp| core.spot(tp));
+        });
+        let parcel = self.empty_parcel(0, now.mono_ms);
+        let about = self.about(now, &parcel, Vec::new());
+        let data = self.encode(now, &parcel, entries.iter().chain(&about), &forming.batches);
+        self.propose_formed(data, forming).map(|(index, _)| index)
+    }
+
+    /// The batches of one frame, with what `fill` puts into them.
+    fn form(&mut self, fill: impl FnOnce(&Self, &mut Forming)) -> Forming {
+        let (builders, epoch) = (std::mem::take(&mut self.builders), self.term() as i32);
+        let mut forming = Forming::new(builders, epoch, self.config.site.compression);
+        fill(self, &mut forming);
+        forming.close_all();
+        self.builders = std::mem::take(&mut forming.builders);
+        forming
+    }
+
+    /// Hands a frame to raft: its index and term, or `None` if raft did not take it.
+    fn propose_formed(&mut self, data: bytes::Bytes, forming: Forming) -> Option<(u64, u64)> {
+        let (frame_bytes, topics) = (data.len(), Vec::new());
+        let at = self.propose_to_raft(data)?;
         self.resumes = false;
         self.note_proposed(at.0, forming);
         self.inflight_bytes += frame_bytes;
         let frame = Inflight {
             frame_bytes,
-            topics: controls.into_iter().flat_map(waiters_of).collect(),
+            topics,
         };
         self.inflight.insert(at, frame);
-        Proposed::Frame
+        Some(at)
     }
 
     /// The leader's own words about the frame of a parcel.

@@ -91,6 +91,7 @@ impl<T> SiteCore<T> {
         }
         self.halted = Some(error);
         self.leads = false;
+        self.stop_coordinating();
         self.refuse_pending(now, &Refused::ReadOnly);
         for own in self.intake.drain() {
             self.give_up(own, &Refused::Unknown);
@@ -108,6 +109,7 @@ impl<T> SiteCore<T> {
             return;
         }
         self.leads = false;
+        self.stop_coordinating();
         self.ends.clear();
         self.proposed.clear();
         self.handed = Handed::default();
@@ -117,6 +119,7 @@ impl<T> SiteCore<T> {
         waiters.for_each(|asker| self.ask_again(asker));
         self.creating.clear();
         self.deleting.clear();
+        self.altered.clear();
         self.disk.moves_proposed = false;
     }
 }

@@ -11,8 +11,10 @@ use edge_log::{Entry, HardState, Recovery};
 use raft::{Config, RawNode};
 
 use super::asking::Asking;
+use super::calling::Calling;
 use super::checkpoints::Checkpoints;
 use super::clock::SiteClock;
+use super::coordinating::Coordinating;
 use super::copying::Copying;
 use super::disk::Disk;
 use super::electing::Elections;
@@ -96,6 +98,7 @@ impl<T> SiteCore<T> {
             controls: VecDeque::new(),
             creating: BTreeMap::new(),
             deleting: Vec::new(),
+            altered: BTreeMap::new(),
             notes: Notes::default(),
             reported: BTreeMap::new(),
             inflight: BTreeMap::new(),
@@ -109,6 +112,8 @@ impl<T> SiteCore<T> {
             copying: Copying::default(),
             handed_in_at_ms: now.mono_ms,
             asking: Asking::default(),
+            calling: Calling::new(recovery.boot_count),
+            coordinating: Coordinating::default(),
             builders: Vec::new(),
             persisting: Persisting::default(),
             fetching: VecDeque::new(),

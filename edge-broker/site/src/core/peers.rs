@@ -27,6 +27,10 @@ impl<T> SiteCore<T> {
             PeerMessage::Starts(starts) => self.handle_starts(&starts),
             PeerMessage::HandIn { after, parcel } => self.handle_hand_in(now, from, after, parcel),
             PeerMessage::Taken { term, number } => self.handle_taken(now, from, term, number),
+            PeerMessage::Call { id, term, call } => self.handle_called(now, (from, id), term, call),
+            PeerMessage::Replied { id, index, outcome } => {
+                self.handle_replied(now, id, index, outcome);
+            }
             PeerMessage::Ask { id, op } => self.handle_ask(from, id, op),
             PeerMessage::Answered { id, index, outcome } => {
                 self.handle_answered(id, index, outcome);

@@ -254,6 +254,8 @@ impl<T> SiteCore<T> {
         self.tell_moves(&applied);
         self.publish(&applied);
         self.settle_asked();
+        self.settle_calls();
+        self.release_replies();
         self.settle_frames(entry, &applied);
         let last_append = self.settle_intake(now, &applied);
         self.show(entry, applied, last_append);
@@ -296,6 +298,9 @@ impl<T> SiteCore<T> {
                 .retain(|id| self.state.topics.contains_key(id));
             self.creating
                 .retain(|_, (id, _)| !self.state.topics.contains_key(id));
+            self.altered
+                .retain(|id, _| self.state.topics.contains_key(id));
+            self.tell_coordinator_topics();
             self.out.push_back(Output::Topics(self.table.clone()));
         }
         for (id, _) in &applied.not_created {

@@ -80,7 +80,9 @@ fn cause_at_the_door(refused: &Refused) -> LossCause {
             LossCause::StorageFull
         }
         Refused::NoLeader | Refused::Unknown | Refused::Stopping => LossCause::QosZeroOverload,
-        Refused::OutOfOrder { .. } | Refused::Fenced => LossCause::QueueLimit,
+        Refused::OutOfOrder { .. } | Refused::Fenced | Refused::NoTransaction => {
+            LossCause::QueueLimit
+        }
     }
 }
 

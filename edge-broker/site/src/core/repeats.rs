@@ -37,6 +37,9 @@ impl<T> SiteCore<T> {
             if knows_writers && header.producer_id >= 0 {
                 let written = self.row(Writer::Producer(header.producer_id, *tp), rows);
                 let offset = written.offset_of(&header)?;
+                if offset.is_none() && header.is_transactional() {
+                    self.check_transaction(*tp, &header)?;
+                }
                 let repeat = offset.map(|offset| (number, Why::Repeated(offset)));
                 left.items.extend(repeat);
             }

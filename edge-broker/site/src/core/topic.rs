@@ -1,13 +1,13 @@
 //! Topic operations: checked here, done by a control entry, answered when that is committed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use edge_log::{TopicId, TopicPartition};
 
 use super::asking::Asker;
 use super::{PendingControl, SiteCore, SiteOp};
-use crate::control::Control;
+use crate::control::{Control, Level};
 use crate::error::{Refused, TopicError};
 use crate::ledger::LossCause;
 use crate::state::{Applied, State};
@@ -75,8 +75,10 @@ impl<T> SiteCore<T> {
         match self.topic_op(op) {
             Ok(Planned::Done(topic)) => self.answer(asker, Ok(topic)),
             Ok(Planned::Control(control)) => {
+                let given = control.settings_given().map(PendingControl::silent);
                 let waiters = vec![asker];
                 self.controls.push_back(PendingControl { control, waiters });
+                self.controls.extend(given);
             }
             Ok(Planned::Join(id)) => self.join(asker, id),
             Err(TopicError::Refused(Refused::NoLeader)) => self.ask_again(asker),
@@ -118,7 +120,13 @@ impl<T> SiteCore<T> {
                 name,
                 partitions,
                 settings,
-            } => self.alter(&name, partitions, &settings),
+            } => self.alter(&name, partitions, |config, _| config.set_all(&settings)),
+            SiteOp::Configure { name, settings } => self.alter(&name, None, |config, defaults| {
+                settings.iter().try_for_each(|(name, value)| match value {
+                    Some(value) => config.set(name, value),
+                    None => config.reset(name, defaults),
+                })
+            }),
             SiteOp::Delete { name } => self.delete(&name),
             SiteOp::Trim { tp, start } => self.trim(tp, start),
             SiteOp::Found {
@@ -138,7 +146,7 @@ impl<T> SiteCore<T> {
         &mut self,
         name: String,
         partitions: Option<u32>,
-        settings: &std::collections::BTreeMap<String, String>,
+        settings: &BTreeMap<String, String>,
     ) -> Result<Planned, TopicError> {
         check_topic_name(&name)?;
         if self.table.get(&name).is_some() || self.creating.contains_key(&name) {
@@ -169,6 +177,7 @@ impl<T> SiteCore<T> {
             false => site.topic_defaults.clone(),
         };
         config.set_all(settings)?;
+        self.check_level_of(&config)?;
         self.check_collision(&name, &config)?;
         let id = self.ids.draw();
         self.creating.insert(name.clone(), (id, config.forward));
@@ -196,20 +205,40 @@ impl<T> SiteCore<T> {
         })
     }
 
+    /// Refuses a setting that another gateway of the site could not keep.
+    fn check_level_of(&self, config: &TopicConfig) -> Result<(), TopicError> {
+        let is_known = match self.has_peers() {
+            true => self.state.level >= Level::SIXTH,
+            false => self.config.site.level >= Level::SIXTH,
+        };
+        match config.given_as_text().filter(|_| !is_known) {
+            None => Ok(()),
+            Some((name, value)) => Err(TopicError::InvalidSetting {
+                name: name.clone(),
+                value: value.clone(),
+                allowed: "left out until all gateways of the site are updated".to_owned(),
+            }),
+        }
+    }
+
+    /// `change` gets the settings of the topic, and the defaults.
     fn alter(
         &mut self,
         name: &str,
         partitions: Option<u32>,
-        settings: &std::collections::BTreeMap<String, String>,
+        change: impl FnOnce(&mut TopicConfig, &TopicConfig) -> Result<(), TopicError>,
     ) -> Result<Planned, TopicError> {
         let topic = self.existing(name)?;
-        let partitions = partitions.unwrap_or(topic.partitions);
-        check_partitions(partitions, topic.partitions)?;
-        let mut config = topic.config.clone();
-        config.set_all(settings)?;
+        let altered = self.altered.get(&topic.id).cloned();
+        let (least, mut config) = altered.unwrap_or((topic.partitions, topic.config.clone()));
+        let partitions = partitions.unwrap_or(least);
+        check_partitions(partitions, least)?;
+        change(&mut config, &self.config.site.topic_defaults)?;
+        self.check_level_of(&config)?;
         if !topic.config.forward {
             self.check_collision(name, &config)?;
         }
+        self.altered.insert(topic.id, (partitions, config.clone()));
         Ok(Planned::Control(Control::TopicAltered {
             id: topic.id,
             partitions,
@@ -234,9 +263,11 @@ impl<T> SiteCore<T> {
         if self.state.partition(tp).is_none() {
             return Err(TopicError::Unknown(tp.topic.to_string()));
         }
+        let topic = self.table.by_id(tp.topic);
+        let awaited = self.config.site.forwarding && topic.is_some_and(|one| one.config.forward);
         let control = Control::StartsMoved {
             starts: vec![(tp, start)],
-            loss: None,
+            loss: awaited.then_some(LossCause::TopicDeleted),
         };
         Ok(Planned::Control(control))
     }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Hello;
 use crate::append::{Appended, CommittedFrame};
 use crate::config::SiteConfig;
+use crate::coordinator::{Call, Outcome};
 use crate::error::{Refused, TopicError};
 use crate::referee::Question;
 use crate::state::{Member, SessionMove};
@@ -95,6 +96,24 @@ pub enum PeerMessage {
         /// The topic, if it still exists.
         outcome: Result<Option<TopicId>, TopicError>,
     },
+    /// A call for the coordinator, which is at the leader.
+    Call {
+        /// The caller's number for it; grows from call to call.
+        id: u64,
+        /// The term of the leader that it is meant for.
+        term: u64,
+        /// None = the caller asks whether the leader still has it.
+        call: Option<Call>,
+    },
+    /// Its reply.
+    Replied {
+        /// The caller's number for it.
+        id: u64,
+        /// The log has all that it builds on from here on.
+        index: u64,
+        /// The reply.
+        outcome: Outcome,
+    },
 }
 
 /// An operation that the leader carries out: on topics, or on the members of the site.
@@ -165,6 +184,13 @@ pub enum SiteOp {
         /// The first one that they have not seen.
         next_offset: i64,
     },
+    /// Other settings of a topic, some of them back to their defaults.
+    Configure {
+        /// Its name.
+        name: String,
+        /// By Kafka's names; `None` = the default.
+        settings: BTreeMap<String, Option<String>>,
+    },
 }
 
 /// Something that a gateway lacks and that raft cannot bring.
@@ -212,6 +238,13 @@ pub enum Output<T> {
         ticket: T,
         /// The topic, if it still exists.
         outcome: Result<Option<Arc<Topic>>, TopicError>,
+    },
+    /// The outcome of a call for the coordinator.
+    Replied {
+        /// Whose.
+        ticket: T,
+        /// The reply.
+        outcome: Outcome,
     },
     /// A frame with batches was committed; in log order.
     Committed(CommittedFrame),

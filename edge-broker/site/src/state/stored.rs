@@ -58,6 +58,11 @@ impl State {
         if self.level >= Level::FIFTH {
             out = postcard::to_extend(&self.members.reached, out).unwrap_or_default();
         }
+        if self.level >= Level::SIXTH {
+            let given: Vec<_> = self.topics.values().map(|one| &one.config.given).collect();
+            let parts = (given, &self.coordinated, &self.transactions);
+            out = postcard::to_extend(&parts, out).unwrap_or_default();
+        }
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
     }
@@ -86,6 +91,11 @@ impl State {
         state.ages.others = take_later(&mut rest)?;
         let ((gateways, marks), of_devices): (OfClients, OfDevices) = take_later(&mut rest)?;
         state.members.reached = take_later(&mut rest)?;
+        let given: Vec<BTreeMap<String, String>>;
+        (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
+        for (topic, given) in state.topics.values_mut().zip(given) {
+            topic.config.given = given;
+        }
         state.clients.set_gateways(gateways, marks);
         state.sessions.set_gateways(of_devices.0, of_devices.1);
         for (&id, topic) in &state.topics {

@@ -1,5 +1,7 @@
 //! The topics: created, changed and deleted, and how far each partition of them has come.
 
+use std::collections::BTreeMap;
+
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +63,12 @@ impl State {
         applied.starts_changed = true;
     }
 
+    pub(super) fn note_given(&mut self, id: TopicId, given: BTreeMap<String, String>) {
+        if let Some(topic) = self.topics.get_mut(&id) {
+            topic.config.given = given;
+        }
+    }
+
     /// Central has everything below an offset.
     pub(super) fn forwarded(&mut self, tp: TopicPartition, offset: i64, applied: &mut Applied) {
         let Some(marks) = self.partition_mut(tp) else {
@@ -95,6 +103,8 @@ impl State {
         }
         applied.mends_changed |= self.clocks.retain(|tp| tp.topic != id);
         self.holes.forget(id);
+        self.transactions.forget(id);
+        self.coordinated.retain(|tp| tp.topic != id);
         applied.topics_changed = true;
         applied.starts_changed = true;
     }
@@ -119,6 +129,7 @@ impl State {
             // Letters that nobody saw still count when they are gone.
             marks.forwarded = marks.start - unseen;
         }
+        self.transactions.move_start(tp, to);
         applied.mends_changed |= self.clocks.passed(tp, start);
         if let Some(cause) = loss {
             self.ledger.add(cause, Some(tp.topic), &name, count, now_ms);

@@ -99,6 +99,11 @@ impl Written {
         self.batches.drain(..beyond);
     }
 
+    /// Epoch of a producer, and the number of its last record.
+    pub fn last_of_producer(&self) -> (i16, i32) {
+        (self.epoch, self.batches.last().map_or(-1, |batch| batch.1))
+    }
+
     /// Whether a device's record is there.
     pub fn has(&self, number: i64) -> bool {
         let of_it = |&(from, to): &(i64, i64)| (from..to).contains(&number);
@@ -150,6 +155,14 @@ impl Writers {
     /// The row of a writer, if it is known.
     pub fn get(&self, writer: &Writer) -> Option<&Written> {
         self.0.get(writer)
+    }
+
+    /// The producers of a partition, by id.
+    pub fn producers(&self, tp: TopicPartition) -> impl Iterator<Item = (i64, &Written)> {
+        self.0.iter().filter_map(move |(writer, row)| match writer {
+            Writer::Producer(id, place) if *place == tp => Some((*id, row)),
+            _ => None,
+        })
     }
 
     /// The row of a writer that has records in the frame at this index.

@@ -34,7 +34,7 @@ fn settings_go_in_and_out_by_name() {
     for (name, value) in config.clone().to_map() {
         config.set(name, &value).unwrap();
     }
-    assert_eq!(config, TopicConfig::default());
+    assert_eq!(config.to_map(), TopicConfig::default().to_map());
     config.set("retention.ms", "-1").unwrap();
     config.set("edge.priority", "high").unwrap();
     assert_eq!((config.retention_ms, config.priority), (-1, Priority::High));
@@ -53,4 +53,20 @@ fn a_wrong_setting_says_what_is_allowed_and_changes_nothing() {
     assert_eq!(config, TopicConfig::default());
     let error = config.set("retention", "1").unwrap_err().to_string();
     assert!(error.contains("retention.ms"), "{error}");
+}
+
+#[test]
+fn kafkas_other_settings_are_checked_kept_and_taken_back() {
+    let (mut config, defaults) = (TopicConfig::default(), TopicConfig::default());
+    for setting in TOPIC_SETTINGS {
+        config.set(setting.name, &defaults.get(setting)).unwrap();
+        config.reset(setting.name, &defaults).unwrap();
+    }
+    assert_eq!(config, defaults);
+    config.set("delete.retention.ms", " 5").unwrap();
+    config.set("cleanup.policy", "delete, compact").unwrap();
+    assert_eq!(config.delete_retention_ms(), 5);
+    assert_eq!(config.to_map()["cleanup.policy"], "compact,delete");
+    assert!(config.set("segment.bytes", "1").is_err());
+    assert!(config.set("message.timestamp.type", "Now").is_err());
 }

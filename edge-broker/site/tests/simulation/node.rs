@@ -495,6 +495,7 @@ impl Node {
                     }
                 }
                 Output::Released { count, .. } => up.released += count,
+                Output::Replied { .. } => {}
                 Output::Members
                 | Output::Sessions(_)
                 | Output::TopicDone { .. }

@@ -125,7 +125,7 @@ fn what_is_refused_at_qos_0_is_in_the_ledger_though_nobody_follows_its_ticket() 
 fn of_two_names_that_kafka_takes_for_one_the_second_is_refused() {
     let mut driver = Driver::new(config());
     driver.topics_done.clear();
-    for names in [&["a.b", "a_b", "_a.b", "_a_b"][..], &["a_b"]] {
+    for names in [&["a.b", "a_b", "_edge.b", "_edge_b"][..], &["a_b"]] {
         for name in names {
             driver.core.handle_topic(driver.now, 0, ensure(name));
         }

@@ -1,0 +1,204 @@
+//! The coordinator of consumer groups and transactions: one for a site, at its leader.
+//!
+//! ```text
+//! any Kafka door ── Call ─▶ Coordinator ── Decided ─▶ frame ─▶ log ─▶ state of every gateway
+//!       ▲                        │                              │
+//!       └──────── Reply ◀────────┴── once the log has it ◀──────┘
+//! ```
+//! Pure. It begins as a copy of the state, and is ahead of it by the decisions under way. The core
+//! of the site writes those, and holds each reply back until all that was decided before is
+//! committed: `core/coordinating.rs`. So the next leader knows everything that a client was told.
+//!
+//! Heartbeats and unfinished rebalances are only here. After a change of the lead each member has
+//! its whole session timeout again, and an unfinished rebalance begins anew.
+//!
+//! Times are milliseconds that the site has run: no wall clock expires anything.
+
+mod call;
+mod group;
+mod groups;
+mod offsets;
+mod subscription;
+mod transactions;
+
+use std::collections::BTreeMap;
+
+use edge_log::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+pub use self::call::{
+    Assigned, Call, Description, Fetched, GroupCall, GroupPhase, Join, Joined, Listed, Outcome,
+    Reply, Sync, TransactionCall, Who,
+};
+use self::group::Group;
+use crate::state::{Committed, Coordinated, Decision, GroupMember, ProducerEpoch, Transactions};
+
+/// With more memory than this in groups and transactions, nothing new is let in.
+const ROOM_BYTES: usize = 6 << 20;
+
+/// With more than this, those that are there may not grow either.
+const BYTES_MAX: usize = 8 << 20;
+
+/// Memory of a group or a transactional id beside its rows, about.
+const ENTRY_BYTES: usize = 1024;
+
+/// Ids of groups, members and transactions are not longer.
+pub const ID_BYTES_MAX: usize = 1024;
+
+/// A group without members and commits is forgotten after this time, and so is a transactional id
+/// without transactions. Kafka has the same seven days for both.
+pub const IDLE_MS_MAX: u64 = 7 * 86_400_000;
+
+/// Timeouts are looked at so often.
+const LOOK_MS: u64 = 250;
+
+/// Something to write: a decision, and the markers that belong into its frame.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decided {
+    /// The control entry, with its time; none for markers alone.
+    pub decision: Option<(u64, Decision)>,
+    /// Partition, producer, and whether its transaction commits.
+    pub markers: Vec<(TopicPartition, ProducerEpoch, bool)>,
+}
+
+/// Everything that the coordinator wants done, in its order.
+#[derive(Debug, Default)]
+pub struct Outputs {
+    /// To be written.
+    pub decided: Vec<Decided>,
+    /// To be told once that is committed, each with the number of its call.
+    pub replies: Vec<(u64, Outcome)>,
+}
+
+/// The coordinator.
+#[derive(Debug)]
+pub struct Coordinator {
+    decided: Coordinated,
+    /// Groups with members, and others that were called for in this term.
+    live: BTreeMap<String, Group>,
+    now_ms: u64,
+    begun_ms: u64,
+    look_at_ms: u64,
+    /// Memory in use: as last counted, and all that may have been added since.
+    bytes: usize,
+    is_counted: bool,
+    /// Aborted transactions that readers have to know of.
+    aborted: usize,
+    out: Outputs,
+}
+
+impl Coordinator {
+    /// Goes on from the state, which has everything of earlier leaders.
+    pub fn new(now_ms: u64, decided: Coordinated, partitions: &Transactions) -> Coordinator {
+        let stored = decided.groups.iter();
+        let live = stored.filter(|(_, group)| !group.generation.members.is_empty());
+        let live = live.map(|(id, group)| (id.clone(), Group::of(&group.generation, now_ms)));
+        let mut coordinator = Coordinator {
+            live: live.collect(),
+            decided,
+            now_ms,
+            begun_ms: now_ms,
+            look_at_ms: now_ms,
+            bytes: 0,
+            is_counted: false,
+            aborted: 0,
+            out: Outputs::default(),
+        };
+        coordinator.abort_orphans(partitions);
+        coordinator.handle_tick(now_ms, partitions);
+        coordinator
+    }
+
+    /// Takes a call. It gets exactly one reply under its number: at once, or when a rebalance has
+    /// come so far.
+    pub fn handle_call(&mut self, now_ms: u64, number: u64, call: Call) {
+        self.now_ms = now_ms;
+        let outcome = match call {
+            Call::CatchUp => Some(Ok(Reply::Done(()))),
+            Call::ListGroups => Some(Ok(Reply::Groups(self.list_groups()))),
+            Call::Group(id, call) => self.call_group(number, &id, call),
+            Call::Transaction(id, call) => Some(self.call_transaction(&id, call)),
+        };
+        self.out.replies.extend(outcome.map(|one| (number, one)));
+    }
+
+    /// Time passes: members and transactions time out.
+    pub fn handle_tick(&mut self, now_ms: u64, partitions: &Transactions) {
+        self.now_ms = now_ms;
+        if now_ms < self.look_at_ms {
+            return;
+        }
+        self.look_at_ms = now_ms + LOOK_MS;
+        self.expire_groups();
+        self.expire_transactions();
+        self.aborted = partitions.aborted_count();
+        if !std::mem::replace(&mut self.is_counted, true) {
+            self.bytes = self.count_bytes();
+        }
+    }
+
+    /// Topics were deleted: their offsets go.
+    pub fn handle_topics(&mut self, exists: impl Fn(TopicPartition) -> bool) {
+        self.decided.retain(exists);
+        self.is_counted = false;
+    }
+
+    /// Everything since the last call.
+    pub fn poll_outputs(&mut self) -> Outputs {
+        std::mem::take(&mut self.out)
+    }
+
+    /// The state with all decisions so far.
+    pub fn decided(&self) -> &Coordinated {
+        &self.decided
+    }
+
+    fn decide(&mut self, decision: Decision) {
+        self.decide_with(decision, Vec::new());
+    }
+
+    fn decide_with(
+        &mut self,
+        decision: Decision,
+        markers: Vec<(TopicPartition, ProducerEpoch, bool)>,
+    ) {
+        self.decided.apply(self.now_ms, decision.clone());
+        self.is_counted = false;
+        let decision = Some((self.now_ms, decision));
+        self.out.decided.push(Decided { decision, markers });
+    }
+
+    /// Takes memory for something that is new, or for more of something that is there.
+    fn take_room(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
+        let bytes_max = if is_new { ROOM_BYTES } else { BYTES_MAX };
+        if bytes > 0 && self.bytes + bytes > bytes_max {
+            return Err(ErrorCode::POLICY_VIOLATION);
+        }
+        self.bytes += bytes;
+        self.is_counted &= bytes == 0;
+        Ok(())
+    }
+
+    fn count_bytes(&self) -> usize {
+        let stored = self.decided.groups.iter().map(|(id, group)| {
+            let offsets = group.offsets.values().map(Committed::bytes);
+            ENTRY_BYTES + id.len() + offsets.sum::<usize>()
+        });
+        let live = self.live.iter().map(|(id, group)| {
+            let members = group.generation().members.values().map(GroupMember::bytes);
+            let invited = group.invited_count() * ENTRY_BYTES;
+            ENTRY_BYTES + id.len() + members.sum::<usize>() + invited
+        });
+        let transactions = self.decided.transactions.iter().map(|(id, transaction)| {
+            let groups = transaction.groups.iter().map(|(id, offsets)| {
+                ENTRY_BYTES + id.len() + offsets.values().map(Committed::bytes).sum::<usize>()
+            });
+            let partitions = transaction.partitions.len() * transactions::PARTITION_BYTES;
+            ENTRY_BYTES + 2 * id.len() + partitions + groups.sum::<usize>()
+        });
+        stored.chain(live).chain(transactions).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests;

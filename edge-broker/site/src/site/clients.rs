@@ -1,0 +1,61 @@
+//! The site as Kafka clients need it: the coordinator, long polls, aborted transactions.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+
+use edge_log::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+use super::Site;
+use crate::coordinator::{Call, Reply};
+use crate::core::SiteOp;
+use crate::error::TopicError;
+use crate::inbox::Event;
+use crate::state::Aborted;
+use crate::ticket::promise;
+use crate::topics::Topic;
+use crate::watchers::PartitionWatch;
+
+impl Site {
+    /// Calls the coordinator, wherever it is. `R` is the content of the [`Reply`] to that call.
+    ///
+    /// Dropped midway, the call may be carried out all the same.
+    pub async fn call<R>(&self, call: Call) -> Result<R, ErrorCode>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        let (spender, outcome) = promise(|| Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        self.shared().inbox.post(Event::Call(spender, call));
+        outcome.await?.try_into()
+    }
+
+    /// Tells when one of these partitions has more to read, or is gone.
+    pub fn watch_partitions(&self, partitions: Vec<TopicPartition>) -> PartitionWatch {
+        self.shared().watchers.watch(partitions)
+    }
+
+    /// Aborted transactions with records within `from..to`. Asked after [`marks`](Site::marks),
+    /// they are all that there are below its stable end.
+    pub fn aborted(&self, tp: TopicPartition, from: i64, to: i64) -> Vec<Aborted> {
+        let aborted = self.shared().aborted.read();
+        let aborted = aborted.unwrap_or_else(PoisonError::into_inner);
+        let all = aborted.get(&tp);
+        all.map_or_else(Vec::new, |all| Aborted::within(all, from, to))
+    }
+
+    /// Sets settings of a topic, and takes those without a value back to their defaults. Committed
+    /// when it returns.
+    pub async fn configure_topic(
+        &self,
+        name: &str,
+        settings: BTreeMap<String, Option<String>>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        let name = name.to_owned();
+        self.topic_op(SiteOp::Configure { name, settings }).await
+    }
+
+    /// The settings of this gateway's site.
+    pub fn config(&self) -> &crate::SiteConfig {
+        &self.shared().config
+    }
+}

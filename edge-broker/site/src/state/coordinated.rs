@@ -1,0 +1,64 @@
+//! The coordinator's part of the state: consumer groups and transactional ids of Kafka clients.
+//!
+//! ```text
+//! group "billing"   generation 7 of two members   orders[0] read up to 1200
+//! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0], with offsets of "billing"
+//! ```
+//! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
+//! under way: see [`crate::coordinator`].
+
+mod group;
+mod transaction;
+
+use std::collections::BTreeMap;
+
+use edge_log::TopicPartition;
+use serde::{Deserialize, Serialize};
+
+pub use self::group::{Committed, Generation, GroupChange, GroupMember, GroupState, Offsets};
+pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};
+
+/// A decision of the coordinator, as a control entry has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decision {
+    /// About the group of this id.
+    Group(String, GroupChange),
+    /// About this transactional id.
+    Transaction(String, TransactionChange),
+}
+
+/// Part of the state; kept from level 6 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coordinated {
+    /// Consumer groups by id.
+    pub groups: BTreeMap<String, GroupState>,
+    /// Transactions by transactional id.
+    pub transactions: BTreeMap<String, Transaction>,
+    /// The transactional id of each producer that has one.
+    ids: BTreeMap<i64, String>,
+    /// Time of the last decision, in milliseconds that the site has run.
+    pub at_ms: u64,
+}
+
+impl Coordinated {
+    /// Notes a decision of the moment `at_ms`.
+    pub fn apply(&mut self, at_ms: u64, decision: Decision) {
+        self.at_ms = at_ms;
+        match decision {
+            Decision::Group(id, change) => self.change_group(id, change),
+            Decision::Transaction(id, change) => self.change_transaction(id, change),
+        }
+    }
+
+    /// The transaction of a producer id.
+    pub fn transaction_of(&self, producer_id: i64) -> Option<&Transaction> {
+        self.transactions.get(self.ids.get(&producer_id)?)
+    }
+
+    /// Forgets the offsets of partitions that are gone.
+    pub fn retain(&mut self, exists: impl Fn(TopicPartition) -> bool) {
+        for group in self.groups.values_mut() {
+            group.offsets.retain(|tp, _| exists(*tp));
+        }
+    }
+}

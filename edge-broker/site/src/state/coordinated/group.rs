@@ -1,0 +1,133 @@
+//! A consumer group in the state: its last complete generation, and how far it has read.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use edge_log::TopicPartition;
+use serde::{Deserialize, Serialize};
+
+use super::Coordinated;
+
+/// Memory of a row in a table beside its texts, about.
+const ROW_BYTES: usize = 96;
+
+/// Committed offsets by partition.
+pub type Offsets = BTreeMap<TopicPartition, Committed>;
+
+/// One consumer group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupState {
+    /// The last generation whose members all have their assignments.
+    pub generation: Generation,
+    /// How far it has read.
+    pub offsets: Offsets,
+    /// Time of its last change, in milliseconds that the site has run.
+    pub at_ms: u64,
+}
+
+/// The members of a group between two rebalances.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Generation {
+    /// Grows with each rebalance.
+    pub number: i32,
+    /// Kind of the members: `consumer`, `connect`; "" = it never had any.
+    pub protocol_type: String,
+    /// The protocol that they agreed on, such as `range`.
+    pub protocol: String,
+    /// Id of the member that computes the assignments.
+    pub leader: String,
+    /// By member id.
+    pub members: BTreeMap<String, GroupMember>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupMember {
+    /// `group.instance.id` of a static member.
+    pub instance: Option<String>,
+    /// Name that the client gives itself.
+    pub client_id: String,
+    /// Address of the client, for people.
+    pub host: String,
+    /// It is out after this time without a heartbeat.
+    pub session_ms: u32,
+    /// A rebalance waits so long for it.
+    pub rebalance_ms: u32,
+    /// Protocols that it speaks, its favourite first, each with its own metadata.
+    pub protocols: Vec<(String, Bytes)>,
+    /// Its share of the work, as the leader of the group wrote it.
+    pub assignment: Bytes,
+}
+
+/// An offset that a group committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Committed {
+    /// The next offset to read.
+    pub offset: i64,
+    /// Leader epoch of the last record read; -1 = not known.
+    pub leader_epoch: i32,
+    /// The client's own words.
+    pub metadata: String,
+}
+
+/// A change of a group. The order is the stored form: append only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GroupChange {
+    /// A generation is complete.
+    Generation(Generation),
+    /// These offsets are committed.
+    Committed(Offsets),
+    /// The offsets of these partitions are deleted.
+    Forgotten(Vec<TopicPartition>),
+    /// The group is gone, with its offsets.
+    Deleted,
+}
+
+impl GroupMember {
+    /// Its metadata for a protocol; none if it does not speak it.
+    pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        let found = self.protocols.iter().find(|(name, _)| name == protocol);
+        found.map(|(_, metadata)| metadata)
+    }
+
+    /// The protocols that it speaks, its favourite first.
+    pub fn protocol_names(&self) -> impl Iterator<Item = &str> {
+        self.protocols.iter().map(|(name, _)| name.as_str())
+    }
+
+    /// Memory that it takes, about.
+    pub fn bytes(&self) -> usize {
+        let protocols = self.protocols.iter();
+        let protocols = protocols.map(|(name, metadata)| ROW_BYTES + name.len() + metadata.len());
+        let names = self.instance.as_ref().map_or(0, String::len) + self.client_id.len();
+        4 * ROW_BYTES + 3 * names + protocols.sum::<usize>() + self.assignment.len()
+    }
+}
+
+impl Committed {
+    /// Memory that it takes, about.
+    pub fn bytes(&self) -> usize {
+        ROW_BYTES + self.metadata.len()
+    }
+}
+
+impl Coordinated {
+    pub(super) fn change_group(&mut self, id: String, change: GroupChange) {
+        if change == GroupChange::Deleted {
+            self.groups.remove(&id);
+            return;
+        }
+        let group = self.groups.entry(id).or_default();
+        group.at_ms = self.at_ms;
+        match change {
+            GroupChange::Generation(generation) => group.generation = generation,
+            GroupChange::Committed(offsets) => group.offsets.extend(offsets),
+            GroupChange::Forgotten(partitions) => {
+                for tp in partitions {
+                    group.offsets.remove(&tp);
+                }
+            }
+            GroupChange::Deleted => {}
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Transactions as each partition shows them: those that are open, and those that were aborted.
+//!
+//! ```text
+//! offset   10    11    12       13    14
+//! batch    A     B     A abort  B     plain      aborted: A from 10 to 12   stable end: 11
+//! ```
+//! It follows from batches alone. A reader that wants committed records stops at the stable end, and
+//! leaves out the batches of aborted transactions.
+
+use std::collections::BTreeMap;
+
+use edge_log::{TopicId, TopicPartition};
+use kafka_wire::RecordBatch;
+use serde::{Deserialize, Serialize};
+
+/// The records of one aborted transaction in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aborted {
+    /// Its producer. Batches of others may lie in between.
+    pub producer_id: i64,
+    /// Offset of its first record.
+    pub first_offset: i64,
+    /// Offset of the marker that ended it.
+    pub marker_offset: i64,
+}
+
+impl Aborted {
+    /// Those of a partition's list that have records within `from..to`.
+    pub fn within(all: &[Aborted], from: i64, to: i64) -> Vec<Aborted> {
+        let before = all.partition_point(|one| one.marker_offset < from);
+        let later = all[before..].iter().copied();
+        later.filter(|one| one.first_offset < to).collect()
+    }
+}
+
+/// Part of the state; kept from level 6 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transactions {
+    /// The first offset of each open one, by partition and producer id.
+    open: BTreeMap<(TopicPartition, i64), i64>,
+    /// In the order of their markers.
+    aborted: BTreeMap<TopicPartition, Vec<Aborted>>,
+}
+
+impl Transactions {
+    /// Aborted transactions of a partition, in the order of their markers.
+    pub fn aborted(&self, tp: TopicPartition) -> &[Aborted] {
+        self.aborted.get(&tp).map_or(&[], Vec::as_slice)
+    }
+
+    /// Aborted transactions of all partitions together.
+    pub fn aborted_count(&self) -> usize {
+        self.aborted.values().map(Vec::len).sum()
+    }
+
+    /// Partition and producer id of each open transaction.
+    pub fn open(&self) -> impl Iterator<Item = (TopicPartition, i64)> + '_ {
+        self.open.keys().copied()
+    }
+
+    /// The first offset of a producer's open transaction in a partition.
+    pub fn open_at(&self, tp: TopicPartition, producer_id: i64) -> Option<i64> {
+        self.open.get(&(tp, producer_id)).copied()
+    }
+
+    /// The first offset of the oldest open transaction in a partition.
+    pub(super) fn first_open(&self, tp: TopicPartition) -> Option<i64> {
+        let open = self.open.range((tp, 0)..=(tp, i64::MAX));
+        open.map(|(_, first)| *first).min()
+    }
+
+    /// A batch of a transaction is in the log, or its marker.
+    pub(super) fn note(&mut self, tp: TopicPartition, batch: &RecordBatch) {
+        let (producer_id, offset) = (batch.header().producer_id, batch.base_offset());
+        let Some(commits) = batch.marker_commits() else {
+            self.open.entry((tp, producer_id)).or_insert(offset);
+            return;
+        };
+        if let Some(first_offset) = self.open.remove(&(tp, producer_id))
+            && !commits
+        {
+            self.aborted.entry(tp).or_default().push(Aborted {
+                producer_id,
+                first_offset,
+                marker_offset: offset,
+            });
+        }
+    }
+
+    /// A partition begins at this offset now.
+    pub(super) fn move_start(&mut self, tp: TopicPartition, start: i64) {
+        if let Some(aborted) = self.aborted.get_mut(&tp) {
+            aborted.retain(|one| one.marker_offset >= start);
+        }
+    }
+
+    /// A topic is gone.
+    pub(super) fn forget(&mut self, topic: TopicId) {
+        self.open.retain(|(tp, _), _| tp.topic != topic);
+        self.aborted.retain(|tp, _| tp.topic != topic);
+    }
+}
