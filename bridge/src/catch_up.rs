@@ -17,13 +17,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use edge_site::{
-    CommittedFrame, FrameReadError, FrameReader, LogPosition, TopicPartition, Unpacked,
-};
+use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, TopicPartition};
 
 use crate::hub::Hub;
 use crate::mailbox::{Mailbox, Standing};
-use crate::message::{Delivery, messages};
+use crate::message::Delivery;
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
 
@@ -134,9 +132,9 @@ impl CatchUp {
         let table = hub.site.topics();
         let is_open = |partition: TopicPartition| table.is_ordinary(partition.topic);
         for (first, batch) in frame.batches_from(self.from, is_open) {
-            let unpacked = Unpacked::new(batch, first.offset);
-            let found = messages(&unpacked, first, false);
-            for (position, record) in found.filter(|(_, record)| may_want(record.topic)) {
+            let opened = hub.topics.open(&table, first, batch);
+            let found = opened.messages(false);
+            for (position, record) in found.filter(|(_, record)| may_want(&record.topic)) {
                 if self.found_bytes >= bytes_max {
                     self.from = position;
                     return self.read_from(hub, frame.index);

@@ -1,29 +1,35 @@
 //! The live dispatcher: committed frames, in log order, to the sessions that subscribed.
 //!
 //! One task. It decodes a batch only when somebody subscribed to something that may match, and
-//! leaves sessions that are too slow to `CatchUp`. Both walk over a frame by `messages`. The index
-//! of retained messages has each frame first.
+//! leaves sessions that are too slow to `CatchUp`. Both read a batch by `Topics::open`. The index
+//! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
+//! while there is a subscription, the headers of all of them are looked at.
 //!
 //! While nobody leads the site there are no new frames: messages at QoS 1 are acknowledged from the
 //! spool, and come to subscribers when somebody leads again. QoS 0 goes on.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::{
-    CommittedFrame, FrameReadError, FrameReader, LogPosition, TopicId, TopicPartition, Unpacked,
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicTable,
 };
 
 use crate::hub::Hub;
 use crate::mailbox::{PUT_BYTES_MAX, Source};
-use crate::message::{MqttRecord, messages, messages_of};
+use crate::message::{MqttRecord, messages_of};
 use crate::subscriptions::Receiver;
+use crate::topics::Opened;
 use door::filters_overlap;
 
 /// Records, and mailboxes they were put into, before the connections have their turn.
 const DELIVERED_AT_ONCE: usize = 4096;
+
+/// Records that are only looked at, for the price of one that is delivered.
+const LOOKS_PER_DELIVERY: usize = 8;
 
 /// Delivers these frames, and runs until the site stops.
 pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader) {
@@ -79,27 +85,19 @@ impl Dispatcher {
         let start = LogPosition::start_of(frame.index);
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
-        for (first, batch) in frame.batches_from(start, |partition| self.wants(hub, partition)) {
-            let unpacked = Unpacked::new(batch, first.offset);
-            let mut run = Run::default();
-            for (position, record) in messages(&unpacked, first, is_foreign) {
-                burst.count += 1;
-                if !run.takes(&record) {
-                    run.deliver(hub, &mut burst);
-                    run = Run::of(hub, frame.index, &record);
-                }
-                run.add(position, record);
-                if run.is_long(&burst) {
-                    run.deliver(hub, &mut burst);
-                }
-                if burst.is_over() {
-                    run.deliver(hub, &mut burst);
-                    // Subscriptions may change meanwhile.
-                    (run, burst) = Default::default();
-                    smol::future::yield_now().await;
-                }
+        let table = hub.site.topics();
+        let is_heard = hub.subscriptions.len() > 0;
+        for (first, batch) in frame.batches_from(start, |_| is_heard) {
+            if !self.wants(hub, &table, first.partition.topic, batch) {
+                continue;
             }
-            run.deliver(hub, &mut burst);
+            let opened = hub.topics.open(&table, first, batch);
+            deliver_batch(hub, &opened, is_foreign, &mut burst).await;
+            burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
+            if burst.is_over() {
+                burst = Burst::default();
+                smol::future::yield_now().await;
+            }
         }
     }
 
@@ -113,16 +111,17 @@ impl Dispatcher {
         }
     }
 
-    fn wants(&mut self, hub: &Hub, partition: TopicPartition) -> bool {
-        let table = hub.site.topics();
-        let Some(known) = table.by_id(partition.topic).filter(|t| !t.is_internal()) else {
+    fn wants(&mut self, hub: &Hub, table: &TopicTable, id: TopicId, batch: &RecordBatch) -> bool {
+        let Some(known) = table.by_id(id).filter(|t| !t.is_internal()) else {
             return false;
         };
-        let Topic { filters, is_wanted } =
-            self.topics.entry(partition.topic).or_insert_with(|| Topic {
-                filters: hub.topics.routes.filters_of(&known.name),
-                is_wanted: None,
-            });
+        if batch.is_of_client() {
+            return true;
+        }
+        let Topic { filters, is_wanted } = self.topics.entry(id).or_insert_with(|| Topic {
+            filters: hub.topics.routes.filters_of(&known.name),
+            is_wanted: None,
+        });
         *is_wanted.get_or_insert_with(|| {
             hub.subscriptions.any_filter(|subscribed| match filters {
                 Some(filters) => filters.iter().any(|led| filters_overlap(led, subscribed)),
@@ -130,6 +129,28 @@ impl Dispatcher {
             })
         })
     }
+}
+
+async fn deliver_batch(hub: &Hub, opened: &Opened<'_>, is_foreign: bool, burst: &mut Burst) {
+    let mut run = Run::default();
+    for (position, record) in opened.messages(is_foreign) {
+        burst.count += 1;
+        if !run.takes(&record) {
+            run.deliver(hub, burst);
+            run = Run::of(hub, position.frame, &record);
+        }
+        run.add(position, record);
+        if run.is_long(burst) {
+            run.deliver(hub, burst);
+        }
+        if burst.is_over() {
+            run.deliver(hub, burst);
+            // Subscriptions may change meanwhile.
+            (run, *burst) = Default::default();
+            smol::future::yield_now().await;
+        }
+    }
+    run.deliver(hub, burst);
 }
 
 /// How much was delivered since the connections had their turn.
@@ -153,7 +174,7 @@ impl Burst {
 /// are found once, and get their messages together.
 #[derive(Default)]
 struct Run<'r> {
-    topic: &'r [u8],
+    topic: Cow<'r, [u8]>,
     client_id: &'r [u8],
     only_for: Option<&'r [u8]>,
     /// They are at QoS 0, of another gateway: nobody reads the log for them.
@@ -167,7 +188,7 @@ struct Run<'r> {
 impl<'r> Run<'r> {
     fn of(hub: &Hub, frame: u64, first: &MqttRecord<'r>) -> Run<'r> {
         Run {
-            topic: first.topic,
+            topic: first.topic.clone(),
             client_id: first.client_id,
             only_for: first.only_for,
             was_live: first.was_live,
@@ -177,7 +198,7 @@ impl<'r> Run<'r> {
     }
 
     fn takes(&self, record: &MqttRecord) -> bool {
-        let same_way = (record.topic, record.client_id) == (self.topic, self.client_id);
+        let same_way = record.topic == self.topic && record.client_id == self.client_id;
         let same_kind = record.was_live == self.was_live;
         same_way && same_kind && record.only_for == self.only_for
     }

@@ -58,7 +58,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use door::within;
 use edge_site::state::ClientSession;
-use edge_site::{Refused, Site, TopicError};
+use edge_site::{RecordView, Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::Receiver;
 
@@ -78,6 +78,7 @@ pub use routes::RouteSetting;
 pub use sessions::{SessionInfo, SessionState};
 pub use stats::BridgeStats;
 pub use subscriptions::SubscriptionInfo;
+pub use topics::MqttTopics;
 
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
@@ -281,6 +282,29 @@ impl Bridge {
     pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
         let settings = self.hub.topics.routes.settings_of(topic)?;
         settings.get(setting).cloned()
+    }
+
+    /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic;
+    /// none = they do not get it.
+    pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
+        let topics = self.mqtt_topics(topic);
+        topics.of(record).map(|found| found.into_owned().into())
+    }
+
+    /// The same for many records: the routes are looked at once.
+    pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
+        self.hub.topics.mqtt_topics(topic)
+    }
+
+    /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
+    pub fn filters_of(&self, topic: &str) -> Vec<Bytes> {
+        self.hub.topics.routes.filters_into(topic)
+    }
+
+    /// Settings that a topic starts with when its route creates it; none if no route leads there.
+    pub fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
+        let said = self.hub.topics.routes.settings_into(topic)?;
+        Some(topics::values(Some(said), |_, _| true))
     }
 
     /// Hands messages at QoS 0 for clients at other gateways of the site to `speak`, each with the

@@ -5,14 +5,19 @@
 //! `mqtt.expiry_s`, `mqtt.retain`, `mqtt.only_for`), `mqtt.client_id`, `mqtt.qos` unless it was 1,
 //! then the user properties as they came. A user property called `mqtt.qos` that comes first cannot
 //! be taken for ours, because then ours is written, too.
+//!
+//! Records of Kafka clients have other rules: `produced`.
 
+pub(crate) mod produced;
+
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use edge_site::{
-    Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, Unpacked, record_bytes,
+    Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
@@ -284,11 +289,10 @@ pub(crate) fn comes_by_log(is_retained: bool, topic: &[u8], payload: &[u8]) -> b
     is_retained || topic.len() + payload.len() > LIVE_BYTES_MAX
 }
 
-/// A record that came by MQTT; its headers were looked over once.
-#[derive(Clone, Copy)]
+/// A record that is an MQTT message; its headers were looked over once.
 pub(crate) struct MqttRecord<'r> {
     record: RecordView<'r>,
-    pub(crate) topic: &'r [u8],
+    pub(crate) topic: Cow<'r, [u8]>,
     /// Its sender.
     pub(crate) client_id: &'r [u8],
     /// It was published at QoS 0, and so was delivered when it came in.
@@ -296,6 +300,8 @@ pub(crate) struct MqttRecord<'r> {
     /// The clients that get it, if not all do.
     pub(crate) only_for: Option<&'r [u8]>,
     is_retained: bool,
+    /// A Kafka client wrote it.
+    is_produced: bool,
     /// Bytes of its texts and its payload.
     bytes: usize,
 }
@@ -307,11 +313,12 @@ impl<'r> MqttRecord<'r> {
         let (key, topic) = record.headers().next()?;
         let mut found = MqttRecord {
             record,
-            topic: topic.filter(|_| key == TOPIC)?,
+            topic: Cow::Borrowed(topic.filter(|_| key == TOPIC)?),
             client_id: &[],
             was_live: false,
             only_for: None,
             is_retained: false,
+            is_produced: false,
             bytes: record.value.map_or(0, <[u8]>::len),
         };
         let (mut is_sender_known, mut is_behind_sender) = (false, false);
@@ -350,35 +357,21 @@ impl<'r> MqttRecord<'r> {
     /// Texts and payload are copied, so that a message waiting for a slow subscriber does not keep
     /// its whole batch in memory.
     pub(crate) fn message(&self) -> Option<Message> {
-        copied(&self.record, &mut Copies::sized(self.bytes))
+        self.copied(&mut Copies::sized(self.bytes))
     }
-}
 
-/// The MQTT messages of a batch with their positions. Those at QoS 0 are left out: they were
-/// delivered when they came, but for some of other gateways, if `is_foreign` says that they are.
-pub(crate) fn messages<'u>(
-    unpacked: &'u Unpacked,
-    first: LogPosition,
-    is_foreign: bool,
-) -> impl Iterator<Item = (LogPosition, MqttRecord<'u>)> {
-    let records = unpacked.records();
-    let comes_now = move |record: &MqttRecord| {
-        let payload = record.record.value.unwrap_or_default();
-        let is_late = is_foreign && comes_by_log(record.is_retained, record.topic, payload);
-        !record.was_live || is_late
-    };
-    records.filter_map(move |(offset, record)| match record {
-        Ok(record) => {
-            let record = MqttRecord::new(record).filter(comes_now)?;
-            Some((LogPosition { offset, ..first }, record))
+    fn copied(&self, copies: &mut Copies) -> Option<Message> {
+        match self.is_produced {
+            true => Some(produced::copied(&self.record, &self.topic, copies)),
+            false => copied(&self.record, copies),
         }
-        Err(error) => {
-            log::error!(
-                "a committed batch cannot be decoded, it is not delivered over MQTT: {error}"
-            );
-            None
-        }
-    })
+    }
+
+    /// Whether other gateways deliver it from the log, though it was published at QoS 0.
+    pub(crate) fn comes_by_log(&self) -> bool {
+        let payload = self.record.value.unwrap_or_default();
+        comes_by_log(self.is_retained, &self.topic, payload)
+    }
 }
 
 /// Size of the allocations that messages share. A message that waits keeps all of its allocation in
@@ -392,7 +385,7 @@ pub(crate) fn messages_of(
     let bytes = records.iter().map(|(_, record)| record.bytes);
     let mut copies = Copies::sized(bytes.sum::<usize>().min(SHARED_BYTES));
     let messages = records.iter();
-    messages.filter_map(move |(at, found)| Some((*at, copied(&found.record, &mut copies)?)))
+    messages.filter_map(move |(at, found)| Some((*at, found.copied(&mut copies)?)))
 }
 
 fn copied(record: &RecordView, copies: &mut Copies) -> Option<Message> {

@@ -6,6 +6,7 @@
 //!
 //! Pure; which topics exist and what their ids are is the caller's business.
 
+mod back;
 mod settings;
 mod template;
 
@@ -19,6 +20,7 @@ use edge_site::{AckLevel, check_topic_name};
 use crate::codec::topic::{check_filter, shared};
 use crate::config::RouteConfig;
 use crate::error::StartError;
+pub(crate) use back::WaysBack;
 pub use settings::RouteSetting;
 pub(crate) use settings::TopicSettings;
 use template::{Template, Values};
@@ -126,6 +128,21 @@ impl Routes {
         self.settings_of(self.routes[decision.route].topic.source())
     }
 
+    /// Settings of the first route that leads to a topic; none if no route does.
+    pub(crate) fn settings_into(&self, name: &str) -> Option<&TopicSettings> {
+        static NONE: TopicSettings = TopicSettings::new();
+        let is_led = |route: &&Route| {
+            let mut readings = route.topic.read_name(name, &self.site).into_iter();
+            readings.any(|reading| back::narrowed(route, &reading).is_some())
+        };
+        let route = self.leading_to(name).find(is_led)?;
+        let said = self.settings_of(name);
+        Some(
+            said.or(self.settings_of(route.topic.source()))
+                .unwrap_or(&NONE),
+        )
+    }
+
     /// Filters of the routes that lead to this topic; `None` where a template could, too.
     pub(crate) fn filters_of(&self, topic: &str) -> Option<Vec<Bytes>> {
         if self.routes.iter().any(|route| !route.topic.is_fixed()) {
@@ -194,7 +211,7 @@ fn topic_name(template: &Template, values: Values) -> Result<String, Fallback> {
     }
 }
 
-/// A topic's name, and not one of the gateway's own (`_…`).
+/// A topic's name, and not one that gateways and Kafka's tools keep for themselves (`_…`).
 fn is_topic_name(name: &str) -> bool {
     check_topic_name(name).is_ok() && !name.starts_with('_')
 }

@@ -234,11 +234,11 @@ impl Subscriptions {
         only: Option<u64>,
     ) -> Vec<Receiver> {
         // Records come by other doors, too.
-        if std::str::from_utf8(record.topic).is_err() || check_name(record.topic).is_err() {
+        if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
         let wants = |subscriber: &Subscriber| subscriber.since.frame < frame;
-        let mut all = self.receivers(record.topic, record.client_id, only, wants);
+        let mut all = self.receivers(&record.topic, record.client_id, only, wants);
         if record.only_for.is_some() {
             all.retain(|one| record.is_for(&one.mailbox.client_id));
         }

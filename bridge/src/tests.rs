@@ -15,6 +15,7 @@ mod limits;
 mod memory;
 mod moving;
 mod order;
+mod produced;
 mod retained;
 mod room;
 mod sessions;

@@ -3,6 +3,7 @@
 //! `routes` decides, this acts on it, and counts by topic what is lost.
 
 mod losses;
+mod reading;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,6 +14,8 @@ use kafka_wire::partition_for_key;
 
 use self::losses::Losses;
 pub(crate) use self::losses::cause_of;
+pub use self::reading::MqttTopics;
+pub(crate) use self::reading::Opened;
 use crate::notes::Notes;
 use crate::routes::{Decision, RouteSetting, Routes, TopicSettings};
 
@@ -164,7 +167,7 @@ impl Topics {
 }
 
 /// Some of what routes say about a topic, as the site takes it.
-fn values(
+pub(crate) fn values(
     settings: Option<&TopicSettings>,
     is_wanted: impl Fn(&str, &RouteSetting) -> bool,
 ) -> BTreeMap<String, String> {

@@ -9,7 +9,8 @@ pub(super) struct Template {
     parts: Vec<Part>,
 }
 
-enum Part {
+#[derive(PartialEq, Eq)]
+pub(super) enum Part {
     Text(Bytes),
     Site,
     Client,
@@ -28,6 +29,9 @@ pub(super) struct Values<'a> {
     pub(super) mqtt_topic: &'a Bytes,
     pub(super) wildcards: &'a [Bytes],
 }
+
+/// Values that placeholders have in a text that their template made.
+pub(super) type Reading<'t> = Vec<(&'t Part, Bytes)>;
 
 impl Template {
     /// Compiles, for the wildcards of a filter; the error says what is allowed.
@@ -93,6 +97,84 @@ impl Template {
         }
         Ok(name)
     }
+
+    /// False if it never makes this name, by a look at its beginning.
+    pub(super) fn may_make(&self, name: &str) -> bool {
+        match self.parts.first() {
+            _ if self.is_fixed() => self.source == name,
+            Some(Part::Text(text)) => text.contains(&b'/') || name.as_bytes().starts_with(text),
+            _ => true,
+        }
+    }
+
+    /// Readings of a name that it may have made; see [`Template::read`].
+    pub(super) fn read_name(&self, name: &str, site: &[u8]) -> Vec<Reading<'_>> {
+        let mut readings = self.read(name.as_bytes(), site, b'.');
+        for (part, value) in readings.iter_mut().flatten() {
+            if part.brings_slashes() {
+                *value = replaced(value, b'.', b'/').collect();
+            }
+        }
+        readings
+    }
+
+    /// Readings of a key that it may have made; see [`Template::read`].
+    pub(super) fn read_key(&self, key: &[u8], site: &[u8]) -> Vec<Reading<'_>> {
+        self.read(key, site, b'/')
+    }
+
+    /// No reading, the only one, or the two that lie furthest apart: `{1}.{2}` reads `a.b.c` as `a`
+    /// and `b.c`, and as `a.b` and `c`. `slash` stands for a slash of the template.
+    fn read(&self, text: &[u8], site: &[u8], slash: u8) -> Vec<Reading<'_>> {
+        let (mut fixed, mut between, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => between.extend(replaced(text, b'/', slash)),
+                Part::Site => between.extend(replaced(site, b'/', slash)),
+                _ => {
+                    fixed.push(std::mem::take(&mut between));
+                    parts.push(part);
+                }
+            }
+        }
+        fixed.push(between);
+        let mut both = vec![split(text, &fixed), split_from_end(text, &fixed)];
+        both.dedup();
+        let reading = |values: Vec<Vec<u8>>| {
+            let values = values.into_iter().map(Bytes::from);
+            parts.iter().copied().zip(values).collect()
+        };
+        both.into_iter().flatten().map(reading).collect()
+    }
+}
+
+fn replaced(text: &[u8], from: u8, to: u8) -> impl Iterator<Item = u8> {
+    let each = text.iter();
+    each.map(move |byte| if *byte == from { to } else { *byte })
+}
+
+/// The pieces of a text between fixed ones, each as short as it can be.
+fn split(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
+    let (first, others) = fixed.split_first()?;
+    let rest = text.strip_prefix(&first[..])?;
+    let Some((last, middle)) = others.split_last() else {
+        return rest.is_empty().then(Vec::new);
+    };
+    let (mut rest, mut pieces) = (rest.strip_suffix(&last[..])?, Vec::new());
+    for next in middle {
+        let at = (0..=rest.len()).find(|at| rest[*at..].starts_with(next))?;
+        pieces.push(rest[..at].to_vec());
+        rest = &rest[at + next.len()..];
+    }
+    pieces.push(rest.to_vec());
+    Some(pieces)
+}
+
+/// The same, each as long as it can be.
+fn split_from_end(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
+    let turned = |text: &[u8]| text.iter().rev().copied().collect::<Vec<u8>>();
+    let all_turned = |all: &[Vec<u8>]| all.iter().rev().map(|one| turned(one)).collect::<Vec<_>>();
+    split(&turned(text), &all_turned(fixed)).map(|pieces| all_turned(&pieces))
 }
 
 impl Part {

@@ -201,3 +201,83 @@ fn a_key_that_is_one_placeholder_is_not_copied() {
     let (decision, _) = routes.decide(&topic, &Bytes::new());
     assert_eq!(decision.key.as_ptr(), topic.as_ptr());
 }
+
+fn back(routes: &[RouteConfig], topic: &str, key: Option<&str>) -> Option<String> {
+    let routes = Routes::compile("north", routes).unwrap();
+    let ways = routes.back_from(topic);
+    let found = ways.of_key(key.map(str::as_bytes))?;
+    Some(String::from_utf8(found.into_owned()).unwrap())
+}
+
+#[test]
+fn name_and_key_lead_back_to_the_mqtt_topic() {
+    let routes = [
+        route("plant/+", "plant.{1}", "{mqtt_topic}"),
+        route("tele/+/#", "{site}.tele.{1}", "{2}"),
+        route("hall/#", "{mqtt_topic}", "{client}"),
+        route("line/+/#", "lines", "{1}/{2}"),
+        route("alarms/#", "alarms", "{mqtt_topic}"),
+        route("dev/+/up", "dev.{client}", "{mqtt_topic}"),
+    ];
+    for (topic, key, expected) in [
+        ("mqtt", Some("a/b"), "a/b"),
+        ("plant.oven", None, "plant/oven"),
+        ("plant.oven", Some("order-17"), "plant/oven"),
+        ("plant.v1.2", None, "plant/v1.2"),
+        ("north.tele.plug1", Some("a/POWER"), "tele/plug1/a/POWER"),
+        ("north.tele.plug1", Some(""), "tele/plug1"),
+        ("hall.a.b", None, "hall/a/b"),
+        ("lines", Some("1/a/b"), "line/1/a/b"),
+        ("alarms", Some("alarms/fire"), "alarms/fire"),
+        ("dev.a", Some("dev/7/up"), "dev/7/up"),
+    ] {
+        assert_eq!(back(&routes, topic, key).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn a_record_that_leads_back_to_no_mqtt_topic_or_to_two_has_none() {
+    let routes = [
+        route("alarms/#", "alarms", "{client}"),
+        route("hall/#", "{mqtt_topic}", "k"),
+        route("cell/+/+", "cell.{1}.{2}", "k"),
+        route("+/temp", "climate", "{1}"),
+        route("+/humidity", "climate", "{1}"),
+        route("doors/#", "doors", "{mqtt_topic}"),
+        route("tele/+/#", "tele.{1}", "{mqtt_topic}"),
+    ];
+    for (topic, key) in [
+        ("mqtt", None),
+        ("orders", Some("a/b")),
+        ("alarms", Some("dev7")),
+        ("cell.a.b.c", Some("k")),
+        ("climate", Some("hall")),
+        ("doors", Some("windows/1")),
+        ("tele.plug1", Some("tele/plug2/POWER")),
+    ] {
+        assert_eq!(back(&routes, topic, key), None, "{topic}");
+    }
+}
+
+#[test]
+fn filters_into_a_topic_are_as_narrow_as_its_name_says() {
+    let routes = [
+        route("plant/+/#", "plant.{1}", "k"),
+        route("hall/#", "{mqtt_topic}", "k"),
+        route("cell/+/+", "cell.{1}.{2}", "k"),
+        route("a/#", "both", "k"),
+        route("b/+", "both", "k"),
+    ];
+    let routes = Routes::compile("north", &routes).unwrap();
+    for (topic, expected) in [
+        ("plant.oven", &["plant/oven/#"][..]),
+        ("hall.a.b", &["hall/a/b"]),
+        ("cell.a.b.c", &["cell/+/+"]),
+        ("both", &["a/#", "b/+"]),
+        ("mqtt", &["#"]),
+        ("orders", &[]),
+    ] {
+        assert_eq!(routes.filters_into(topic), expected, "{topic}");
+        assert_eq!(routes.settings_into(topic).is_none(), expected.is_empty());
+    }
+}

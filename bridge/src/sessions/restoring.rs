@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession, RetainedBy, Subscribed};
-use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, Unpacked};
+use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition};
 
 use super::{Away, Known, Sessions};
 use crate::backlog::{Backlog, SPANS_MAX};
@@ -22,7 +22,6 @@ use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::groups;
 use crate::lock::lock;
 use crate::mailbox::Mailbox;
-use crate::message::messages;
 use crate::session::{Mark, Session, Subscription};
 
 /// A session in the log: its client, itself, and how long it was away.
@@ -225,8 +224,8 @@ impl Sessions {
         let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
         for (first, batch) in frame.batches_from(start, is_open) {
-            let unpacked = Unpacked::new(batch, first.offset);
-            for (_, record) in messages(&unpacked, first, false) {
+            let opened = self.topics.open(&topics, first, batch);
+            for (_, record) in opened.messages(false) {
                 let receivers = self
                     .subscriptions
                     .receivers_of_record(frame.index, &record, None);

@@ -166,7 +166,7 @@ impl Rights {
 }
 
 /// Names of the gateway's own topics, as `_users`. Nobody reads or writes them.
-fn is_own(topic: &[u8]) -> bool {
+pub fn is_own(topic: &[u8]) -> bool {
     topic.first() == Some(&b'_') && !topic.contains(&b'/')
 }
 

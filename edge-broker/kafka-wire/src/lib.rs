@@ -35,6 +35,7 @@ mod header;
 mod marker;
 mod merge;
 mod murmur2;
+mod origin;
 pub mod protocol;
 mod record;
 mod records;

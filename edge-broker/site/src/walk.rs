@@ -9,9 +9,8 @@
 //! `tail` does not walk over frames: it reads one partition after the other (`Site::read`). It
 //! shares only [`Unpacked`], the records of one batch.
 //!
-//! The records of a transaction that is still open are due later than their place. The walk will
-//! pass over them and give them, with their own positions, when it comes to the frame that ends the
-//! transaction. A reader then goes on from the first record of the oldest open transaction.
+//! Markers of transactions have no records here. The records of a transaction come at their place,
+//! whether it is committed later or not.
 
 use edge_log::{TopicId, TopicPartition};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView, RecordsBytes};
@@ -78,9 +77,9 @@ pub struct Unpacked<'b> {
 }
 
 impl<'b> Unpacked<'b> {
-    /// Unpacks a batch, if it has a record from this offset on.
+    /// Unpacks a batch, if it has a record from this offset on and is no marker.
     pub fn new(batch: &'b RecordBatch, from_offset: i64) -> Unpacked<'b> {
-        let is_wanted = batch.next_offset() > from_offset;
+        let is_wanted = batch.next_offset() > from_offset && !batch.header().is_control();
         Unpacked {
             batch,
             from_offset,

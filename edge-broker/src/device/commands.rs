@@ -6,22 +6,24 @@
 //! ```
 //! Everybody's messages are found in one walk over the log, also for devices that sleep. The place
 //! of a device in the log is part of the site's state, so a start goes on where the last one was.
-//! A device never gets its own messages.
+//! A device never gets its own messages. Records of Kafka clients come as they do to MQTT
+//! subscribers.
 
 mod boxes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bridge::Bridge;
 use edge_site::state::Session;
 use edge_site::{
-    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, RecordView,
-    Refused, Site, TopicPartition, Unpacked,
+    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, Refused, Site,
+    TopicPartition, Unpacked,
 };
 use smol::channel::{Receiver, Sender, bounded};
 
-use self::boxes::Boxes;
 pub use self::boxes::Command;
+use self::boxes::{Boxes, Message};
 
 /// How often the state learns how far the log was looked through.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
@@ -32,6 +34,7 @@ const READ_BYTES: usize = 64 << 10;
 /// All devices that subscribed to something.
 pub struct Commands {
     site: Site,
+    bridge: Arc<Bridge>,
     boxes: Mutex<Boxes>,
     /// Rings when the first device subscribes.
     first: (Sender<()>, Receiver<()>),
@@ -55,7 +58,7 @@ fn client(name: &str) -> String {
 
 impl Commands {
     /// Finds the sessions of earlier days.
-    pub async fn open(site: Site) -> Arc<Commands> {
+    pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
         // Nobody answers if the site stops already.
         let sessions = site.ask(|state| state.sessions.clone()).await;
         let sessions = sessions.unwrap_or_default();
@@ -70,6 +73,7 @@ impl Commands {
         }
         Arc::new(Commands {
             site,
+            bridge,
             boxes: Mutex::new(boxes),
             first: bounded(1),
         })
@@ -117,27 +121,35 @@ impl Commands {
         self.walk(
             frame,
             LogPosition::start_of(frame.index),
-            |place, record| {
-                boxes.put(place, record);
+            |place, message| {
+                boxes.put(place, message);
                 true
             },
         );
         boxes.looked_to = frame.index + 1;
     }
 
-    /// Shows the records of people's topics from a place on, until `show` says no.
+    /// Shows the messages of people's topics from a place on, until `show` says no.
     fn walk(
         &self,
         frame: &CommittedFrame,
         from: LogPosition,
-        mut show: impl FnMut(LogPosition, &RecordView) -> bool,
+        mut show: impl FnMut(LogPosition, &Message) -> bool,
     ) {
         let topics = self.site.topics();
         let is_wanted = |tp: TopicPartition| topics.is_ordinary(tp.topic);
         for (first, batch) in frame.batches_from(from, is_wanted) {
+            let topic = topics.by_id(first.partition.topic);
+            let produced = topic.filter(|_| batch.is_of_client());
+            let produced = produced.map(|topic| self.bridge.mqtt_topics(&topic.name));
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
                 let Ok(record) = record else { continue };
-                if !show(LogPosition { offset, ..first }, &record) {
+                let named = produced.as_ref().map(|topics| topics.of(&record));
+                let message = match &named {
+                    Some(topic) => Message::produced(topic.as_deref(), &record),
+                    None => Message::published(&record),
+                };
+                if message.is_some_and(|one| !show(LogPosition { offset, ..first }, &one)) {
                     return;
                 }
             }
@@ -303,8 +315,8 @@ impl Commands {
             return true;
         }
         let mut has_room = true;
-        self.walk(frame, from, |place, record| {
-            has_room = boxes.put_for(name, place, record);
+        self.walk(frame, from, |place, message| {
+            has_room = boxes.put_for(name, place, message);
             has_room
         });
         if let Some(one) = boxes.of(name).filter(|_| has_room) {

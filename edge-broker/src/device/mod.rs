@@ -78,7 +78,7 @@ pub async fn start(
     bridge: &Arc<Bridge>,
 ) -> Result<Devices, BindError> {
     let bound = bind(&settings.listener)?;
-    let commands = Commands::open(site.clone()).await;
+    let commands = Commands::open(site.clone(), bridge.clone()).await;
     let door = Door::new(settings.clone(), has_central, bridge, &commands);
     let door = Arc::new(door);
     // Reads all keys: after a power cut all devices ask at once. What fails is read then.

@@ -101,3 +101,9 @@ fn a_batch_that_cannot_be_read_hides_no_other_and_is_not_touched_where_nobody_wa
     assert_eq!(walk(&frame, start, Some(0)), around);
     assert_eq!(walk(&frame, start, Some(1)), read(1, 9..12));
 }
+
+#[test]
+fn the_marker_of_a_transaction_is_no_record() {
+    let marker = RecordBatch::marker(7, 0, true, 5).with_base_offset(40, 1);
+    assert_eq!(Unpacked::new(&marker, 0).records().count(), 0);
+}

@@ -35,6 +35,14 @@ pub struct Command {
     pub place: LogPosition,
 }
 
+/// A message in the log, as far as devices care.
+pub struct Message<'r> {
+    topic: &'r str,
+    /// None for a Kafka client.
+    sender: Option<&'r [u8]>,
+    payload: &'r [u8],
+}
+
 /// All boxes.
 pub struct Boxes {
     by_id: HashMap<u64, Mailbox>,
@@ -141,29 +149,24 @@ impl Boxes {
     }
 
     /// Puts a message into every box that wants it.
-    pub fn put(&mut self, place: LogPosition, record: &RecordView) {
-        let Some(topic) = topic_of(record) else {
-            return;
-        };
+    pub fn put(&mut self, place: LogPosition, message: &Message) {
         let Boxes {
             by_id,
             filters,
             held,
             ..
         } = self;
-        filters.matches(topic.as_bytes(), |id, ()| {
+        filters.matches(message.topic.as_bytes(), |id, ()| {
             if let Some(one) = by_id.get_mut(&id).filter(|one| one.behind.is_none()) {
-                one.take(place, topic, record, held, false);
+                one.take(place, message, held, false);
             }
         });
     }
 
     /// Puts a message that was read again into the box of one device, if that wants it. False:
     /// there is no room. One message always has: the device waits for it.
-    pub fn put_for(&mut self, name: &str, place: LogPosition, record: &RecordView) -> bool {
-        let Some(topic) = topic_of(record) else {
-            return true;
-        };
+    pub fn put_for(&mut self, name: &str, place: LogPosition, message: &Message) -> bool {
+        let topic = message.topic;
         let Boxes {
             by_id, ids, held, ..
         } = self;
@@ -173,7 +176,7 @@ impl Boxes {
         let mut filters = one.session.filters.iter();
         let is_wanted =
             filters.any(|filter| door::filter_matches(filter.as_bytes(), topic.as_bytes()));
-        !is_wanted || one.take(place, topic, record, held, true)
+        !is_wanted || one.take(place, message, held, true)
     }
 
     /// Takes the oldest command out of a box; the session is as it is behind it.
@@ -226,15 +229,14 @@ impl Mailbox {
     fn take(
         &mut self,
         place: LogPosition,
-        topic: &str,
-        record: &RecordView,
+        message: &Message,
         held: &mut Held,
         always: bool,
     ) -> bool {
-        if !self.wants(place, record) || self.skip(place) {
+        if !self.wants(place, message) || self.skip(place) {
             return true;
         }
-        let payload = record.value.unwrap_or_default().to_vec();
+        let payload = message.payload.to_vec();
         // Full, it has rung already.
         let _ = self.bell.0.try_send(());
         let is_owed = always && self.waiting.is_empty();
@@ -246,7 +248,7 @@ impl Mailbox {
         held.set(bytes);
         self.waiting.push_back(Command {
             id: 0,
-            topic: topic.to_owned(),
+            topic: message.topic.to_owned(),
             payload,
             place,
         });
@@ -265,14 +267,12 @@ impl Mailbox {
 
     /// Not its own messages, none from before its place, none twice where two filters match, and
     /// none that no frame can carry.
-    fn wants(&mut self, place: LogPosition, record: &RecordView) -> bool {
+    fn wants(&mut self, place: LogPosition, message: &Message) -> bool {
         let is_old = self.session.place.is_some_and(|first| place < first);
         let is_there = self.waiting.back().is_some_and(|last| place <= last.place);
-        let mut headers = record.headers();
-        let sender = headers.find(|(name, _)| *name == b"mqtt.client_id");
-        let is_own = sender.is_some_and(|(_, sender)| sender == Some(self.name.as_bytes()));
+        let is_own = message.sender == Some(self.name.as_bytes());
         let is_wanted = !is_old && !is_there && !is_own;
-        let is_too_large = record.value.is_some_and(|v| v.len() > PAYLOAD_BYTES_MAX);
+        let is_too_large = message.payload.len() > PAYLOAD_BYTES_MAX;
         if is_wanted && is_too_large && !std::mem::replace(&mut self.is_told, true) {
             log::warn!(
                 "commands over {PAYLOAD_BYTES_MAX} bytes are left out for device {}",
@@ -295,11 +295,26 @@ fn behind(place: LogPosition) -> LogPosition {
     LogPosition { offset, ..place }
 }
 
-/// The MQTT topic of a record; none if it came by another door.
-fn topic_of<'r>(record: &RecordView<'r>) -> Option<&'r str> {
-    let (name, topic) = record.headers().next()?;
-    let topic = topic.filter(|_| name == b"mqtt.topic")?;
-    std::str::from_utf8(topic).ok()
+impl<'r> Message<'r> {
+    /// The message in a record that the gateway wrote, if it is one.
+    pub fn published(record: &RecordView<'r>) -> Option<Message<'r>> {
+        let mut headers = record.headers();
+        let (_, topic) = headers.next().filter(|(name, _)| *name == b"mqtt.topic")?;
+        let sender = headers.find(|(name, _)| *name == b"mqtt.client_id");
+        Some(Message {
+            sender: sender.and_then(|(_, sender)| sender),
+            ..Message::produced(topic, record)?
+        })
+    }
+
+    /// The message in a record of a Kafka client, if that has an MQTT topic.
+    pub fn produced(topic: Option<&'r [u8]>, record: &RecordView<'r>) -> Option<Message<'r>> {
+        Some(Message {
+            topic: std::str::from_utf8(topic?).ok()?,
+            sender: None,
+            payload: record.value.unwrap_or_default(),
+        })
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,151 @@
+//! Routes, reversed: from the topic and the key of a record to an MQTT topic.
+//!
+//! ```text
+//! filter      topic       key            record in    with key   MQTT topic
+//! #           mqtt        {mqtt_topic}   mqtt         a/b        a/b
+//! plant/+     plant.{1}   {mqtt_topic}   plant.oven   any        plant/oven
+//! tele/+/#    tele.{1}    {2}            tele.plug1   POWER      tele/plug1/POWER
+//! alarms/#    alarms      {client}       alarms       dev7       none: nothing says which alarm
+//! ```
+//! The name alone decides where it is enough. Else the route must make this name and this key of
+//! the MQTT topic. If two MQTT topics would do, the record has none.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use door::fits;
+
+use super::template::{Part, Reading, Values};
+use super::{Route, Routes, capture, is_topic_name};
+
+/// The routes that lead to one topic.
+pub(crate) struct WaysBack<'r> {
+    site: &'r Bytes,
+    name: &'r str,
+    /// Each with what the name says about its placeholders; a route is there for each reading.
+    ways: Vec<(&'r Route, Reading<'r>)>,
+    /// The MQTT topic of all records, if the name alone says it.
+    by_name: Option<Bytes>,
+}
+
+impl Routes {
+    /// The routes that lead to a topic; allocates nothing if there are none.
+    pub(crate) fn back_from<'r>(&'r self, name: &'r str) -> WaysBack<'r> {
+        let mut back = WaysBack {
+            site: &self.site,
+            name,
+            ways: Vec::new(),
+            by_name: None,
+        };
+        for route in self.leading_to(name) {
+            let readings = route.topic.read_name(name, &self.site).into_iter();
+            let possible = readings.filter(|reading| narrowed(route, reading).is_some());
+            back.ways.extend(possible.map(|reading| (route, reading)));
+        }
+        let named = back.ways.iter();
+        let named = named.map(|(route, reading)| back.mqtt_topic(route, reading, None));
+        back.by_name = the_one(named).flatten();
+        back
+    }
+
+    /// Filters of the MQTT topics that routes may put into a topic: `plant/oven/#` for
+    /// `plant.oven`, by a route from `plant/+/#` to `plant.{1}`.
+    pub(crate) fn filters_into(&self, name: &str) -> Vec<Bytes> {
+        let filter = |route: &Route| match &route.topic.read_name(name, &self.site)[..] {
+            [] => None,
+            [reading] => narrowed(route, reading),
+            _ => Some(route.filter.clone()),
+        };
+        self.leading_to(name).filter_map(filter).collect()
+    }
+
+    /// Routes whose topic may be this one, by a quick look.
+    pub(super) fn leading_to(&self, name: &str) -> impl Iterator<Item = &Route> {
+        let may_lead = move |route: &&Route| route.topic.may_make(name) && is_topic_name(name);
+        self.routes.iter().filter(may_lead)
+    }
+}
+
+impl WaysBack<'_> {
+    /// The MQTT topic of a record with this key.
+    pub(crate) fn of_key<'k>(&'k self, key: Option<&'k [u8]>) -> Option<Cow<'k, [u8]>> {
+        if let Some(topic) = &self.by_name {
+            return Some(Cow::Borrowed(topic));
+        }
+        let key = key?;
+        let ways = self.ways.iter();
+        the_one(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
+    }
+
+    fn by_key<'k>(&self, route: &Route, named: &Reading, key: &'k [u8]) -> Vec<Cow<'k, [u8]>> {
+        if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
+            let does_fit = fits(&route.filter, key, |_| ());
+            return does_fit.then_some(Cow::Borrowed(key)).into_iter().collect();
+        }
+        let readings = route.key.read_key(key, self.site).into_iter();
+        let both = readings.map(|reading| [reading, named.clone()].concat());
+        let found = both.filter_map(|reading| self.mqtt_topic(route, &reading, Some(key)));
+        found.map(|topic| Cow::Owned(topic.into())).collect()
+    }
+
+    /// The MQTT topic that a reading says, if the route makes this name of it, and this key.
+    fn mqtt_topic(&self, route: &Route, reading: &Reading, key: Option<&[u8]>) -> Option<Bytes> {
+        let mqtt_topic = filled(route, reading, |_| None)?;
+        let client = value(reading, &Part::Client).cloned().unwrap_or_default();
+        let values = Values {
+            site: self.site,
+            client: &client,
+            mqtt_topic: &mqtt_topic,
+            wildcards: &capture(&route.filter, &mqtt_topic)?,
+        };
+        let is_name = route.topic.expand_name(values).ok()? == self.name;
+        let is_key = key.is_none_or(|key| route.key.expand_key(values) == key);
+        (is_name && is_key).then_some(mqtt_topic)
+    }
+}
+
+/// The filter of a route with what a name says in place of wildcards; none if it contradicts.
+pub(super) fn narrowed(route: &Route, reading: &Reading) -> Option<Bytes> {
+    filled(route, reading, Some)
+}
+
+/// The filter of a route with values in place of wildcards. `unknown` gives the level for a
+/// wildcard without a value.
+fn filled<'f>(
+    route: &'f Route,
+    reading: &'f Reading,
+    unknown: impl Fn(&'f [u8]) -> Option<&'f [u8]>,
+) -> Option<Bytes> {
+    if let Some(topic) = value(reading, &Part::MqttTopic) {
+        return fits(&route.filter, topic, |_| ()).then(|| topic.clone());
+    }
+    let (mut levels, mut wildcards) = (Vec::new(), 0..);
+    for level in route.filter.split(|byte| *byte == b'/') {
+        let part = match level {
+            b"+" => Part::Level(wildcards.next()?),
+            b"#" => Part::Levels(wildcards.next()?),
+            _ => {
+                levels.push(level);
+                continue;
+            }
+        };
+        match value(reading, &part) {
+            // `a/#` stands for `a`, too.
+            Some(value) if value.is_empty() && level == b"#" => levels.extend(unknown(level)),
+            Some(value) => levels.push(value),
+            None => levels.push(unknown(level)?),
+        }
+    }
+    Some(levels.join(&b'/').into())
+}
+
+fn value<'v>(reading: &'v Reading, part: &Part) -> Option<&'v Bytes> {
+    let found = reading.iter().find(|(known, _)| *known == part);
+    found.map(|(_, value)| value)
+}
+
+/// The item, if all are the same one.
+fn the_one<T: PartialEq>(mut all: impl Iterator<Item = T>) -> Option<T> {
+    let first = all.next()?;
+    all.all(|other| other == first).then_some(first)
+}

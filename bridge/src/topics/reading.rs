@@ -1,0 +1,80 @@
+//! The MQTT messages in a committed batch: the same for live delivery and for those who catch up.
+//!
+//! The gateway's own batches hold messages in the form of `message`. In the batch of a Kafka client
+//! a record is a message if its header or its route gives it an MQTT topic. Transactions do not
+//! count here: a record is delivered when it is in the log, as with `read_uncommitted`.
+
+use std::borrow::Cow;
+
+use edge_site::{LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
+
+use super::Topics;
+use crate::message::{MqttRecord, produced};
+use crate::routes::WaysBack;
+
+/// The MQTT topics of records that Kafka clients write to one topic.
+pub struct MqttTopics<'t>(WaysBack<'t>);
+
+impl MqttTopics<'_> {
+    /// The MQTT topic under which subscribers get a record; none = they do not get it.
+    pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+        produced::mqtt_topic(record, || self.0.of_key(record.key))
+    }
+}
+
+/// A batch, unpacked from a position on.
+pub(crate) struct Opened<'b> {
+    unpacked: Unpacked<'b>,
+    first: LogPosition,
+    /// Only a Kafka client's batch has them.
+    mqtt_topics: Option<MqttTopics<'b>>,
+}
+
+impl Topics {
+    pub(crate) fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
+        MqttTopics(self.routes.back_from(topic))
+    }
+
+    pub(crate) fn open<'b>(
+        &'b self,
+        table: &'b TopicTable,
+        first: LogPosition,
+        batch: &'b RecordBatch,
+    ) -> Opened<'b> {
+        let topic = table.by_id(first.partition.topic);
+        let name = topic.map_or("", |topic| &topic.name);
+        Opened {
+            unpacked: Unpacked::new(batch, first.offset),
+            first,
+            mqtt_topics: batch.is_of_client().then(|| self.mqtt_topics(name)),
+        }
+    }
+}
+
+impl Opened<'_> {
+    /// The messages with their positions. Those that were published at QoS 0 are left out: they
+    /// were delivered when they came, but for some of other gateways, if `is_foreign` says so.
+    pub(crate) fn messages(
+        &self,
+        is_foreign: bool,
+    ) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
+        let first = self.first;
+        self.unpacked.records().filter_map(move |(offset, record)| {
+            let record = record.inspect_err(|error| {
+                log::error!(
+                    "a committed batch cannot be decoded, it is not delivered over MQTT: {error}"
+                );
+            });
+            let found = self.message(record.ok()?)?;
+            let comes_now = !found.was_live || is_foreign && found.comes_by_log();
+            comes_now.then_some((LogPosition { offset, ..first }, found))
+        })
+    }
+
+    fn message<'r>(&'r self, record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+        match &self.mqtt_topics {
+            Some(topics) => MqttRecord::produced(record, topics.of(&record)?),
+            None => MqttRecord::new(record),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The origin of a stored batch: a Kafka client wrote it, or the gateway built it.
+//!
+//! Readers trust the headers and time stamps of the gateway's own records, and not those of a
+//! client. The gateway's batches have no base sequence (-1). So a client's batch gets one where it
+//! has none: 0, without a producer id. KafkaJS and Sarama send just that, so every reader takes it.
+
+use crate::RecordBatch;
+
+impl RecordBatch {
+    /// The batch as it is stored for a Kafka client. One with a base sequence is not touched.
+    #[must_use]
+    pub fn of_client(self) -> Self {
+        let header = self.header();
+        match self.is_of_client() || header.is_control() {
+            true => self,
+            false => self.with_producer(header.producer_id, header.producer_epoch, 0),
+        }
+    }
+
+    /// Whether a Kafka client wrote its records.
+    #[must_use]
+    pub fn is_of_client(&self) -> bool {
+        self.header().base_sequence >= 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{BatchBuilder, Compression, Record};
+
+    #[test]
+    fn a_batch_without_a_producer_is_known_as_a_clients_once_it_is_marked() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&Record::default());
+        let own = builder.build(7, 0);
+        assert!(!own.is_of_client());
+        let marked = own.clone().of_client();
+        assert!(marked.is_of_client());
+        assert_eq!(marked.header().producer_id, -1);
+        assert_eq!(marked.check_crc(), Ok(()));
+        let idempotent = own.with_producer(3, 0, 41);
+        assert_eq!(idempotent.clone().of_client(), idempotent);
+    }
+}
