@@ -49,3 +49,44 @@ const COMMIT: &[u8] = &[0, 0, 0, 1];
 const VALUE: &[u8] = &[0; 6];
 /// Kafka does not compress markers; the record of one has 17 bytes.
 const MARKER_BYTES_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kafka_protocol::records::RecordBatchDecoder;
+
+    use super::*;
+
+    #[test]
+    fn another_library_reads_a_marker_as_kafka_defines_it() {
+        for (commits, kind) in [(false, 0), (true, 1)] {
+            let marker = RecordBatch::marker(7, 3, commits, 1234);
+            assert_eq!(marker.marker_commits(), Some(commits));
+            assert_eq!(marker.bytes().len(), 78); // as `kafka-dump-log` shows for each marker
+            let read = RecordBatchDecoder::decode(&mut marker.into_bytes()).unwrap();
+            let [record] = &read.records[..] else {
+                panic!("{read:?}")
+            };
+            assert!(record.control && record.transactional);
+            assert_eq!((record.producer_id, record.producer_epoch), (7, 3));
+            assert_eq!((record.sequence, record.timestamp), (-1, 1234));
+            assert_eq!(record.key.as_deref(), Some(&[0, 0, 0, kind][..]));
+        }
+    }
+
+    #[test]
+    fn the_key_of_a_marker_alone_makes_no_marker() {
+        let batch = |key: &'static [u8], bits| {
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.push(&Record {
+                key: Some(Bytes::from_static(key)),
+                ..Record::default()
+            });
+            builder.build(0, 0).with_header(|h| h.attributes |= bits)
+        };
+        assert_eq!(batch(COMMIT, TRANSACTIONAL_BIT).marker_commits(), None);
+        // Kind 2 is a change of leader.
+        assert_eq!(batch(&[0, 0, 0, 2], CONTROL_BIT).marker_commits(), None);
+    }
+}

@@ -178,3 +178,6 @@ impl fmt::Display for InvalidBatch {
 impl std::error::Error for InvalidBatch {}
 
 const NO_TIMESTAMP: i64 = -1;
+
+#[cfg(test)]
+mod tests;

@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::header::RECORD_COUNT_AT;
 use crate::header::{BATCH_LENGTH_AT, LAST_OFFSET_DELTA_AT, MAGIC_AT};
 use crate::{BatchBuilder, Header, Record};
 
