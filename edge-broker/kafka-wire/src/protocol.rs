@@ -22,12 +22,13 @@
 //! - A generator of our own is about a thousand lines, to save a dependency that is pinned anyway.
 //!
 //! Its risks are its youth and its one author. So its version is pinned, and tests compare it with
-//! `kafka-protocol` in both directions, for every message and version that is used here.
+//! `kafka-protocol` in both directions, for every message and version that both have.
 
 mod error;
 mod error_code;
 mod fetch;
 mod frame;
+mod layout;
 mod messages;
 mod primitives;
 mod produce;

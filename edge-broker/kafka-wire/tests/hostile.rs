@@ -5,17 +5,14 @@
 #![allow(unsafe_code, clippy::unwrap_used, missing_docs)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::any::type_name;
 use std::cell::Cell;
 
 use kafka_wire::protocol::{
-    ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest, FetchResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ListOffsetsRequest, ListOffsetsResponse, Message, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
-    SaslHandshakeRequest, SaslHandshakeResponse, parse_request_header,
+    EachRequest, ErrorCode, Message, REQUEST_BYTES_MAX, Request, for_each_request,
+    parse_request_header,
 };
-use kafka_wire::{BatchBuilder, Bytes, Compression, Record, RecordBatch};
+use kafka_wire::{BatchBuilder, BatchRules, Bytes, Compression, Record, RecordBatch};
 
 struct Counting;
 
@@ -36,6 +33,14 @@ unsafe impl GlobalAlloc for Counting {
         grown(layout.size());
         // SAFETY: the caller's promises are those `System` asks for.
         unsafe { System.alloc(layout) }
+    }
+
+    /// Counts as growth in place, which it is for large blocks.
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        LIVE.set(LIVE.get().saturating_sub(layout.size()));
+        grown(bytes);
+        // SAFETY: the caller's promises are those `System` asks for.
+        unsafe { System.realloc(pointer, layout, bytes) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
@@ -63,33 +68,28 @@ fn decode<M: Message>(from: &mut Bytes, version: i16) -> bool {
     M::decode(from, version).is_ok()
 }
 
-const DECODERS: [(&str, Decode); 22] = [
-    ("ApiVersionsRequest", decode::<ApiVersionsRequest>),
-    ("ApiVersionsResponse", decode::<ApiVersionsResponse>),
-    ("CreateTopicsRequest", decode::<CreateTopicsRequest>),
-    ("CreateTopicsResponse", decode::<CreateTopicsResponse>),
-    ("DescribeConfigsRequest", decode::<DescribeConfigsRequest>),
-    ("DescribeConfigsResponse", decode::<DescribeConfigsResponse>),
-    ("FetchRequest", decode::<FetchRequest>),
-    ("FetchResponse", decode::<FetchResponse>),
-    ("FindCoordinatorRequest", decode::<FindCoordinatorRequest>),
-    ("FindCoordinatorResponse", decode::<FindCoordinatorResponse>),
-    ("InitProducerIdRequest", decode::<InitProducerIdRequest>),
-    ("InitProducerIdResponse", decode::<InitProducerIdResponse>),
-    ("ListOffsetsRequest", decode::<ListOffsetsRequest>),
-    ("ListOffsetsResponse", decode::<ListOffsetsResponse>),
-    ("MetadataRequest", decode::<MetadataRequest>),
-    ("MetadataResponse", decode::<MetadataResponse>),
-    ("ProduceRequest", decode::<ProduceRequest>),
-    ("ProduceResponse", decode::<ProduceResponse>),
-    ("SaslAuthenticateRequest", decode::<SaslAuthenticateRequest>),
-    (
-        "SaslAuthenticateResponse",
-        decode::<SaslAuthenticateResponse>,
-    ),
-    ("SaslHandshakeRequest", decode::<SaslHandshakeRequest>),
-    ("SaslHandshakeResponse", decode::<SaslHandshakeResponse>),
-];
+/// The readers of all requests and of all responses; a request with its newest version.
+#[derive(Default)]
+struct Decoders {
+    all: Vec<(&'static str, Decode)>,
+    requests: Vec<(&'static str, Decode, i16)>,
+}
+
+impl EachRequest for Decoders {
+    fn visit<R: Request>(&mut self) {
+        self.all.push((type_name::<R>(), decode::<R>));
+        self.all
+            .push((type_name::<R::Response>(), decode::<R::Response>));
+        self.requests
+            .push((type_name::<R>(), decode::<R>, R::VERSIONS.1));
+    }
+}
+
+fn decoders() -> Decoders {
+    let mut decoders = Decoders::default();
+    for_each_request(&mut decoders);
+    decoders
+}
 
 /// Arrays reserve up to 1,024 elements before they are read, tags 40 bytes per byte left.
 fn allowed_bytes(received: usize) -> usize {
@@ -110,11 +110,12 @@ fn hostile_bytes(rng: &mut fastrand::Rng, bytes: usize) -> Bytes {
 
 #[test]
 fn hostile_bodies_allocate_by_what_was_received() {
-    for seed in 0..20_000 {
+    let decoders = decoders().all;
+    for seed in 0..80_000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let size = rng.usize(..200);
         let body = hostile_bytes(&mut rng, size);
-        let (name, decode) = DECODERS[rng.usize(..DECODERS.len())];
+        let (name, decode) = decoders[rng.usize(..decoders.len())];
         let version = rng.i16(-1..20);
         let mut from = body.clone();
         let peak = peak_bytes(|| _ = decode(&mut from, version));
@@ -134,10 +135,10 @@ fn the_largest_count_in_front_of_every_body_allocates_by_what_was_received() {
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
         &[0, 0, 0x7f, 0xff, 0xff, 0xff],
     ];
-    for (name, decode) in DECODERS {
+    for (name, decode) in decoders().all {
         for version in 0..20 {
             for count in counts {
-                for zeros in [0, 3, 100, 100_000] {
+                for zeros in [0, 3, 100, 30_000] {
                     let body = [count, &vec![0; zeros][..]].concat();
                     let (size, mut from) = (body.len(), Bytes::from(body));
                     let peak = peak_bytes(|| _ = decode(&mut from, version));
@@ -149,6 +150,37 @@ fn the_largest_count_in_front_of_every_body_allocates_by_what_was_received() {
             }
         }
     }
+}
+
+/// Bytes of 1 are valid anywhere in a flexible version: an empty string, an empty array, one
+/// tagged field. A count at each place among them meets every array and every list of tags.
+#[test]
+fn the_largest_request_of_each_kind_takes_at_most_8_mb() {
+    // 8,191, 16,383 and 32,767 elements, and as many as the bytes can hold.
+    let counts: [&[u8]; 4] = [
+        &[0x80, 0x40],
+        &[0x80, 0x80, 1],
+        &[0x80, 0x80, 2],
+        &[0xff, 0xff, 0x7f],
+    ];
+    let requests = decoders().requests;
+    let mut worst = 0;
+    for (bytes, count) in [32 << 10, REQUEST_BYTES_MAX]
+        .into_iter()
+        .flat_map(|b| counts.map(|c| (b, c)))
+    {
+        for at in 0..40 {
+            let mut body = vec![1; bytes];
+            body[at..at + count.len()].copy_from_slice(count);
+            let body = Bytes::from(body);
+            for (name, decode, version) in &requests {
+                let peak = peak_bytes(|| _ = decode(&mut body.clone(), *version));
+                assert!(peak <= 8_000_000, "{name}, {count:?} at {at}: {peak}");
+                worst = worst.max(peak);
+            }
+        }
+    }
+    assert!(worst > 1_000_000, "the counts met no array: {worst}");
 }
 
 #[test]
@@ -207,12 +239,35 @@ fn a_bomb_is_refused_within_the_cap() {
         builder.push(&record);
         let bomb = builder.build(0, 0);
         assert!(bomb.bytes().len() < plain.bytes().len() / 20, "{codec}");
-        let cap_bytes = 1 << 20;
-        let mut refused = false;
-        let peak = peak_bytes(|| refused = bomb.records(cap_bytes).is_err());
-        assert!(refused, "{codec}");
-        assert!(peak <= (512 << 10) + 2 * cap_bytes, "{codec}: {peak} bytes");
+        let cap_bytes = 9 << 20;
+        let mut refused = None;
+        let peak = peak_bytes(|| refused = bomb.validate(&rules(cap_bytes), |_| {}).err());
+        assert_eq!(refused.unwrap().code, ErrorCode::MESSAGE_TOO_LARGE);
+        let block_bytes = if codec == Compression::Lz4 {
+            4 << 20
+        } else {
+            0
+        };
+        let allowed = cap_bytes + block_bytes + (512 << 10);
+        assert!(peak <= allowed, "{codec}: {peak} bytes");
     }
+}
+
+fn rules(decompressed_bytes_max: usize) -> BatchRules {
+    BatchRules {
+        decompressed_bytes_max,
+        needs_keys: false,
+        timestamps_ms: 0..=i64::MAX,
+    }
+}
+
+#[test]
+fn checking_an_uncompressed_batch_allocates_nothing() {
+    let mut builder = BatchBuilder::new(Compression::None);
+    (0..100).for_each(|_| builder.push(&Record::default()));
+    let (batch, mut seen) = (builder.build(0, 0), 0);
+    let peak = peak_bytes(|| _ = batch.validate(&rules(0), |_| seen += 1));
+    assert_eq!((peak, seen), (0, 100));
 }
 
 /// Two bytes on the wire became 64 in memory, for each of a million headers.

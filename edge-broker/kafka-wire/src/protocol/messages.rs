@@ -17,7 +17,7 @@ pub use super::fetch::{
     PartitionData,
 };
 pub use super::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use super::{ApiKey, ProtocolError};
+use super::{ApiKey, ProtocolError, layout};
 
 /// A message body that can be written and read in any version the API has.
 pub trait Message: Clone + Debug + Default + PartialEq {
@@ -52,9 +52,9 @@ pub trait Request: Message {
 
 /// Above this size a generated request is refused before it is read.
 ///
-/// The generated readers reserve 40 bytes per byte that is left where tagged fields are announced,
-/// and a small element becomes a large structure; so their input must be small. Ours to receive
-/// are. `Produce` and the answer to `Fetch` are written by hand and have no such limit.
+/// A request without long lists, as `Heartbeat`, may have 32 KiB. No request has more than 32,768
+/// elements in its arrays; so none takes more than 8 MB when it is read. `Produce` and the answer
+/// to `Fetch` are written by hand and have no limit in bytes.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 /// Above this size a generated response is refused before it is read: 40,000 partitions in an
 /// answer to `Metadata`.
@@ -68,7 +68,7 @@ pub trait EachRequest {
 
 /// Re-exports a generated module, and its message under Kafka's name.
 macro_rules! message {
-    ($bytes_max:ident: $module:ident :: $data:ident as $name:ident) => {
+    ($check:expr, $module:ident :: $data:ident as $name:ident) => {
         pub use wire::$module::{self, $data as $name};
 
         impl Message for $name {
@@ -81,11 +81,28 @@ macro_rules! message {
             }
 
             fn decode(from: &mut Bytes, version: i16) -> Result<Self, ProtocolError> {
-                check_size(from, $bytes_max)?;
+                $check(from, version)?;
                 Ok(Self::read(from, version)?)
             }
         }
     };
+}
+
+fn check_request<R: Request>(body: &Bytes, version: i16) -> Result<(), ProtocolError> {
+    let small = check_size(body, layout::UNCOUNTED_BYTES_MAX);
+    let (first, last) = R::VERSIONS;
+    if small.is_ok() || !(first..=last).contains(&version) {
+        return Ok(()); // the reader refuses an unknown version at once
+    }
+    let Some(layout) = layout::of(R::KEY) else {
+        return small;
+    };
+    check_size(body, REQUEST_BYTES_MAX)?;
+    layout::walk(R::KEY, layout, version, &mut body.clone())
+}
+
+fn check_response(body: &Bytes, _version: i16) -> Result<(), ProtocolError> {
+    check_size(body, RESPONSE_BYTES_MAX)
 }
 
 fn check_size(body: &[u8], frame_bytes_max: usize) -> Result<(), ProtocolError> {
@@ -116,8 +133,8 @@ macro_rules! apis {
         $answering:ident :: $answered:ident as $response:ident;
     )*) => {
         $(
-            message!(REQUEST_BYTES_MAX: $asking::$asked as $request);
-            message!(RESPONSE_BYTES_MAX: $answering::$answered as $response);
+            message!(check_request::<$request>, $asking::$asked as $request);
+            message!(check_response, $answering::$answered as $response);
             request!($request = $key $min..=$max => $response);
         )*
 
@@ -130,9 +147,15 @@ macro_rules! apis {
     };
 }
 
-message!(RESPONSE_BYTES_MAX: produce_response::ProduceResponseData as ProduceResponse);
+message!(
+    check_response,
+    produce_response::ProduceResponseData as ProduceResponse
+);
 request!(ProduceRequest = Produce 3..=13 => ProduceResponse);
-message!(REQUEST_BYTES_MAX: fetch_request::FetchRequestData as FetchRequest);
+message!(
+    check_request::<FetchRequest>,
+    fetch_request::FetchRequestData as FetchRequest
+);
 request!(FetchRequest = Fetch 4..=18 => FetchResponse);
 
 apis! {

@@ -3,7 +3,7 @@
 //! Each comes in two forms: lengths of fixed size, or "compact" ones in flexible versions, which
 //! also end every structure with tagged fields. A `Reader` or `Writer` knows which form it is in.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kacrab_protocol::primitives as fixed;
 use kacrab_protocol::primitives::read_unsigned_varint;
 use kacrab_protocol::string::{self, KafkaString};
@@ -15,7 +15,7 @@ type Result<T> = std::result::Result<T, ProtocolError>;
 
 /// How many array elements one message may have. Elements of three bytes become structures of a
 /// hundred, so a frame of megabytes must not be all elements.
-pub(super) const ELEMENTS_MAX: usize = 1 << 16;
+pub(super) const ELEMENTS_MAX: usize = 1 << 15;
 
 /// Reads fields off the front of a message.
 pub(super) struct Reader<'a> {
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         } else {
             string::read_string
         };
-        read(self.bytes).map_err(damaged)
+        read(self.bytes).map_err(damaged).and_then(short)
     }
 
     pub(super) fn nullable_string(&mut self) -> Result<Option<KafkaString>> {
@@ -64,7 +64,8 @@ impl<'a> Reader<'a> {
         } else {
             string::read_nullable_string
         };
-        read(self.bytes).map_err(damaged)
+        let string = read(self.bytes).map_err(damaged)?;
+        string.map(short).transpose()
     }
 
     /// Bytes without a copy.
@@ -100,14 +101,32 @@ impl<'a> Reader<'a> {
         };
         let mut elements = Vec::new();
         for _ in 0..count {
-            self.elements_left = self.elements_left.checked_sub(1).ok_or_else(|| {
-                damaged(format_args!(
-                    "more array elements than allowed: {ELEMENTS_MAX}"
-                ))
-            })?;
+            self.count(1)?;
             elements.push(element(self)?);
         }
         Ok(Some(elements))
+    }
+
+    /// Counts elements towards the limit of the message.
+    pub(super) fn count(&mut self, elements: usize) -> Result<()> {
+        self.elements_left = self.elements_left.checked_sub(elements).ok_or_else(|| {
+            damaged(format_args!(
+                "more array elements than allowed: {ELEMENTS_MAX}"
+            ))
+        })?;
+        Ok(())
+    }
+
+    pub(super) fn bytes_left(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn skip(&mut self, bytes: usize) -> Result<()> {
+        if bytes > self.bytes.len() {
+            return Err(damaged("field is cut short"));
+        }
+        self.bytes.advance(bytes);
+        Ok(())
     }
 
     /// Passes over tagged fields, which only flexible versions have.
@@ -265,6 +284,16 @@ impl<'a> Writer<'a> {
         }
     }
 }
+
+/// Kafka allows a compact string no more bytes than the older form can hold.
+fn short(string: KafkaString) -> Result<KafkaString> {
+    match string.len() {
+        ..=STRING_BYTES_MAX => Ok(string),
+        bytes => Err(damaged(format_args!("string is too long: {bytes}"))),
+    }
+}
+
+const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(super) fn damaged(error: impl std::fmt::Display) -> ProtocolError {
     ProtocolError::Malformed(error.to_string())

@@ -121,14 +121,14 @@ fn a_producer_on_bytes_that_are_no_batch_is_refused() {
 fn a_frame_of_nothing_but_elements_is_refused() {
     // acks, timeout, a count, then topics of three bytes each: no name, no partition, no tag.
     let count = ELEMENTS_MAX + 1;
-    let mut body = vec![0, 0, 1, 0, 0, 0, 1, 0x82, 0x80, 0x04];
+    let mut body = vec![0, 0, 1, 0, 0, 0, 1, 0x82, 0x80, 0x02];
     body.extend(std::iter::repeat_n([1, 1, 0], count).flatten());
     body.push(0);
     let refused = ProduceRequest::decode(&mut Bytes::from(body), 9);
     let Err(ProtocolError::Malformed(what)) = refused else {
         panic!("{refused:?}")
     };
-    assert!(what.contains("65536"), "{what}");
+    assert!(what.contains("32768"), "{what}");
 }
 
 #[test]
