@@ -29,7 +29,7 @@ impl Door {
     fn produce(&self, topic: &str, records: &[Record]) {
         let mut builder = BatchBuilder::new(Compression::Zstd);
         records.iter().for_each(|record| builder.push(record));
-        let batch = builder.build(0, -1).of_client();
+        let batch = builder.build(0, -1);
         smol::block_on(async {
             let partition = self.site.ensure_topic(topic).await.unwrap().partition(0);
             let request = AppendRequest::batches(vec![(partition, batch)], AckLevel::Disk);

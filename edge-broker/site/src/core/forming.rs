@@ -401,7 +401,7 @@ impl Forming {
     fn push_batch(&mut self, at: usize, batch: RecordBatch) {
         self.close(at);
         let open = &mut self.open[at];
-        let batch = batch.with_base_offset(open.next, self.epoch);
+        let batch = batch.with_base_offset(open.next, self.epoch).of_client();
         open.next = batch.next_offset();
         open.base = open.next;
         // It is not unpacked here, so it counts as it came.
