@@ -20,6 +20,11 @@ settings::settings! {
             r#"["kafka-1.example.com:9093"]; empty = nothing is forwarded"#;
         topic: String = "{topic}".into(), Text,
             "name of a topic there; {topic} = name here, {site} = site.name";
+        include: Vec<String> = Vec::new(), Texts,
+            "topics that Kafka clients create here stay here, but for those of routes and these; \
+             * = any letters. A topic's own edge.forward wins";
+        exclude: Vec<String> = ["_*", "*-changelog", "*-repartition"].map(Into::into).into(), Texts,
+            "topics of Kafka clients that stay here, whatever include says";
         create_topics: bool = true, Bool,
             "create missing topics there, with as many partitions as here";
         #[serde(with = "settings::text")]

@@ -15,6 +15,7 @@ mod config;
 mod demo;
 mod device;
 mod failure;
+mod forwarding;
 mod heap;
 mod import;
 mod listening;

@@ -24,6 +24,7 @@ use crate::config::units::{show_bytes, show_count, show_duration};
 use crate::config::{Config, Disk, site_config, wear_budget};
 use crate::device::{self, Devices};
 use crate::failure::{Exit, Failure};
+use crate::forwarding::Forwarding;
 use crate::listening::cannot_listen;
 use crate::peers::{Peering, swap};
 use crate::progress::Note;
@@ -256,6 +257,8 @@ impl Running {
             }
         };
         peering.carry_live(&bridge);
+        let forwarding = Forwarding::new(config, &bridge);
+        smol::spawn(forwarding.clone().apply(site.clone())).detach();
         let has_central = !config.central.bootstrap.is_empty();
         let devices = match device::start(&config.device, has_central, &site, &bridge).await {
             Ok(devices) => Arc::new(devices),

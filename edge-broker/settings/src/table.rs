@@ -41,6 +41,8 @@ pub enum Kind {
     AddressOrOff,
     /// A list of `host:port`.
     Addresses,
+    /// A list of texts.
+    Texts,
     /// A list of whole numbers in a range.
     Numbers(i64, i64),
     /// A table of module = level.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-pub use self::settings::{TOPIC_SETTINGS, TopicSetting, Values};
+pub use self::settings::{FORWARD_DEFAULT, TOPIC_SETTINGS, TopicSetting, Values};
 use crate::config::WhenFull;
 use crate::error::TopicError;
 

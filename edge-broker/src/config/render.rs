@@ -71,6 +71,9 @@ fn write_section(out: &mut String, section: &Section, table: &Table) {
 /// Text and comment on one line; a long comment goes on below itself.
 fn line(out: &mut String, text: &str, about: &str) {
     let mut text = text;
+    if text.len() >= COMMENT_COLUMN && !about.is_empty() {
+        let _ = writeln!(out, "{}", std::mem::take(&mut text));
+    }
     for part in wrap(about, WIDTH - COMMENT_COLUMN - 2) {
         // Writing to a String cannot fail.
         let _ = writeln!(out, "{text:<COMMENT_COLUMN$}# {part}");

@@ -154,6 +154,7 @@ pub fn allowed(kind: Kind) -> String {
         Kind::Bytes(least, most) => format!("a size such as \"16MiB\", {}", size(least, most)),
         Kind::BytesAuto(least, most) => format!("\"auto\" or a size, {}", size(least, most)),
         Kind::Addresses => "a list such as [\"kafka-1.example.com:9092\"]".into(),
+        Kind::Texts => "a list of texts, such as [\"orders\", \"plant.*\"]".into(),
         Kind::Numbers(least, most) => format!("a list of numbers from {least} to {most}"),
         Kind::Levels => format!("a table such as {{ bridge = \"debug\" }}: {LEVELS:?}"),
     }
@@ -177,12 +178,10 @@ pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
             bytes_of(value).is_some_and(|bytes| (least..=most).contains(&bytes))
         }
         (Kind::Addresses, Value::Array(items)) => return addresses(items),
+        (Kind::Texts, Value::Array(items)) => items.iter().all(Value::is_str),
         (Kind::Numbers(least, most), Value::Array(items)) => {
-            let is_good = |item: &Value| {
-                let number = item.as_integer();
-                number.is_some_and(|number| (least..=most).contains(&number))
-            };
-            items.iter().all(is_good)
+            let mut numbers = items.iter().map(Value::as_integer);
+            numbers.all(|number| number.is_some_and(|number| (least..=most).contains(&number)))
         }
         (Kind::Levels, Value::Table(table)) => return levels(table),
         _ => false,

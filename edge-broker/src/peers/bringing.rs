@@ -27,8 +27,8 @@ use std::time::Duration;
 
 use edge_log::StoreConfig;
 use edge_site::{
-    Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError, TopicPartition, Unpacked,
-    next_readable, node_id, read_up_to_damage,
+    FORWARD_DEFAULT, Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
+    TopicPartition, Unpacked, next_readable, node_id, read_up_to_damage,
 };
 use smol::future::Boxed;
 
@@ -243,8 +243,12 @@ impl Bringer {
 
     /// The site's topic of that name, made like the old one if it is missing.
     async fn topic(&self, topic: &Topic) -> Result<std::sync::Arc<Topic>, Failure> {
-        let settings = topic.config.to_map().into_iter();
+        let config = &topic.config;
+        // A topic that follows `central.include` goes on doing so.
+        let follows = config.is_given(FORWARD_DEFAULT) && !config.is_given("edge.forward");
+        let settings = config.to_map().into_iter();
         let settings = settings
+            .filter(|(name, _)| !follows || *name != "edge.forward")
             .map(|(name, value)| (name.to_owned(), value))
             .collect();
         loop {

@@ -43,6 +43,9 @@ const NO_EFFECT: &str = "kept and shown; it has no effect here";
 const NEVER: &str = "9223372036854775807";
 const CODECS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const FORWARD: &str = "edge.forward";
+/// The setting that only topics of Kafka clients have: forwarding is opt-in for them.
+pub const FORWARD_DEFAULT: &str = "edge.forward.default";
 const LOG_APPEND_TIME: &str = "LogAppendTime";
 
 const fn field(name: &'static str, values: Values, about: &'static str) -> TopicSetting {
@@ -84,6 +87,8 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
         field("cleanup.policy", List,
             "delete = old records go, compact = the newest record of each key stays, or both"),
         field("edge.forward", Bool, "the topic is sent to the central cluster"),
+        text(FORWARD_DEFAULT, Bool, "true",
+            "edge.forward while nobody sets that; each start sets it by central.include"),
         field("edge.priority", Choice(Priority::NAMES), "high = sent to central before all others"),
         field("edge.when_full", Choice(TopicWhenFull::NAMES),
             "with a full store the oldest records go, or new ones are refused"),
@@ -203,7 +208,16 @@ impl TopicConfig {
         let text = set.ok_or_else(|| invalid(name, value, setting.allowed()))?;
         let text = self.field(name).unwrap_or(text);
         self.given.insert(name.to_owned(), text);
+        self.follow_forward_default();
         Ok(())
+    }
+
+    fn follow_forward_default(&mut self) {
+        if let Some(default) = self.given.get(FORWARD_DEFAULT)
+            && !self.is_given(FORWARD)
+        {
+            self.forward = default == "true";
+        }
     }
 
     /// Sets several, all or none.
@@ -218,8 +232,13 @@ impl TopicConfig {
 
     /// Takes a setting back to what it is in `defaults`.
     pub fn reset(&mut self, name: &str, defaults: &TopicConfig) -> Result<(), TopicError> {
+        // Else a client that replaces all settings would send its topic to central.
+        if name == FORWARD_DEFAULT {
+            return Ok(());
+        }
         self.set(name, &defaults.get(TopicSetting::named(name, "")?))?;
         self.given.remove(name);
+        self.follow_forward_default();
         Ok(())
     }
 
@@ -244,7 +263,7 @@ impl TopicConfig {
     /// A setting that is kept as text alone, which needs level 6 of the log.
     pub(crate) fn given_as_text(&self) -> Option<(&String, &String)> {
         let mut given = self.given.iter();
-        given.find(|(name, _)| self.field(name).is_none())
+        given.find(|(name, _)| self.field(name).is_none() && *name != FORWARD_DEFAULT)
     }
 
     /// `message.timestamp.type` is `LogAppendTime`.
