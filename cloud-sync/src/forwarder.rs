@@ -188,8 +188,8 @@ impl Forwarder {
             *dirty = true;
             Partition::new(tp, marks)
         });
-        if partition.committed_end != marks.committed_end || partition.start != marks.start {
-            partition.committed_end = marks.committed_end;
+        if partition.stable_end != marks.stable_end || partition.start != marks.start {
+            partition.stable_end = marks.stable_end;
             partition.start = marks.start;
             self.dirty = true;
         }

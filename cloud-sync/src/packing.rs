@@ -31,6 +31,8 @@ pub(crate) struct Packing {
     pub source: Option<String>,
     /// Corrections of stamps that a wrong clock made.
     pub mends: Arc<[Mend]>,
+    /// The offset behind what was read. Markers and aborted batches were left out up to here.
+    pub read_to: i64,
 }
 
 /// The thread that packs.
@@ -150,9 +152,21 @@ impl<'a> Packer<'a> {
 
     /// The packed chunks, and how much of the stored batches they took.
     fn finish(mut self, batches: &[RecordBatch]) -> Packed {
+        let last = batches.last();
+        if last.is_none_or(|last| last.next_offset() <= self.pos) {
+            self.pass_to(self.packing.read_to);
+        }
         let used = batches.iter().filter(|b| b.base_offset() < self.pos);
         self.packed.stored_bytes = used.map(|batch| batch.bytes().len()).sum();
         self.packed
+    }
+
+    /// Covers offsets that have nothing for central, so that progress moves past them.
+    fn pass_to(&mut self, next: i64) {
+        match self.packed.chunks.last_mut() {
+            Some(last) => last.next = last.next.max(next),
+            None => self.push(next, Vec::new(), None),
+        }
     }
 
     /// Whether enough is packed; from then on nothing is, or there would be a hole.
@@ -196,7 +210,15 @@ impl<'a> Packer<'a> {
         let newest_ms = batch.max_timestamp_ms();
         let about =
             |mend: &&Mend| mend.from < next && first < mend.to && mend.stamped_from_ms <= newest_ms;
-        self.packing.mends.iter().filter(about).any(such)
+        self.mends_of(batch).iter().filter(about).any(such)
+    }
+
+    /// Mends are for the clock of a gateway: a Kafka client stamps by its own.
+    fn mends_of(&self, batch: &RecordBatch) -> &'a [Mend] {
+        match batch.is_of_client() && !batch.header().is_log_append_time() {
+            true => &[],
+            false => &self.packing.mends,
+        }
     }
 
     /// Merges neighbours; what comes out too large for central is merged in smaller steps.
@@ -274,7 +296,7 @@ impl<'a> Packer<'a> {
             }
             fresh = false;
             let mut record = self.with_source(record, offset);
-            record.timestamp_ms = mended_ms(&self.packing.mends, offset, record.timestamp_ms);
+            record.timestamp_ms = mended_ms(self.mends_of(batch), offset, record.timestamp_ms);
             self.add(building, offset, &record);
             if self.stops() {
                 return Ok(next);

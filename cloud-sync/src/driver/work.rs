@@ -101,6 +101,7 @@ impl Driver {
             compression: self.config.compression,
             source: source.filter(|_| self.config.source_headers),
             mends: Arc::default(),
+            read_to: 0,
         };
         let (site, events) = (self.site.clone(), self.events.clone());
         let packer = self.packer.clone();
@@ -177,8 +178,8 @@ async fn read_and_pack(
     mut packing: Packing,
 ) -> ReadOutcome {
     let read = site.read_unbroken(request.tp, request.from, request.bytes_max);
-    let batches = match read.await {
-        Ok(batches) => batches,
+    let (batches, read_to) = match read.await {
+        Ok(read) => read,
         Err(ReadError::OffsetOutOfRange { start, end }) => {
             return ReadOutcome::OutOfRange { start, end };
         }
@@ -186,6 +187,7 @@ async fn read_and_pack(
         Err(error) => return ReadOutcome::Failed(error.to_string()),
     };
     packing.mends = site.mends(request.tp);
+    packing.read_to = read_to;
     let Some(packer) = packer else {
         return ReadOutcome::Failed(NO_THREAD.into());
     };

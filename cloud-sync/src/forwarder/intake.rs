@@ -196,7 +196,7 @@ impl Forwarder {
                 unreadable: 0,
             };
             partition.hold(chunk, now);
-            partition.committed_end = end.max(start);
+            partition.stable_end = end.max(start);
             self.note_progress(tp);
         } else {
             partition.not_before = now + self.settings.retry_ms_min;

@@ -1,7 +1,7 @@
 //! One local partition on its way to central: what is read, what is under way, what came back.
 //!
 //! ```text
-//!   forwarded ─────────┐ in flight ──┐ ready ──────┐ not read ─────┐ committed end
+//!   forwarded ─────────┐ in flight ──┐ ready ──────┐ not read ─────┐ stable end
 //!   [  in central      │ chunk chunk │ chunk chunk │               │
 //!                      └─ held.front()             └─ read_pos
 //! ```
@@ -32,7 +32,8 @@ const CUT_RECORDS_MAX: u32 = 4096;
 pub(crate) struct Partition {
     pub tp: TopicPartition,
     pub start: i64,
-    pub committed_end: i64,
+    /// Records of an open transaction, and all behind them, are not there yet for central.
+    pub stable_end: i64,
     pub forwarded: i64,
     pub read_pos: i64,
     pub reading: Option<Reading>,
@@ -155,7 +156,7 @@ impl Partition {
         Self {
             tp,
             start: marks.start,
-            committed_end: marks.committed_end,
+            stable_end: marks.stable_end,
             forwarded,
             read_pos: forwarded,
             reading: None,
@@ -172,7 +173,7 @@ impl Partition {
             not_before: 0,
             refusal: None,
             // A backlog found at the start has waited long enough.
-            due: marks.committed_end > forwarded,
+            due: marks.stable_end > forwarded,
             chunk_records_max: u32::MAX,
             skip: Arc::default(),
             letters: None,
@@ -191,12 +192,12 @@ impl Partition {
 
     /// Offsets committed here and not acknowledged there.
     pub fn waiting(&self) -> u64 {
-        (self.committed_end - self.forwarded.max(self.start)).max(0) as u64
+        (self.stable_end - self.forwarded.max(self.start)).max(0) as u64
     }
 
     /// Offsets not read yet.
     pub fn unread(&self) -> u64 {
-        (self.committed_end - self.read_pos).max(0) as u64
+        (self.stable_end - self.read_pos).max(0) as u64
     }
 
     pub fn has_work(&self) -> bool {

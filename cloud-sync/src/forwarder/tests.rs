@@ -161,6 +161,7 @@ impl Bench {
         let marks = Marks {
             start: 0,
             committed_end: end,
+            stable_end: end,
             forwarded: None,
             ..Marks::default()
         };
@@ -828,4 +829,20 @@ fn it_parks_its_topic_with_the_offsets_where_the_operator_wants_that() {
     assert_eq!(bench.state("a").0, TopicState::Parked);
     assert_eq!(bench.progress().last(), Some(&4));
     assert!(!lost(&bench).iter().any(|o| matches!(o, Output::Lost(..))));
+}
+
+#[test]
+fn records_of_an_open_transaction_do_not_wait_for_central_before_it_ends() {
+    let mut bench = Bench::new();
+    let marks = Marks {
+        committed_end: 9,
+        stable_end: 0,
+        ..Marks::default()
+    };
+    bench.core.handle_marks(tp(1, 0), marks);
+    bench.pass(1_000);
+    assert_eq!((bench.core.waiting_records(), bench.sent.len()), (0, 0));
+    bench.commit(tp(1, 0), 10);
+    bench.pass(1_000);
+    assert_eq!((bench.core.waiting_records(), bench.sent.len()), (10, 1));
 }

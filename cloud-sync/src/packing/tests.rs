@@ -1,6 +1,8 @@
 //! Packing: nothing is lost, nothing comes twice, order and contents stay.
 #![allow(clippy::unwrap_used)]
 
+mod clients;
+
 use std::sync::Arc;
 
 use edge_site::{Compression, Header, Mend, Record, RecordBatch, TopicId, TopicPartition};
@@ -63,6 +65,7 @@ fn run(batches: &[RecordBatch], request: &ReadRequest) -> Packed {
         compression: Compression::Zstd,
         source: None,
         mends: Arc::default(),
+        read_to: 0,
     };
     let mut merger = Merger::new(Compression::Zstd);
     pack(batches, request, &packing, &mut merger)
@@ -222,6 +225,7 @@ fn the_source_header_names_site_topic_partition_and_offset() {
         compression: Compression::None,
         source: Some("north/mqtt".into()),
         mends: Arc::default(),
+        read_to: 0,
     };
     let mut merger = Merger::new(Compression::None);
     let batches = stored(41, &[2], 5);
@@ -239,6 +243,7 @@ fn stamps(batches: &[RecordBatch], mends: &[Mend]) -> (Vec<(i64, i64)>, bool) {
         compression: Compression::Zstd,
         source: None,
         mends: mends.into(),
+        read_to: 0,
     };
     let mut merger = Merger::new(Compression::Zstd);
     let packed = pack(batches, &request(0), &packing, &mut merger);
@@ -296,6 +301,7 @@ fn batches_that_need_no_mending_pass_as_they_are() {
         compression: Compression::Zstd,
         source: None,
         mends: [later].into(),
+        read_to: 0,
     };
     let mut merger = Merger::new(Compression::Zstd);
     let packed = pack(&large, &request(0), &packing, &mut merger);
@@ -422,6 +428,7 @@ fn a_read_is_packed_no_further_than_two_batches() {
         compression: Compression::None,
         source: None,
         mends: Arc::default(),
+        read_to: 0,
     };
     let mut merger = Merger::new(Compression::None);
     for (batches, decode_before) in [(small, 0), (large, 1)] {

@@ -14,6 +14,7 @@ mod age;
 mod append;
 mod bell;
 mod clock;
+mod committed;
 mod compaction;
 mod config;
 pub mod control;
@@ -55,6 +56,7 @@ pub use append::{
     AckLevel, AppendRequest, Appended, Change, CommittedFrame, Now, RefusedRecord, TryAppendError,
 };
 pub use clock::{ClockTrust, Mend, Mends, mended_ms};
+pub use committed::Committed;
 pub use config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings, WhenFull};
 pub use control::Level;
 pub use damage::{Reading, next_readable, read_up_to_damage};

@@ -291,6 +291,7 @@ impl World {
             let marks = Marks {
                 start: 0,
                 committed_end: local.end,
+                stable_end: local.end,
                 forwarded: Some(local.durable),
                 ..Marks::default()
             };
@@ -571,6 +572,7 @@ impl World {
             compression: Compression::None,
             source: None,
             mends: self.mends(),
+            read_to: 0,
         };
         let mut merger = kafka_wire::Merger::new(Compression::None);
         ReadOutcome::Packed(pack(&some, request, &packing, &mut merger))

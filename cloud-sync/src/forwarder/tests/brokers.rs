@@ -342,6 +342,7 @@ fn a_topic_that_this_cluster_never_had_is_created_at_once() {
     let marks = Marks {
         start: 0,
         committed_end: 10,
+        stable_end: 10,
         forwarded: Some(5),
         ..Marks::default()
     };

@@ -267,6 +267,7 @@ fn a_letter_names_the_limit_that_its_record_was_read_with() {
             let marks = Marks {
                 start: 0,
                 committed_end,
+                stable_end: committed_end,
                 forwarded: None,
                 ..Marks::default()
             };

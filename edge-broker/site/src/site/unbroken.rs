@@ -7,16 +7,38 @@ use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
 use super::Site;
+use crate::committed::Committed;
 use crate::error::ReadError;
 use crate::holes::{self, Span};
 use crate::inbox::Event;
 use crate::state::State;
 
 impl Site {
-    /// Like [`read`](Site::read), but it passes no record that another gateway may have.
+    /// The batches that count from an offset on. Ask before reading them: retention takes an
+    /// aborted transaction off the list together with its records.
+    pub fn committed(&self, tp: TopicPartition, from: i64) -> Committed {
+        let end = self.marks(tp).map_or(from, |marks| marks.stable_end);
+        let aborted = self.aborted(tp, from, end);
+        Committed { end, aborted }
+    }
+
+    /// Committed batches of producers, and the offset to read on from. It passes no record that
+    /// another gateway may have.
     ///
     /// [`ReadError::Storage`] says that the next record is such a one. Safe to drop.
     pub async fn read_unbroken(
+        &self,
+        tp: TopicPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<(Vec<RecordBatch>, i64), ReadError> {
+        let committed = self.committed(tp, from);
+        let mut batches = self.read_to_hole(tp, from, bytes_max).await?;
+        let next = committed.sift(&mut batches).unwrap_or(from);
+        Ok((batches, next.max(from)))
+    }
+
+    async fn read_to_hole(
         &self,
         tp: TopicPartition,
         from: i64,
