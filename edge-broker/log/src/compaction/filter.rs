@@ -8,6 +8,7 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 
 use crate::TopicPartition;
 use crate::compaction::CompactTo;
+use crate::compaction::markers::Markers;
 use crate::compaction::offset_map::OffsetMap;
 
 /// The newest offsets, and up to where they may be used.
@@ -15,7 +16,9 @@ use crate::compaction::offset_map::OffsetMap;
 pub struct Filter {
     pub to: Arc<BTreeMap<TopicPartition, CompactTo>>,
     pub map: OffsetMap,
-    /// There may be records that were not read, so nobody knows what a tombstone still hides.
+    pub markers: Markers,
+    /// There may be records that were not read, so nobody knows what a tombstone still hides,
+    /// nor which marker follows which.
     pub tombstones_stay: bool,
 }
 
@@ -38,6 +41,9 @@ impl Filter {
         if batch.base_offset() >= to.below {
             return Left::Whole;
         }
+        if let Some(goes) = self.goes_whole(partition, to, &batch) {
+            return if goes { Left::Nothing } else { Left::Whole };
+        }
         let keep = |view: &RecordView<'_>| !self.is_dead(partition, to, view);
         match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
             Ok(None) => Left::Nothing,
@@ -51,8 +57,16 @@ impl Filter {
     pub fn note(
         &mut self,
         partition: TopicPartition,
+        to: &CompactTo,
         batch: &RecordBatch,
     ) -> Result<(), BatchError> {
+        if batch.header().is_control() {
+            self.markers.note(partition, batch);
+            return Ok(());
+        }
+        if to.is_aborted(&batch.header()) {
+            return Ok(());
+        }
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
             if let Some(key) = view.key {
@@ -69,6 +83,9 @@ impl Filter {
         to: &CompactTo,
         batch: &RecordBatch,
     ) -> Result<u64, BatchError> {
+        if let Some(goes) = self.goes_whole(partition, to, batch) {
+            return Ok(u64::from(goes) * u64::from(batch.record_count()));
+        }
         let mut dead = 0;
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
@@ -83,8 +100,23 @@ impl Filter {
         Ok(dead)
     }
 
+    /// Whether a marker or an aborted batch goes; none for a batch whose keys decide.
+    fn goes_whole(
+        &self,
+        partition: TopicPartition,
+        to: &CompactTo,
+        batch: &RecordBatch,
+    ) -> Option<bool> {
+        let header = batch.header();
+        match header.is_control() {
+            true => Some(!self.tombstones_stay && self.markers.is_spare(partition, batch)),
+            false => to.is_aborted(&header).then_some(true),
+        }
+    }
+
     fn is_dead(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView<'_>) -> bool {
-        let Some(key) = view.key.filter(|_| view.offset < to.below) else {
+        let may_go = view.offset < to.below && view.timestamp_ms <= to.young_after_ms;
+        let Some(key) = view.key.filter(|_| may_go) else {
             return false;
         };
         let Some(newest) = self.map.get(partition, key) else {

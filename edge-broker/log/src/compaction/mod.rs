@@ -19,25 +19,59 @@
 //! window (`storage.raft_window_bytes`). Only offsets below the site's limit go.
 //!
 //! The newest record of a key never goes, unless it is a tombstone (a record without a value). That
-//! one goes when it is a day old and nothing older of its key is there any more, not even a dead
-//! record. Its day counts from its timestamp. Kafka counts from an earlier cleaning
-//! (`delete.retention.ms`), and has to note in the batch when that was.
+//! one goes when it is older than `delete.retention.ms` and nothing older of its key is there any
+//! more, not even a dead record. Its age counts from its timestamp. Kafka counts from an earlier
+//! cleaning, and has to note in the batch when that was.
+//!
+//! Records of an aborted transaction replace nothing, and go. Those of an open one replace nothing
+//! yet. `markers` says which markers of transactions stay.
 //!
 //! It all runs on the upkeep's thread, a slice at a time. How far partitions were looked at is in
 //! the plain file `compacted`; without it they are looked at once more.
 
 pub mod filter;
+pub mod markers;
 pub mod offset_map;
 pub mod pass;
 mod run;
 
+use std::collections::BTreeMap;
+
+use kafka_wire::BatchHeader;
+
 pub use run::Compacting;
 
 /// Up to where a partition is compacted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactTo {
     /// Records from this offset on stay as they are.
     pub below: i64,
     /// A null value older than this, the newest of its key, goes in the end.
     pub delete_before_ms: i64,
+    /// Records with a later timestamp stay as they are.
+    pub young_after_ms: i64,
+    /// Records from this offset on replace nothing: a transaction is open there. At least `below`.
+    pub stable_end: i64,
+    /// Aborted transactions: the offset of the marker, by producer id and first offset.
+    pub aborted: BTreeMap<(i64, i64), i64>,
+}
+
+impl CompactTo {
+    /// Up to an offset, in a partition without transactions; every tombstone stays.
+    pub fn below(below: i64) -> CompactTo {
+        CompactTo {
+            below,
+            delete_before_ms: i64::MIN,
+            young_after_ms: i64::MAX,
+            stable_end: i64::MAX,
+            aborted: BTreeMap::new(),
+        }
+    }
+
+    /// Whether a batch holds records of an aborted transaction.
+    fn is_aborted(&self, batch: &BatchHeader) -> bool {
+        let (producer_id, offset) = (batch.producer_id, batch.base_offset);
+        let mut earlier = self.aborted.range((producer_id, 0)..=(producer_id, offset));
+        batch.is_transactional() && earlier.next_back().is_some_and(|(_, end)| offset < *end)
+    }
 }

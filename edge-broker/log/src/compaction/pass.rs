@@ -72,7 +72,7 @@ impl Pass {
         let mut dead_bytes = 0;
         let mut look = |partition, to: &CompactTo, batch: &RecordBatch| {
             let dead = match phase {
-                Phase::Map => filter.note(partition, batch).map(|()| 0),
+                Phase::Map => filter.note(partition, to, batch).map(|()| 0),
                 Phase::Measure | Phase::Rewrite => filter.count_dead(partition, to, batch),
             };
             dead_bytes += share_of(batch, dead.as_ref().map_or(0, |dead| *dead));
@@ -117,7 +117,7 @@ fn each_batch<D: Disk>(
         let batches = index.batches_from(*partition, *start, void_from);
         let end = match phase {
             // The last record of a key stays, and yet those before it may go.
-            Phase::Map => i64::MAX,
+            Phase::Map => to.stable_end,
             Phase::Measure | Phase::Rewrite => to.below,
         };
         for place in batches.iter().take_while(|b| b.base_offset < end) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
 use crate::compaction::filter::Filter;
+use crate::compaction::markers::Markers;
 use crate::compaction::offset_map::{OffsetMap, Share};
 use crate::compaction::pass::{Pass, Phase};
 use crate::jobs::{Job, Kind};
@@ -255,6 +256,7 @@ impl<D: Disk> Store<D> {
         let filter = Filter {
             to: Arc::clone(&self.upkeep.compacting.to),
             map: OffsetMap::new(share, self.config.compaction_keys_max, salt),
+            markers: Markers::default(),
             tombstones_stay: false,
         };
         let pass = Pass::new(filter, starts, extent.slices);

@@ -1,6 +1,8 @@
 //! Compacted partitions: the newest record of a key is there, what went was older or deleted, and
 //! nothing is rewritten for nothing. By hand, and by seeds with crashes and power cuts.
 
+mod transactions;
+
 use std::collections::BTreeMap;
 
 use crate::support::{entry, frame, partition, small};
@@ -97,10 +99,7 @@ impl World {
     /// Everything is committed and in a checkpoint; partition 0 is compacted up to its end.
     fn settle(&mut self) {
         let (index, end) = (self.index, self.end(partition(0)));
-        let to = CompactTo {
-            below: end,
-            delete_before_ms: i64::MIN,
-        };
+        let to = CompactTo::below(end);
         self.to = BTreeMap::from([(partition(0), to)]);
         self.checkpoint(index);
         self.tell();
@@ -468,12 +467,13 @@ fn live(rng: &mut fastrand::Rng, world: &mut World) {
             1 => {
                 for n in 0..2 {
                     let end = world.end(partition(n));
-                    let known = world.to.get(&partition(n)).copied();
+                    let known = world.to.get(&partition(n));
                     let below = known.map_or(0, |to| to.below);
                     let before = known.map_or(0, |to| to.delete_before_ms);
+                    let below = rng.i64(below..=end);
                     let to = CompactTo {
-                        below: rng.i64(below..=end),
                         delete_before_ms: rng.i64(before..=before.max(world.index as i64)),
+                        ..CompactTo::below(below)
                     };
                     world.to.insert(partition(n), to);
                 }

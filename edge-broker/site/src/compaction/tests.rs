@@ -5,7 +5,7 @@ use edge_log::TopicId;
 
 use super::*;
 use crate::state::{PartitionState, TopicState};
-use crate::topics::{CleanupPolicy, TopicConfig};
+use crate::topics::CleanupPolicy;
 
 const NOW: i64 = 1_800_000_000_000;
 
@@ -62,4 +62,18 @@ fn a_clock_that_was_never_set_takes_no_tombstone() {
     };
     assert_eq!(before(5000), i64::MIN);
     assert_eq!(before(NOW), NOW - 86_400_000);
+}
+
+#[test]
+fn a_topic_says_how_long_tombstones_and_young_records_stay() {
+    let times = |config| {
+        let to = plan(&state("t", config), NOW, true);
+        let first = to.values().next().unwrap();
+        (first.delete_before_ms, first.young_after_ms)
+    };
+    let mut config = compact(true);
+    assert_eq!(times(config.clone()).1, i64::MAX);
+    config.set("delete.retention.ms", "1000").unwrap();
+    config.set("min.compaction.lag.ms", "50").unwrap();
+    assert_eq!(times(config), (NOW - 1000, NOW - 50));
 }
