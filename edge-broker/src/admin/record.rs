@@ -62,7 +62,7 @@ pub struct Line {
     pub partition: u32,
     /// Offset.
     pub offset: i64,
-    /// Wall clock at intake.
+    /// Wall clock at intake, or the time that a Kafka client gave it.
     pub timestamp_ms: i64,
     /// Key.
     pub key: Option<Blob>,
@@ -118,7 +118,8 @@ pub enum Streamed {
     },
 }
 
-fn hex(bytes: &[u8]) -> String {
+/// Two digits a byte.
+pub fn hex(bytes: &[u8]) -> String {
     use std::fmt::Write;
     bytes
         .iter()

@@ -6,6 +6,9 @@
 //!        └────────── new partitions and topics ◀────────────┘
 //! ```
 //! Memory is one chunk per stream: the next one is read when the socket took the last.
+//!
+//! It reads as Kafka's `read_committed`: no markers, no aborted records, and an open transaction
+//! holds its partition up.
 
 mod damage;
 mod newest;
@@ -187,7 +190,7 @@ impl Tail {
     /// Up to where a partition can be read now, if it has anything left.
     fn end_of(&self, cursor: &Cursor) -> Option<i64> {
         let marks = self.site.marks(cursor.partition)?;
-        Some(marks.committed_end.min(cursor.end)).filter(|end| cursor.next < *end)
+        Some(marks.stable_end.min(cursor.end)).filter(|end| cursor.next < *end)
     }
 
     /// Until something commits, or until that moment.
@@ -228,15 +231,14 @@ impl Tail {
         let cursor = &mut self.cursors[position];
         let (partition, next, site) = (cursor.partition, cursor.next, &self.site);
         let read = |at, bytes_max| site.read(partition, at, bytes_max);
-        let found = read_up_to_damage(&read, next, READ_BYTES_MAX).await;
-        match found {
-            Ok(batches) => {
+        let committed = site.committed(partition, next);
+        match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
+            Ok(mut batches) => {
                 // Without any, all that was there is gone.
                 let found = batches.first().map_or(end, RecordBatch::base_offset);
                 self.leave_damage(position, found, out);
-                let cursor = &mut self.cursors[position];
-                cursor.next = cursor.next.max(found);
-                self.take(position, &batches, out);
+                let behind = committed.sift(&mut batches).unwrap_or(end);
+                self.take(position, &batches, behind, out);
             }
             Err(ReadError::Storage(_)) => self.meet_damage(position, end, out).await,
             Err(ReadError::OffsetOutOfRange { start, .. }) if start > next => {
@@ -253,10 +255,13 @@ impl Tail {
         }
     }
 
-    /// Writes the records that are asked for. Once the chunk is full, the rest is read again.
-    fn take(&mut self, position: usize, batches: &[RecordBatch], out: &mut Vec<u8>) {
+    /// Writes the records that are asked for, and goes on at `behind`. Once the chunk is full, the
+    /// rest is read again.
+    fn take(&mut self, position: usize, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
         for batch in batches {
-            let unpacked = Unpacked::new(batch, self.cursors[position].next);
+            let cursor = &mut self.cursors[position];
+            cursor.next = cursor.next.max(batch.base_offset());
+            let unpacked = Unpacked::new(batch, cursor.next);
             for (offset, record) in unpacked.records() {
                 if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
                     return;
@@ -274,11 +279,15 @@ impl Tail {
                             self.left -= 1;
                         }
                     }
-                    Err(error) => failure(out, format!("{}@{offset}: {error}", cursor.name())),
+                    Err(error) => {
+                        failure(out, format!("{}@{offset}: {error}", cursor.name()));
+                        cursor.next = batch.next_offset();
+                    }
                 }
             }
-            self.cursors[position].next = batch.next_offset();
         }
+        let cursor = &mut self.cursors[position];
+        cursor.next = cursor.next.max(behind);
     }
 
     /// Whether key and MQTT topic are what is asked for.
@@ -327,7 +336,7 @@ impl Tail {
         let Some(marks) = self.site.marks(partition) else {
             return Ok(());
         };
-        let end = marks.committed_end;
+        let end = marks.stable_end;
         let next = match start {
             Start::Beginning => marks.start,
             Start::End | Start::Newest(_) => end,

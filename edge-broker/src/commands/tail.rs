@@ -9,7 +9,7 @@ use super::format::Format;
 use crate::admin::api::path;
 use crate::admin::client::Gateway;
 use crate::admin::filter::Filter;
-use crate::admin::record::{Blob, Line, Streamed};
+use crate::admin::record::{Blob, Line, Streamed, hex};
 use crate::admin::stream::{Query, Start};
 use crate::cli::TailArgs;
 use crate::config::units::{DURATION_FORM, parse_duration_ms, show_time};
@@ -166,15 +166,23 @@ fn shown(line: &Line) -> String {
             let qos = line.header("mqtt.qos").unwrap_or("1");
             text.push_str(&format!(" {} q{qos}", one_line(topic)));
         }
-        (None, Some(key)) => text.push_str(&format!(" {}", one_line(key.show()))),
+        (None, Some(key)) => text.push_str(&format!(" {}", shown_bytes(key))),
         (None, None) => {}
     }
     match &line.value {
-        Some(Blob::Text(value)) => text.push_str(&format!(" {}", one_line(value))),
-        Some(Blob::Hex { hex }) => text.push_str(&format!(" 0x{hex}")),
+        Some(value) => text.push_str(&format!(" {}", shown_bytes(value))),
         None => text.push_str(" (deleted)"),
     }
     text
+}
+
+/// Text, or hex digits. Kafka's serializers write numbers as bytes, most of them NUL: no text.
+fn shown_bytes(bytes: &Blob) -> String {
+    match bytes {
+        Blob::Text(text) if text.contains('\0') => format!("0x{}", hex(text.as_bytes())),
+        Blob::Text(text) => one_line(text),
+        Blob::Hex { hex } => format!("0x{hex}"),
+    }
 }
 
 /// A reader that went away (`| head`) is a good end.
@@ -249,6 +257,9 @@ mod tests {
         line.headers.clear();
         line.value = Some(Blob::new(b"\xff\x00"));
         assert!(shown(&line).ends_with("Z 0xff00"));
+        line.key = Some(Blob::new(b"\xff"));
+        line.value = Some(Blob::new(&7_u32.to_be_bytes()));
+        assert!(shown(&line).ends_with("Z 0xff 0x00000007"));
         line.value = None;
         assert!(shown(&line).ends_with("(deleted)"));
     }

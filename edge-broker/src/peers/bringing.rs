@@ -12,6 +12,7 @@
 //!
 //! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
 //! since a door must not open a second time. In a compacted topic the site's message of a key wins.
+//! Of Kafka's transactions only the committed ones come, as plain records.
 //!
 //! A gateway that joined its own site anew brings what it acknowledged and the others never got:
 //! its spool, and what it wrote while a person let another one go on. The rest is there.
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 use edge_log::StoreConfig;
 use edge_site::{
-    FORWARD_DEFAULT, Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
+    Committed, FORWARD_DEFAULT, Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
     TopicPartition, Unpacked, next_readable, node_id, read_up_to_damage,
 };
 use smol::future::Boxed;
@@ -314,10 +315,12 @@ impl Bringer {
             let log = self.log.clone();
             Box::pin(async move { log.read(from, at, bytes_max).await })
         };
+        let committed = self.log.ask(move |state| Committed::for_good(state, from));
+        let committed = committed.await.map_err(|e| failure(e.to_string()))?;
         match read_up_to_damage(&read, offset, READ_BYTES).await {
             // Offsets may be left out at the end.
-            Ok(batches) => {
-                let next = batches.last().map_or(end, RecordBatch::next_offset);
+            Ok(mut batches) => {
+                let next = committed.sift(&mut batches).unwrap_or(end);
                 Ok((batches, next))
             }
             Err(ReadError::Storage(_)) => {

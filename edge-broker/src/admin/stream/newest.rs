@@ -25,8 +25,7 @@ type Found = (i64, i64);
 impl Tail {
     /// Moves the cursors, which are at the end, to the newest `count` that fit.
     pub(super) async fn seek_newest(&mut self, count: u64) {
-        let plain = self.query.key.is_none() && self.filter.is_none();
-        if count > NEWEST_MAX || plain && self.cursors.len() == 1 {
+        if count > NEWEST_MAX {
             return self.step_back(count);
         }
         let count = count as usize;
@@ -76,9 +75,10 @@ impl Tail {
     async fn found_from(&self, position: usize, from: i64, count: usize) -> VecDeque<Found> {
         let cursor = &self.cursors[position];
         let (mut next, mut found) = (from, VecDeque::new());
+        let committed = self.site.committed(cursor.partition, from);
         while next < cursor.next {
             let read = |at, bytes_max| self.site.read(cursor.partition, at, bytes_max);
-            let batches = match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
+            let mut batches = match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
                 Err(ReadError::Storage(_)) => {
                     next = next_readable(&read, next, cursor.next).await;
                     continue;
@@ -86,8 +86,7 @@ impl Tail {
                 Err(_) => break,
                 Ok(batches) => batches,
             };
-            let Some(last) = batches.last() else { break };
-            next = last.next_offset();
+            next = committed.sift(&mut batches).unwrap_or(cursor.next);
             for batch in &batches {
                 let unpacked = Unpacked::new(batch, from);
                 for (offset, record) in unpacked.records() {

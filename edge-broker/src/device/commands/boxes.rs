@@ -300,7 +300,12 @@ impl<'r> Message<'r> {
     pub fn published(record: &RecordView<'r>) -> Option<Message<'r>> {
         let mut headers = record.headers();
         let (_, topic) = headers.next().filter(|(name, _)| *name == b"mqtt.topic")?;
-        let sender = headers.find(|(name, _)| *name == b"mqtt.client_id");
+        let is_last = |name: &[u8]| name == b"mqtt.client_id" || name == b"mqtt.only_for";
+        let sender = headers.find(|(name, _)| is_last(name));
+        if sender.is_some_and(|(name, _)| name == b"mqtt.only_for") {
+            // It is old, and for certain MQTT clients or for nobody.
+            return None;
+        }
         Some(Message {
             sender: sender.and_then(|(_, sender)| sender),
             ..Message::produced(topic, record)?

@@ -28,24 +28,23 @@ impl Keys {
         self.next.resize(topic.partitions as usize, 0);
         for (number, next) in (0..).zip(&mut self.next) {
             let tp = topic.partition(number);
-            while let Some(marks) = site.marks(tp).filter(|marks| *next < marks.committed_end) {
+            while let Some(marks) = site.marks(tp).filter(|marks| *next < marks.stable_end) {
                 *next = marks.start.max(*next);
-                let batches = match site.read(tp, *next, READ_BYTES).await {
+                let committed = site.committed(tp, *next);
+                let mut batches = match site.read(tp, *next, READ_BYTES).await {
                     Ok(batches) => batches,
                     // Retention was faster.
                     Err(ReadError::OffsetOutOfRange { .. }) => continue,
                     Err(error) => return Err(failure(error.to_string())),
                 };
+                let behind = committed.sift(&mut batches);
                 for batch in &batches {
                     let unpacked = Unpacked::new(batch, *next);
                     let records = unpacked.records().filter_map(|(_, record)| record.ok());
                     let keys = records.filter_map(|record| record.key.map(hash));
                     self.known.extend(keys);
-                    *next = batch.next_offset();
                 }
-                if batches.is_empty() {
-                    *next = marks.committed_end;
-                }
+                *next = behind.unwrap_or(marks.stable_end);
             }
         }
         Ok(())

@@ -130,12 +130,13 @@ fn hash(partition: &TopicPartition) -> u64 {
 /// Its headers; an MQTT message says that no client gets it: it is old, and had its subscribers.
 fn for_nobody<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
-    let is_mqtt = headers.first().is_some_and(|(name, _)| *name == TOPIC);
-    let sender = headers.iter().position(|(name, _)| *name == CLIENT_ID);
-    let Some(sender) = sender.filter(|_| is_mqtt) else {
+    if headers.first().is_none_or(|(name, _)| *name != TOPIC) {
         return headers;
-    };
-    let mut ours = headers[..sender].iter_mut();
+    }
+    // The record of a Kafka client may have no sender, and this header more than once.
+    let sender = headers.iter().position(|(name, _)| *name == CLIENT_ID);
+    let sender = sender.unwrap_or(headers.len());
+    let mut ours = headers[..sender].iter_mut().rev();
     match ours.find(|(name, _)| *name == ONLY_FOR) {
         Some((_, clients)) => *clients = Some(b""),
         None => headers.insert(sender, (ONLY_FOR, Some(b""))),
