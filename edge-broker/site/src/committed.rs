@@ -58,34 +58,4 @@ impl Committed {
 }
 
 #[cfg(test)]
-mod tests {
-    use kafka_wire::{BatchBuilder, Compression, Record};
-
-    use super::*;
-
-    fn of(producer_id: i64) -> RecordBatch {
-        let mut builder = BatchBuilder::new(Compression::None);
-        builder.push(&Record::default());
-        let batch = builder.build(0, 0).with_producer(producer_id, 0, 0);
-        batch.in_transaction()
-    }
-
-    #[test]
-    fn only_committed_batches_before_the_stable_end_count() {
-        let marker = |producer_id, commits| RecordBatch::marker(producer_id, 0, commits, 0);
-        let first = [of(1), marker(1, true), of(1), of(2), marker(1, false)];
-        let then = [marker(2, true), of(1), marker(1, true), of(3), of(2)];
-        let all = (0..).zip(first.into_iter().chain(then));
-        let mut batches: Vec<_> = all.map(|(at, one)| one.with_base_offset(at, 0)).collect();
-        let aborted = vec![Aborted {
-            producer_id: 1,
-            first_offset: 2,
-            marker_offset: 4,
-        }];
-        let committed = Committed { end: 8, aborted };
-        assert_eq!(committed.sift(&mut batches), Some(8));
-        let offsets: Vec<_> = batches.iter().map(RecordBatch::base_offset).collect();
-        assert_eq!(offsets, [0, 3, 6]);
-        assert_eq!(committed.sift(&mut Vec::new()), None);
-    }
-}
+mod tests;
