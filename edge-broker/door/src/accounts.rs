@@ -10,6 +10,7 @@
 //! door asks here; none asks the disk.
 
 mod access;
+mod challenge;
 mod slow;
 mod tables;
 
@@ -22,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
 use crate::rights::{Proof, Rights};
 pub use access::Access;
+pub use challenge::Challenge;
 use slow::Slow;
 pub use tables::{ANONYMOUS, DEFAULT, Group, Tables, User};
 
@@ -74,6 +76,10 @@ pub enum Why {
     WrongPassword,
     /// The user has a certificate and no password.
     NoPassword,
+    /// The user's password came from a file or an older version, without the keys for SCRAM.
+    NoScramKeys,
+    /// The client's messages are not those of SCRAM.
+    NoScram,
     /// The account is locked.
     Locked,
     /// Too many wrong passwords came from this address: later.
@@ -91,6 +97,8 @@ impl Why {
             Why::UnknownUser => "there is no user of this name",
             Why::WrongPassword => "the password is wrong",
             Why::NoPassword => "the user logs in by its certificate, it has no password",
+            Why::NoScramKeys => "the user's password was set without the keys for this SCRAM",
+            Why::NoScram => "the client's messages are not those of SCRAM",
             Why::Locked => "the user is locked",
             Why::TooManyGuesses => "too many wrong passwords came from this address",
             Why::NotReady => "the users are not read yet",
@@ -102,7 +110,8 @@ impl Why {
         match self {
             Why::NoName => "mqtt.listener.allow_anonymous",
             Why::NoUsers | Why::UnknownUser => "edge-broker user add",
-            Why::WrongPassword | Why::NoPassword => "edge-broker user password",
+            Why::WrongPassword | Why::NoPassword | Why::NoScramKeys => "edge-broker user password",
+            Why::NoScram => "sasl.mechanism of the client",
             Why::Locked => "edge-broker user set --unlock",
             Why::TooManyGuesses | Why::NotReady => "wait",
         }

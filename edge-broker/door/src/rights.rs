@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::{covers, fits};
-use crate::filter_matches;
+use crate::{filter_matches, filters_overlap, stands_for};
 
 /// Filters that somebody may use, and filters that he may not.
 ///
@@ -154,6 +154,24 @@ impl Rights {
         self.are_silent || !is_own(filter) && self.subscribe.allows_filter(filter)
     }
 
+    /// Whether it may write to something that has a name and is no MQTT topic, such as
+    /// `$kafka/topic/orders`. In the rules for that, `*` stands for any letters, too.
+    pub fn may_write_name(&self, name: &str) -> bool {
+        self.publish.allows_name(name.as_bytes())
+    }
+
+    /// The same for reading.
+    pub fn may_read_name(&self, name: &str) -> bool {
+        self.subscribe.allows_name(name.as_bytes())
+    }
+
+    /// Whether a rule denies it some of the MQTT topics that a filter matches.
+    pub fn hides_some_of(&self, filter: &[u8]) -> bool {
+        let denied = self.subscribe.denied.iter();
+        let mut of_topics = denied.filter(|one| !one.text.starts_with(b"$kafka/"));
+        of_topics.any(|one| filters_overlap(&one.text, filter))
+    }
+
     /// Whether it may read every topic that has messages for clients.
     pub fn reads_all(&self) -> bool {
         self.subscribe.is_all()
@@ -203,6 +221,15 @@ impl Side {
         let matches = |filter: &Filter| filter.matches(topic);
         let is_allowed = self.is_open || self.allowed.iter().any(matches);
         is_allowed && !self.denied.iter().any(matches)
+    }
+
+    fn allows_name(&self, name: &[u8]) -> bool {
+        let names = |filter: &Filter| {
+            let pattern = str::from_utf8(&filter.text).ok();
+            let pattern = pattern.filter(|text| text.starts_with('$'));
+            filter.matches(name) || pattern.is_some_and(|pattern| stands_for(pattern, name))
+        };
+        (self.is_open || self.allowed.iter().any(names)) && !self.denied.iter().any(names)
     }
 
     /// Whether one rule allows all that a filter can match, and none denies all of that.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
 /// The hash of a mechanism.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hash {
     /// SCRAM-SHA-256.
     Sha256,
@@ -26,6 +26,14 @@ pub enum Hash {
 }
 
 impl Hash {
+    /// The name of the mechanism.
+    pub const fn mechanism(self) -> &'static str {
+        match self {
+            Self::Sha256 => "SCRAM-SHA-256",
+            Self::Sha512 => "SCRAM-SHA-512",
+        }
+    }
+
     fn algorithms(self) -> (hmac::Algorithm, pbkdf2::Algorithm) {
         match self {
             Self::Sha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
@@ -75,7 +83,10 @@ pub const DRAWN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 /// them, and not by the slow hash beside them.
 pub const CHOSEN_ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 
-/// The keys of a user as a server keeps them for SCRAM-SHA-256: they check a proof, and make none.
+/// The same for SHA-512, whose rounds cost an attacker three times as much.
+pub const CHOSEN_ITERATIONS_SHA512: NonZeroU32 = NonZeroU32::MIN.saturating_add(209_999);
+
+/// The keys of a user as a server keeps them for one mechanism: they check a proof, and make none.
 ///
 /// As text it is `SCRAM-SHA-256$ITERATIONS:SALT$CLIENT:SERVER`, which other servers use, too.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,61 +96,62 @@ pub struct Verifier {
     pub iterations: NonZeroU32,
     /// Salt that the client is told.
     pub salt: Box<[u8]>,
+    hash: Hash,
     /// Hash of the client's key.
-    client: [u8; 32],
-    server: [u8; 32],
+    client: Box<[u8]>,
+    server: Box<[u8]>,
 }
 
 impl Verifier {
     /// Derives it from a password; takes as long as the iterations say.
-    pub fn of(password: &str, salt: [u8; 16], iterations: NonZeroU32) -> Verifier {
-        let keys = Keys::derive(Hash::Sha256, password, &salt, iterations);
-        let client = digest::digest(&digest::SHA256, keys.client.as_ref());
+    pub fn of(hash: Hash, password: &str, salt: [u8; 16], iterations: NonZeroU32) -> Verifier {
+        let keys = Keys::derive(hash, password, &salt, iterations);
+        let client = digest::digest(keys.hmac.digest_algorithm(), keys.client.as_ref());
         Verifier {
             iterations,
             salt: salt.into(),
-            client: key(client.as_ref()),
-            server: key(keys.server.as_ref()),
+            hash,
+            client: client.as_ref().into(),
+            server: keys.server.as_ref().into(),
         }
     }
 
     /// Whether a client's proof for the messages so far shows that it knows the password.
     pub fn proves(&self, messages: &[u8], proof: &[u8]) -> bool {
-        let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.client), messages);
+        let (hmac, _) = self.hash.algorithms();
+        let signature = hmac::sign(&hmac::Key::new(hmac, &self.client), messages);
         let pairs = proof.iter().zip(signature.as_ref());
         let client: Vec<u8> = pairs.map(|(proof, signature)| proof ^ signature).collect();
-        let client = digest::digest(&digest::SHA256, &client);
+        let client = digest::digest(hmac.digest_algorithm(), &client);
         proof.len() == self.client.len() && client.as_ref().ct_eq(&self.client).into()
     }
 
     /// The server's signature of the messages.
     pub fn signature(&self, messages: &[u8]) -> hmac::Tag {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.server), messages)
+        let (hmac, _) = self.hash.algorithms();
+        hmac::sign(&hmac::Key::new(hmac, &self.server), messages)
     }
 }
-
-fn key(bytes: &[u8]) -> [u8; 32] {
-    let mut key = [0; 32];
-    key.copy_from_slice(bytes);
-    key
-}
-
-const NAME: &str = "SCRAM-SHA-256$";
 
 impl FromStr for Verifier {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Verifier, &'static str> {
         let parse = || {
-            let (head, keys) = text.strip_prefix(NAME)?.split_once('$')?;
+            let (name, rest) = text.split_once('$')?;
+            let mut hashes = [Hash::Sha256, Hash::Sha512].into_iter();
+            let hash = hashes.find(|hash| hash.mechanism() == name)?;
+            let (head, keys) = rest.split_once('$')?;
             let (iterations, salt) = head.split_once(':')?;
             let (client, server) = keys.split_once(':')?;
-            let key = |text| STANDARD.decode(text).ok()?.try_into().ok();
+            let bytes = hash.algorithms().0.digest_algorithm().output_len();
+            let key = |text| STANDARD.decode(text).ok().filter(|key| key.len() == bytes);
             Some(Verifier {
                 iterations: iterations.parse().ok()?,
                 salt: STANDARD.decode(salt).ok()?.into(),
-                client: key(client)?,
-                server: key(server)?,
+                hash,
+                client: key(client)?.into(),
+                server: key(server)?.into(),
             })
         };
         parse().ok_or("not as in SCRAM-SHA-256$4096:SALT$CLIENT:SERVER")
@@ -150,14 +162,14 @@ impl fmt::Display for Verifier {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [salt, client, server] =
             [&self.salt[..], &self.client, &self.server].map(|bytes| STANDARD.encode(bytes));
-        write!(out, "{NAME}{}:{salt}${client}:{server}", self.iterations)
+        write!(out, "{self:?}:{salt}${client}:{server}")
     }
 }
 
 /// Without the keys: what is printed for debugging ends in logs.
 impl fmt::Debug for Verifier {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{NAME}{}", self.iterations)
+        write!(out, "{}${}", self.hash.mechanism(), self.iterations)
     }
 }
 
@@ -197,7 +209,12 @@ mod tests {
             format!("n=user,r=rOprNGfwEbeRWgbNEkqO,r={NONCE},s={SALT},i=4096,c=biws,r={NONCE}");
         let decode = |text| STANDARD.decode(text).unwrap();
         let iterations = NonZeroU32::new(4096).unwrap();
-        let kept = Verifier::of("pencil", decode(SALT).try_into().unwrap(), iterations);
+        let kept = Verifier::of(
+            Hash::Sha256,
+            "pencil",
+            decode(SALT).try_into().unwrap(),
+            iterations,
+        );
         let kept: Verifier = kept.to_string().parse().unwrap();
         let mut proof = decode("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
         assert!(kept.proves(messages.as_bytes(), &proof));

@@ -56,7 +56,7 @@ async fn let_in(
     user: User,
     password: Password,
 ) -> Result<UserInfo, Refused> {
-    let (user, drawn) = with_password(user, password).await?;
+    let (user, drawn) = with_password(app, user, password).await?;
     store(app, name, &user).await?;
     Ok(UserInfo {
         password: drawn,
@@ -232,6 +232,7 @@ fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
 
 /// The user with its password, and the text of one that was drawn.
 async fn with_password(
+    app: &App,
     mut user: User,
     wanted: Password,
 ) -> Result<(User, Option<String>), Refused> {
@@ -239,7 +240,7 @@ async fn with_password(
         Password::Draw => (draw(random()?), true),
         Password::Chosen(text) => (text, false),
         Password::None => {
-            (user.password, user.scram) = (None, None);
+            (user.password, user.scram, user.scram_sha512) = (None, None, None);
             return Ok((user, None));
         }
     };
@@ -249,8 +250,12 @@ async fn with_password(
         return Err(Refused::new(StatusCode::BAD_REQUEST, text));
     }
     let salts = [random()?, random()?];
+    // An older gateway of the site could not read a user with the keys for SHA-512.
+    let is_read = |state: &edge_site::state::State| state.level >= edge_site::Level::SIXTH;
+    let is_read = app.site.members().list.len() < 2 || app.site.ask(is_read).await == Ok(true);
     let set = move || {
         let is_set = user.set_password(&text, is_drawn, salts);
+        user.scram_sha512.take_if(|_| !is_read);
         is_set.then(|| (user, is_drawn.then_some(text)))
     };
     smol::unblock(set).await.ok_or_else(|| {

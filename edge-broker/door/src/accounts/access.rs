@@ -21,11 +21,16 @@ impl Access {
         // Asked first: a change that comes meanwhile is then found by the next look.
         let version = accounts.version();
         let rights = accounts.login(login).await?;
-        Ok(Access {
+        Ok(Access::new(accounts, rights, version))
+    }
+
+    /// With the version of the accounts as it was before the rights were made.
+    pub(super) fn new(accounts: &Arc<Accounts>, rights: Arc<Rights>, version: u64) -> Access {
+        Access {
             accounts: accounts.clone(),
             rights,
             version,
-        })
+        }
     }
 
     /// Takes over changes; a look at one number where there are none. False = the account is gone,

@@ -94,8 +94,15 @@ impl Slow {
         Ok(is_right.await)
     }
 
+    /// Gives an address its try back.
+    pub(super) fn was_no_guess(&self, address: Option<IpAddr>) {
+        if let Some(address) = address {
+            self.memory.notes().guesses.give_back(address);
+        }
+    }
+
     /// Takes one of the tries that an address has.
-    fn may_guess(&self, address: Option<IpAddr>) -> bool {
+    pub(super) fn may_guess(&self, address: Option<IpAddr>) -> bool {
         let now_ms = self.begun.elapsed().as_millis() as u64;
         address.is_none_or(|address| self.memory.notes().guesses.take(now_ms, address))
     }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
 use crate::rights::{Dollar, Proof, Rights, Rules};
-use crate::scram::{CHOSEN_ITERATIONS, DRAWN_ITERATIONS, Verifier};
+use crate::scram::{CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512, DRAWN_ITERATIONS, Hash, Verifier};
 use crate::stands_for;
 
 /// Group of all clients that have no rules of their own.
@@ -32,9 +32,12 @@ pub struct User {
     /// Its password; none for one that has a certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<Stored>,
-    /// The same password for clients that log in by SCRAM.
+    /// The same password for clients that log in by SCRAM-SHA-256.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scram: Option<Verifier>,
+    /// And by SCRAM-SHA-512. A program that reads less than level 6 of the log refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scram_sha512: Option<Verifier>,
     /// Groups that it is in.
     pub groups: Vec<String>,
     /// Rules for it alone.
@@ -50,11 +53,15 @@ impl User {
     /// chosen. False = there was no memory for it.
     pub fn set_password(&mut self, text: &str, is_drawn: bool, salts: [[u8; 16]; 2]) -> bool {
         let [salt, salt_of_scram] = salts;
-        let (stored, iterations) = match is_drawn {
-            true => (Stored::drawn(text, salt), DRAWN_ITERATIONS),
-            false => (Stored::chosen(text, salt), CHOSEN_ITERATIONS),
+        let (stored, [of_256, of_512]) = match is_drawn {
+            true => (Stored::drawn(text, salt), [DRAWN_ITERATIONS; 2]),
+            false => (
+                Stored::chosen(text, salt),
+                [CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512],
+            ),
         };
-        self.scram = Some(Verifier::of(text, salt_of_scram, iterations));
+        self.scram = Some(Verifier::of(Hash::Sha256, text, salt_of_scram, of_256));
+        self.scram_sha512 = Some(Verifier::of(Hash::Sha512, text, salt_of_scram, of_512));
         self.password = stored;
         self.password.is_some()
     }

@@ -243,3 +243,21 @@ fn not_permitted_are_granted_where_messages_are_filtered() {
     rights.add(&rules, Dollar::Named);
     assert!(rights.may_subscribe(b"#") && rights.may_read(b"a") && !rights.may_read(b"b"));
 }
+
+#[test]
+fn names_of_kafka_resources_are_allowed_by_filters_and_by_patterns() {
+    let list = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
+    let rules = Rules {
+        publish: list(&["$kafka/topic/%u-*", "*"]),
+        subscribe: list(&["#"]),
+        deny_subscribe: list(&["$kafka/topic/pay*", "staff/#"]),
+        ..Rules::default()
+    };
+    let mut rights = Rights::new(Some("app"), "", false);
+    rights.add(&rules, Dollar::Included);
+    assert!(rights.may_write_name("$kafka/topic/app-changelog"));
+    assert!(!rights.may_write_name("$kafka/topic/orders"));
+    assert!(rights.may_read_name("$kafka/topic/orders"));
+    assert!(!rights.may_read_name("$kafka/topic/payments"));
+    assert!(rights.hides_some_of(b"#") && !rights.hides_some_of(b"plant/#"));
+}

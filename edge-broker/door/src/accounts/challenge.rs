@@ -1,0 +1,203 @@
+//! The server's side of a login by SCRAM (RFC 5802 §5): the password never travels.
+//!
+//! ```text
+//! client   n,,n=USER,r=NONCE
+//! server   r=NONCE+OURS,s=SALT,i=ITERATIONS
+//! client   c=biws,r=NONCE+OURS,p=PROOF
+//! server   v=SIGNATURE
+//! ```
+//! An unknown user gets a challenge, too, with the same salt each time. So nobody learns which names
+//! there are.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::{Access, Accounts, Denied, Login, Tables, Why, shorten};
+use crate::random;
+use crate::rights::Proof;
+use crate::scram::{DRAWN_ITERATIONS, Hash, Verifier, field};
+
+/// A login whose client owes the proof.
+#[derive(Debug)]
+pub struct Challenge {
+    hash: Hash,
+    user: String,
+    /// The client's words about channel binding, as it has to repeat them.
+    binding: String,
+    nonce: String,
+    /// Both first messages, with a comma between them.
+    so_far: String,
+}
+
+impl Challenge {
+    /// Takes the client's first message, and gives the server's.
+    ///
+    /// # Errors
+    /// The message is not one of SCRAM without channel binding.
+    pub fn new(
+        accounts: &Accounts,
+        hash: Hash,
+        first: &str,
+    ) -> Result<(Challenge, String), Denied> {
+        let denied = |why| Denied { user: None, why };
+        let (header, user, theirs) = read_first(first).ok_or(denied(Why::NoScram))?;
+        let ours = random::<18>().map_err(|_| denied(Why::NotReady))?;
+        let nonce = format!("{theirs}{}", STANDARD.encode(ours));
+        let (salt, iterations) = match verifier(&accounts.tables(), &user, hash) {
+            Ok(known) => (known.salt.to_vec(), known.iterations),
+            Err(_) => {
+                let halves = [0, 1].map(|half| accounts.hasher.hash_one((&user, half)));
+                (halves.map(u64::to_be_bytes).concat(), DRAWN_ITERATIONS)
+            }
+        };
+        let reply = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
+        let challenge = Challenge {
+            hash,
+            user,
+            binding: STANDARD.encode(header),
+            nonce,
+            so_far: format!("{},{reply}", &first[header.len()..]),
+        };
+        Ok((challenge, reply))
+    }
+
+    /// Takes the client's last message. Gives its rights, and the server's last message. Of `login`
+    /// the client id and the address count.
+    ///
+    /// # Errors
+    /// The proof is wrong, or the user may not connect.
+    pub fn finish(
+        self,
+        accounts: &Arc<Accounts>,
+        login: &Login<'_>,
+        last: &str,
+    ) -> Result<(Access, String), Denied> {
+        let version = accounts.version();
+        let (proof, reply) = self.check(accounts, login, last).map_err(|why| Denied {
+            user: Some(shorten(&self.user)),
+            why,
+        })?;
+        let rights = accounts.rights(Some(&self.user), login.client_id, proof);
+        Ok((Access::new(accounts, Arc::new(rights), version), reply))
+    }
+
+    fn check(
+        &self,
+        accounts: &Accounts,
+        login: &Login<'_>,
+        last: &str,
+    ) -> Result<(Proof, String), Why> {
+        let (words, proof) = last.rsplit_once(",p=").ok_or(Why::NoScram)?;
+        let proof = STANDARD.decode(proof).map_err(|_| Why::NoScram)?;
+        // librdkafka before 2.6.1 says its own part of the nonce twice.
+        let is_ours = field(words, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
+        if !is_ours || field(words, 'c') != Some(&self.binding) {
+            return Err(Why::NoScram);
+        }
+        if !accounts.slow.may_guess(login.address) {
+            return Err(Why::TooManyGuesses);
+        }
+        let (tables, messages) = (accounts.tables(), format!("{},{words}", self.so_far));
+        let known = verifier(&tables, &self.user, self.hash)?;
+        let stored = tables.password_of(&self.user).ok_or(Why::NoPassword)?;
+        if !known.proves(messages.as_bytes(), &proof) {
+            return Err(Why::WrongPassword);
+        }
+        accounts.slow.was_no_guess(login.address);
+        if tables.is_locked(&self.user) {
+            return Err(Why::Locked);
+        }
+        let signature = STANDARD.encode(known.signature(messages.as_bytes()));
+        let proof = Proof::Password(accounts.hasher.hash_one(stored));
+        Ok((proof, format!("v={signature}")))
+    }
+}
+
+/// The header of a first message, its user and its nonce.
+fn read_first(first: &str) -> Option<(&str, String, &str)> {
+    let mut parts = first.splitn(3, ',');
+    let (binds, _acts_for, bare) = (parts.next()?, parts.next()?, parts.next()?);
+    let user = field(bare, 'n')?.replace("=2C", ",").replace("=3D", "=");
+    let nonce = field(bare, 'r').filter(|nonce| (1..=256).contains(&nonce.len()))?;
+    let header = &first[..first.len() - bare.len()];
+    matches!(binds, "n" | "y").then_some((header, user, nonce))
+}
+
+fn verifier<'t>(tables: &'t Tables, name: &str, hash: Hash) -> Result<&'t Verifier, Why> {
+    let Some(user) = tables.users.get(name) else {
+        return Err(match tables.password_of(name) {
+            _ if tables.is_unread => Why::NotReady,
+            Some(_) => Why::NoScramKeys,
+            None => Why::UnknownUser,
+        });
+    };
+    let known = match hash {
+        Hash::Sha256 => &user.scram,
+        Hash::Sha512 => &user.scram_sha512,
+    };
+    known.as_ref().ok_or(Why::NoScramKeys)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::accounts::User;
+    use crate::scram::Keys;
+
+    fn accounts() -> Arc<Accounts> {
+        let (accounts, mut user) = (Arc::<Accounts>::default(), User::default());
+        assert!(user.set_password("pencil", true, [[1; 16]; 2]));
+        let users = [("a,b".to_owned(), Arc::new(user))];
+        accounts.update(|tables| tables.users = Arc::new(users.into()));
+        accounts
+    }
+
+    /// A whole login; `spoil` may change the client's last words.
+    fn log_in(
+        hash: Hash,
+        user: &str,
+        password: &str,
+        spoil: fn(String) -> String,
+    ) -> Result<(), Why> {
+        let (accounts, bare) = (accounts(), format!("n={user},r=abc"));
+        let (challenge, first) = Challenge::new(&accounts, hash, &format!("n,,{bare}")).unwrap();
+        let salt = STANDARD.decode(field(&first, 's').unwrap()).unwrap();
+        let keys = Keys::derive(hash, password, &salt, DRAWN_ITERATIONS);
+        let words = spoil(format!("c=biws,r={}", field(&first, 'r').unwrap()));
+        let messages = format!("{bare},{first},{words}");
+        let proof = STANDARD.encode(keys.proof(messages.as_bytes()));
+        let login = Login {
+            user: None,
+            password: None,
+            client_id: "",
+            certificate: None,
+            anonymous: true,
+            address: None,
+        };
+        let done = challenge.finish(&accounts, &login, &format!("{words},p={proof}"));
+        let (access, last) = done.map_err(|denied| denied.why)?;
+        let signature = STANDARD.encode(keys.signature(messages.as_bytes()));
+        assert_eq!(
+            (access.user(), last),
+            (Some("a,b"), format!("v={signature}"))
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn only_the_right_password_of_this_login_lets_a_user_in() {
+        for hash in [Hash::Sha256, Hash::Sha512] {
+            let same = |words| words;
+            assert_eq!(log_in(hash, "a=2Cb", "pencil", same), Ok(()));
+            assert_eq!(log_in(hash, "a=2Cb", "pen", same), Err(Why::WrongPassword));
+            assert_eq!(log_in(hash, "c", "pencil", same), Err(Why::UnknownUser));
+            let replayed = |_| "c=biws,r=abcOLD".to_owned();
+            assert_eq!(log_in(hash, "a=2Cb", "pencil", replayed), Err(Why::NoScram));
+        }
+    }
+}
