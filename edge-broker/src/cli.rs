@@ -124,6 +124,10 @@ pub struct ServeArgs {
     /// Address for devices with firmware-client: :7883 for every network, "" = off [default: off]
     #[arg(long, value_name = "ADDR")]
     pub device: Option<String>,
+    /// Address for Kafka clients: localhost:9092 for this machine only, :9092 for every network,
+    /// "" = off [default: localhost:9092]
+    #[arg(long, value_name = "ADDR")]
+    pub kafka: Option<String>,
     /// Address for /metrics, /health, /ready and /status, which only read; "" = off
     /// [default: localhost:9883]
     #[arg(long, value_name = "ADDR")]

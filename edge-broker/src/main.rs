@@ -18,6 +18,7 @@ mod failure;
 mod forwarding;
 mod heap;
 mod import;
+mod kafka;
 mod listening;
 mod logger;
 mod machine;

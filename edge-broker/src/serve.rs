@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bridge::{Anonymous, Bridge, BridgeConfig, ClientCertificate, ClientDoor};
+use door::Tls;
 use edge_log::SledDisk;
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenError, OpenReport, Site, SiteConfig, SiteStatus, StoreConfig, node_id};
@@ -25,6 +27,7 @@ use crate::config::{Config, Disk, site_config, wear_budget};
 use crate::device::{self, Devices};
 use crate::failure::{Exit, Failure};
 use crate::forwarding::Forwarding;
+use crate::kafka::{self, Kafka};
 use crate::listening::cannot_listen;
 use crate::peers::{Peering, swap};
 use crate::progress::Note;
@@ -223,6 +226,7 @@ struct Running {
     site: Site,
     bridge: Arc<Bridge>,
     devices: Arc<Devices>,
+    kafka: Arc<Kafka>,
     users: Arc<Users>,
     central: cloud_sync::CloudSync,
     peering: Arc<Peering>,
@@ -272,11 +276,11 @@ impl Running {
         let note = Note::of(&config.storage.dir);
         note.recall(&site).await;
         let central = cloud_sync::start(config.central.clone(), site.clone());
-        facts.doors = admin.with_doors(&bridge.addresses(), devices.addresses());
+        let kafka = Arc::new(kafka::start(config, &site, &bridge, &users.accounts));
+        facts.doors = admin.with_doors(&bridge.addresses(), devices.addresses(), &kafka);
         let app = App::new(
             site.clone(),
-            bridge.clone(),
-            devices.clone(),
+            (bridge.clone(), devices.clone(), kafka.clone()),
             users.clone(),
             central.clone(),
             peering.clone(),
@@ -291,6 +295,7 @@ impl Running {
             site,
             bridge,
             devices,
+            kafka,
             users,
             central,
             peering,
@@ -301,7 +306,7 @@ impl Running {
 
     /// The lines that follow from running parts.
     async fn say(&self, config: &Config, json: bool) {
-        say_doors(self.bridge.doors(), &self.admin);
+        say_doors(self.bridge.doors(), &self.kafka, &self.admin);
         say_central(config, &self.app, &self.site).await;
         if json {
             say_json(&self.admin.doors);
@@ -323,6 +328,7 @@ impl Running {
                         let outcome = reload::reload(args, config);
                         self.app.note_reload(outcome.err().as_ref());
                         self.bridge.reload_certificates().await;
+                        self.kafka.reload_certificates().await;
                         self.users.clone().reload().await;
                     }
                     Wish::Nothing(name) => log::warn!("{name} means nothing here: going on"),
@@ -361,6 +367,7 @@ impl Running {
             std::process::exit(0);
         });
         self.devices.stop();
+        self.kafka.stop();
         self.bridge.stop().await;
         self.central.stop().await;
         self.noting.cancel().await;
@@ -453,14 +460,16 @@ fn new_identity(opened: &OpenReport) -> Option<String> {
 const READ_ONLY: &str = "storage.readonly";
 
 /// Clients that may connect at a door.
-fn who_may(door: &ClientDoor) -> String {
-    if let Some(fault) = door.tls().and_then(|tls| tls.fault()) {
+fn who_may(
+    address: Option<SocketAddr>,
+    tls: Option<&Arc<Tls>>,
+    (anonymous, certificate): (Anonymous, Option<ClientCertificate>),
+) -> String {
+    if let Some(fault) = tls.and_then(|tls| tls.fault()) {
         return format!("nobody until this is repaired: {fault}");
     }
-    let is_loopback = door
-        .address
-        .is_none_or(|address| address.ip().is_loopback());
-    let others = match door.anonymous {
+    let is_loopback = address.is_none_or(|address| address.ip().is_loopback());
+    let others = match anonymous {
         Anonymous::Yes => "all who can reach it, without a user name",
         Anonymous::Loopback if is_loopback => "programs on this machine",
         Anonymous::Loopback => {
@@ -468,17 +477,39 @@ fn who_may(door: &ClientDoor) -> String {
         }
         Anonymous::No => "users: edge-broker user add",
     };
-    match door.client_certificate {
+    match certificate {
         None => others.into(),
         Some(ClientCertificate::Required) => "clients with a certificate".into(),
         Some(ClientCertificate::Optional) => format!("clients with a certificate; {others}"),
     }
 }
 
-fn say_doors(mqtt: &[ClientDoor], admin: &Admin) {
-    for door in mqtt {
-        say(&format!("mqtt            {}   {}", door.url, who_may(door)));
+fn say_kafka(kafka: &Kafka) {
+    for door in &kafka.listeners {
+        let (config, tls) = (&door.config, door.tls());
+        let certificate = (!config.client_ca_file.is_empty()).then_some(config.client_certificate);
+        let who = who_may(
+            Some(door.address),
+            tls,
+            (config.allow_anonymous, certificate),
+        );
+        let layer = if tls.is_some() { " with TLS" } else { "" };
+        say(&format!("kafka           {}{layer}   {who}", door.address));
     }
+    for failure in &kafka.closed {
+        say(&format!("kafka           CLOSED: {}", failure.message));
+        let fixes = failure.fixes.iter();
+        fixes.for_each(|fix| say(&format!("                {fix}")));
+    }
+}
+
+fn say_doors(mqtt: &[ClientDoor], kafka: &Kafka, admin: &Admin) {
+    for door in mqtt {
+        let rules = (door.anonymous, door.client_certificate);
+        let who = who_may(door.address, door.tls(), rules);
+        say(&format!("mqtt            {}   {who}", door.url));
+    }
+    say_kafka(kafka);
     if !admin.doors.device.is_empty() {
         let addresses = admin.doors.device.join("  ");
         say(&format!(

@@ -173,6 +173,10 @@ impl Setup {
         if !self.has_listeners {
             command.args(["--mqtt", "127.0.0.1:0"]);
         }
+        let names_kafka = self.args.iter().any(|arg| arg == "--kafka");
+        if !names_kafka && !self.config.contains("kafka.listener") {
+            command.args(["--kafka", "127.0.0.1:0"]);
+        }
         command.args(["--admin", "127.0.0.1:0"]).args(&self.args);
         if !self.config.is_empty() {
             command.arg("--config").arg(config_file(&self.config));
@@ -261,6 +265,11 @@ impl Gateway {
     /// The address for devices with `firmware-client`.
     pub fn device(&self) -> SocketAddr {
         door(&self.said(), "devices").expect("the line of the device door")
+    }
+
+    /// The address for Kafka clients.
+    pub fn kafka_address(&self) -> SocketAddr {
+        door(&self.said(), "kafka").expect("the line of the kafka door")
     }
 
     /// From the start of the process to its `ready` line.

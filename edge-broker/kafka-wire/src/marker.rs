@@ -7,8 +7,10 @@
 
 use bytes::Bytes;
 
-use crate::header::{CONTROL_BIT, TRANSACTIONAL_BIT};
-use crate::{BatchBuilder, Compression, Record, RecordBatch};
+use crate::header::{
+    ATTRIBUTES_AT, CONTROL_BIT, CRC_AT, LENGTH_PREFIX_BYTES, TRANSACTIONAL_BIT, put,
+};
+use crate::{BATCH_HEADER_BYTES, BatchBuilder, BatchHeader, Compression, Record, RecordBatch};
 
 impl RecordBatch {
     /// A marker as Kafka writes it, at offset 0 and without a leader epoch.
@@ -26,6 +28,24 @@ impl RecordBatch {
             header.producer_id = producer_id;
             header.producer_epoch = producer_epoch;
         })
+    }
+
+    /// A batch without records at an offset, as compaction leaves them in Kafka. A consumer that
+    /// gets it goes on behind that offset.
+    #[must_use]
+    pub fn empty(offset: i64) -> Self {
+        let mut head = [0; BATCH_HEADER_BYTES];
+        let header = BatchHeader {
+            base_offset: offset,
+            batch_length: (BATCH_HEADER_BYTES - LENGTH_PREFIX_BYTES) as i32,
+            attributes: 0,
+            record_count: 0,
+            ..Self::marker(-1, -1, false, -1).header()
+        };
+        header.write(&mut head);
+        let crc = crc32c::crc32c(&head[ATTRIBUTES_AT..]);
+        put(&mut head, CRC_AT, &crc.to_be_bytes());
+        Self::parse_stored(Bytes::copy_from_slice(&head)).expect("its header is whole")
     }
 
     /// Whether this marker commits its transaction; `None` for a batch that is no marker.
@@ -57,6 +77,14 @@ mod tests {
     use kafka_protocol::records::RecordBatchDecoder;
 
     use super::*;
+
+    #[test]
+    fn an_empty_batch_has_an_offset_and_no_records() {
+        let empty = RecordBatch::empty(41);
+        assert_eq!(empty.next_offset(), 42);
+        let read = RecordBatchDecoder::decode(&mut empty.into_bytes()).unwrap();
+        assert_eq!(read.records, []);
+    }
 
     #[test]
     fn another_library_reads_a_marker_as_kafka_defines_it() {

@@ -90,6 +90,11 @@ impl Ages {
         passed.fold(self.ran_ms, u64::max)
     }
 
+    /// Running time at the newest frame.
+    pub fn ran_until_last_ms(&self) -> u64 {
+        self.ran_ms
+    }
+
     /// A frame is applied. Its leader saw the one before it `idle_ms` ago; 0 = it does not say.
     pub fn note(&mut self, index: u64, at: Moment, idle_ms: u64) {
         let ran_ms = self.ran_ms(at).max(self.ran_ms.saturating_add(idle_ms));

@@ -31,6 +31,7 @@ pub use self::call::{
     Reply, Sync, TransactionCall, Who,
 };
 use self::group::Group;
+pub use self::transactions::TIMEOUT_MS_MAX;
 use crate::state::{Committed, Coordinated, Decision, GroupMember, ProducerEpoch, Transactions};
 
 /// With more memory than this in groups and transactions, nothing new is let in.

@@ -77,7 +77,7 @@ impl<K: Ord + Clone> FetchSession<K> {
         self.next_epoch = epoch.checked_add(1).unwrap_or(1);
         self.update(changed, forgotten);
         if self.wanted.len() > PARTITIONS_MAX {
-            self.id = 0;
+            self.close();
         }
         Ok(())
     }
@@ -98,6 +98,11 @@ impl<K: Ord + Clone> FetchSession<K> {
             }
             self.wanted.retain(|one| places.contains_key(&one.key));
         }
+    }
+
+    /// The session ends with this answer.
+    pub fn close(&mut self) {
+        self.id = 0;
     }
 
     /// The id that the answer names; 0 = no session.

@@ -81,8 +81,8 @@ pub use status::{
 pub use ticket::Ticket;
 pub use topics::{
     CleanupPolicy, FORWARD_DEFAULT, LETTERS, MESSAGE_BYTES, Priority, RETAINED, TOPIC_SETTINGS,
-    Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, check_topic_name,
-    is_internal,
+    Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, check_partitions,
+    check_topic_name, is_internal,
 };
 pub use walk::{LogPosition, Unpacked};
 pub use watchers::PartitionWatch;

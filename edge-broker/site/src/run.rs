@@ -473,7 +473,7 @@ impl SiteLoop {
             .iter()
             .flat_map(|slice| &slice.partitions)
         {
-            *stored.entry(span.partition.topic).or_insert(0) += span.bytes;
+            *stored.entry(span.partition).or_insert(0) += span.bytes;
         }
         let table = self.core.topics().clone();
         let of_topic = |topic: &Arc<crate::topics::Topic>| {
@@ -494,11 +494,14 @@ impl SiteLoop {
                     .filter_map(|p| p.waiting_since_ms())
                     .min()
             });
+            let bytes = |at| stored.get(&topic.partition(at)).copied().unwrap_or(0);
+            let partition_bytes: Vec<u64> = (0..topic.partitions).map(bytes).collect();
             let is_awaited = topic.config.forward || *topic.name == *crate::LETTERS;
             TopicStatus {
                 topic: topic.clone(),
                 partitions: partitions.collect(),
-                bytes_stored: stored.get(&topic.id).copied().unwrap_or(0),
+                bytes_stored: partition_bytes.iter().sum(),
+                partition_bytes,
                 records: state.map_or(0, |state| {
                     state
                         .partitions

@@ -80,6 +80,8 @@ pub struct TopicStatus {
     pub partitions: Vec<Marks>,
     /// Bytes of its batches in the store.
     pub bytes_stored: u64,
+    /// The same by partition.
+    pub partition_bytes: Vec<u64>,
     /// Records in the log.
     pub records: u64,
     /// Records that central does not have yet; 0 where nothing is forwarded. Of

@@ -140,6 +140,17 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicError> {
     }
 }
 
+/// Whether a topic may have so many partitions: 1,000 at most.
+pub fn check_partitions(partitions: u32, partitions_min: u32) -> Result<(), TopicError> {
+    match (partitions_min..=PARTITIONS_MAX).contains(&partitions) {
+        true => Ok(()),
+        false => Err(TopicError::InvalidPartitions {
+            partitions,
+            partitions_min,
+        }),
+    }
+}
+
 /// Whether Kafka takes two different names for one: its metrics write `.` as `_`, so a cluster that
 /// has `a.b` refuses `a_b`.
 pub(crate) fn names_collide(one: &str, other: &str) -> bool {

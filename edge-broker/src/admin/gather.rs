@@ -70,6 +70,11 @@ pub async fn report(app: &App) -> Report {
         let tls = door.tls()?;
         Some((door.url.as_str(), tls.fault(), tls.not_after()))
     });
+    let kafka = app.kafka.listeners.iter().zip(&app.facts.doors.kafka);
+    let certificates = certificates.chain(kafka.filter_map(|(door, address)| {
+        let tls = door.tls()?;
+        Some((address.as_str(), tls.fault(), tls.not_after()))
+    }));
     alarms::add_certificates(&mut report.alarms, certificates, &report.clock, now_ms);
     report.alarms.extend(app.rejected().clone());
     let of_accounts = alarms::of_accounts(&app.users.problems(), now_ms);

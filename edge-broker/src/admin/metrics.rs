@@ -12,6 +12,7 @@ use prometheus_client::registry::Registry;
 
 use super::alarms::CODES;
 use super::report::{Member, Report};
+use crate::kafka::Figures;
 
 type Labels = Vec<(&'static str, String)>;
 type Table = Family<Labels, Gauge<f64, AtomicU64>>;
@@ -208,8 +209,10 @@ fn seconds(us: Option<u64>) -> Option<f64> {
 }
 
 /// The whole text.
-pub fn text(report: &Report) -> String {
-    let mut registry = Registry::with_prefix("edge");
+pub fn text(report: &Report, kafka: &Figures) -> String {
+    let mut all = Registry::default();
+    of_kafka(&mut all, kafka);
+    let registry = all.sub_registry_with_prefix("edge");
     for (name, help, figure) in GAUGES {
         if let Some(value) = figure(report) {
             registry.register(*name, *help, ConstGauge::new(value));
@@ -220,15 +223,54 @@ pub fn text(report: &Report) -> String {
             registry.register(*name, *help, ConstCounter::new(value));
         }
     }
-    alarms(&mut registry, report);
-    members(&mut registry, report);
-    limits(&mut registry, report);
-    topics(&mut registry, report);
-    ledger(&mut registry, report);
+    alarms(registry, report);
+    members(registry, report);
+    limits(registry, report);
+    topics(registry, report);
+    ledger(registry, report);
     let mut text = String::new();
     // Writing to a String cannot fail.
-    let _ = encode(&mut text, &registry);
+    let _ = encode(&mut text, &all);
     text
+}
+
+/// Offsets and lags have the names of kafka_exporter, which ready boards of Grafana know.
+fn of_kafka(registry: &mut Registry, kafka: &Figures) {
+    let mut table = |name: &str, help: &str| {
+        let table = Table::default();
+        registry.register(name, help, table.clone());
+        move |labels: &Labels, value: f64| {
+            table.get_or_create(labels).set(value);
+        }
+    };
+    table("edge_kafka_connections", "Connections of Kafka clients")(
+        &vec![],
+        kafka.connections as f64,
+    );
+    table("edge_kafka_in_flight_bytes", "Their requests and answers")(
+        &vec![],
+        kafka.in_flight_bytes as f64,
+    );
+    let start = table("kafka_topic_partition_oldest_offset", "First offset");
+    let end = table("kafka_topic_partition_current_offset", "Next offset");
+    let at = table("kafka_consumergroup_current_offset", "Committed offset");
+    let lag = table("kafka_consumergroup_lag", "Records behind it");
+    let members = table("kafka_consumergroup_members", "Members of a group");
+    let place =
+        |topic: &String, at: &u32| vec![("topic", topic.clone()), ("partition", at.to_string())];
+    let of_group = |id: &String| vec![("consumergroup", id.clone())];
+    for (topic, partition, first, next) in &kafka.partitions {
+        start(&place(topic, partition), *first as f64);
+        end(&place(topic, partition), *next as f64);
+    }
+    for (group, topic, partition, offset, behind) in &kafka.offsets {
+        let labels = [of_group(group), place(topic, partition)].concat();
+        at(&labels, *offset as f64);
+        lag(&labels, *behind as f64);
+    }
+    for (group, count) in &kafka.groups {
+        members(&of_group(group), *count as f64);
+    }
 }
 
 fn alarms(registry: &mut Registry, report: &Report) {
@@ -310,6 +352,22 @@ fn ledger(registry: &mut Registry, report: &Report) {
 mod tests {
     use super::*;
     use crate::admin::report::{Alarm, Forward, LimitReached};
+
+    fn text(report: &Report) -> String {
+        super::text(report, &Figures::default())
+    }
+
+    #[test]
+    fn the_lag_of_a_group_has_the_name_that_boards_know() {
+        let kafka = Figures {
+            offsets: vec![("a\"b".into(), "orders".into(), 2, 40, 7)],
+            ..Figures::default()
+        };
+        let text = super::text(&Report::default(), &kafka);
+        let labels = r#"{consumergroup="a\"b",topic="orders",partition="2"}"#;
+        let line = format!("\nkafka_consumergroup_lag{labels} 7.0\n");
+        assert!(text.contains(&line), "{text}");
+    }
 
     #[test]
     fn every_alarm_is_a_line_raised_or_not() {

@@ -47,6 +47,7 @@ use smol::Async;
 
 use crate::device::Devices;
 use crate::failure::Failure;
+use crate::kafka::Kafka;
 use crate::listening::cannot_listen;
 use crate::machine;
 use crate::peers::Peering;
@@ -100,6 +101,7 @@ pub struct App {
     site: Site,
     bridge: Arc<Bridge>,
     devices: Arc<Devices>,
+    kafka: Arc<Kafka>,
     users: Arc<Users>,
     central: CloudSync,
     peering: Arc<Peering>,
@@ -118,8 +120,7 @@ impl App {
     /// Puts the parts together; nothing listens yet.
     pub fn new(
         site: Site,
-        bridge: Arc<Bridge>,
-        devices: Arc<Devices>,
+        (bridge, devices, kafka): (Arc<Bridge>, Arc<Devices>, Arc<Kafka>),
         users: Arc<Users>,
         central: CloudSync,
         peering: Arc<Peering>,
@@ -129,6 +130,7 @@ impl App {
             site,
             bridge,
             devices,
+            kafka,
             users,
             central,
             peering,
@@ -216,6 +218,7 @@ impl App {
             return;
         }
         self.bridge.reload_certificates().await;
+        self.kafka.reload_certificates().await;
         let config = self.facts.central.clone();
         let problems = smol::unblock(move || cloud_sync::check_files(&config)).await;
         *files() = Files {
@@ -260,6 +263,7 @@ impl Admin {
         let doors = Doors {
             mqtt: Vec::new(),
             device: Vec::new(),
+            kafka: Vec::new(),
             http: http.collect(),
             socket: path.unwrap_or_default(),
         };
@@ -284,7 +288,14 @@ impl Admin {
     }
 
     /// All doors, once those of clients and devices are open.
-    pub fn with_doors(&mut self, mqtt: &[(SocketAddr, Anonymous)], device: &[SocketAddr]) -> Doors {
+    pub fn with_doors(
+        &mut self,
+        mqtt: &[(SocketAddr, Anonymous)],
+        device: &[SocketAddr],
+        kafka: &Kafka,
+    ) -> Doors {
+        let listeners = kafka.listeners.iter();
+        self.doors.kafka = listeners.map(|one| one.address.to_string()).collect();
         self.doors.mqtt = mqtt.iter().map(|(at, _)| at.to_string()).collect();
         self.doors.device = device.iter().map(SocketAddr::to_string).collect();
         self.doors.clone()

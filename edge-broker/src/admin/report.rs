@@ -151,6 +151,9 @@ pub struct Doors {
     /// Devices with `firmware-client`.
     #[serde(default)]
     pub device: Vec<String>,
+    /// Kafka clients.
+    #[serde(default)]
+    pub kafka: Vec<String>,
     /// Read-only HTTP.
     pub http: Vec<String>,
     /// Path of the admin socket; "" where no folder takes it.

@@ -255,7 +255,10 @@ async fn metrics(app: &App) -> Response<Body> {
     respond(
         StatusCode::OK,
         OPEN_METRICS,
-        full(super::metrics::text(&app.report().await)),
+        full(super::metrics::text(
+            &app.report().await,
+            &app.kafka.figures().await,
+        )),
     )
 }
 

@@ -25,6 +25,7 @@ impl Config {
         problems.extend(doors.iter().map(|error| self.bridge_problem(error, place)));
         problems.extend(self.listeners(place));
         problems.extend(self.sockets(place));
+        problems.extend(self.kafka_listeners(place));
         problems.extend(self.stores(place));
         problems.extend(self.referee(place));
         problems.extend(self.levels(place));
@@ -69,6 +70,17 @@ impl Config {
             StartError::Bind { .. } => "mqtt.listener".into(),
         };
         place.problem(&key, error.to_string())
+    }
+
+    fn kafka_listeners(&self, place: &Place<'_>) -> Vec<Problem> {
+        let listeners = self.kafka.listener.iter().enumerate();
+        let problems = listeners.flat_map(|(at, listener)| {
+            listener.contradictions().map(move |(key, remedy)| {
+                let key = format!("kafka.listener[{at}].{key}");
+                place.problem(&key, format!("{key} {remedy}"))
+            })
+        });
+        problems.collect()
     }
 
     /// Two doors cannot share an address, however it is written.

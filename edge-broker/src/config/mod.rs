@@ -35,6 +35,7 @@ pub use site::{Disk, site_config, wear_budget};
 use crate::cli::ServeArgs;
 use crate::device::DeviceSettings;
 use crate::failure::{Exit, Failure};
+use crate::kafka::KafkaSettings;
 use crate::logger::Log;
 use schema::SECTIONS;
 pub use schema::{Admin, Site};
@@ -54,6 +55,8 @@ pub struct Config {
     pub bridge: BridgeConfig,
     /// `[device]`
     pub device: DeviceSettings,
+    /// `[kafka]`
+    pub kafka: KafkaSettings,
     /// `[central]`, owned by cloud-sync.
     pub central: CentralConfig,
     /// `[admin]`
@@ -182,6 +185,7 @@ impl Config {
             site: sections.site,
             topics: sections.topics,
             device: sections.device,
+            kafka: sections.kafka,
             central: sections.central,
             admin: sections.admin,
             memory: sections.memory,
@@ -201,6 +205,7 @@ struct Sections {
     route: Vec<RouteConfig>,
     mqtt: MqttConfig,
     device: DeviceSettings,
+    kafka: KafkaSettings,
     central: CentralConfig,
     admin: Admin,
     memory: MemorySettings,
@@ -230,37 +235,36 @@ fn lay_flags(values: &mut Table, args: &ServeArgs) -> Vec<Problem> {
     let anonymous = args.allow_anonymous.then(|| text("yes"));
     let mqtt = args.mqtt.as_deref().map(text);
     let device = args.device.as_deref().map(text);
+    let (anybody, kafka) = ("--allow-anonymous", args.kafka.as_deref().map(text));
     let flags = [
         ("--data", "storage.dir", data),
         ("--admin", "admin.http", args.admin.as_deref().map(text)),
         ("--central", "central.bootstrap", servers),
-        (
-            "--allow-anonymous",
-            "mqtt.listener.allow_anonymous",
-            anonymous,
-        ),
+        (anybody, "mqtt.listener.allow_anonymous", anonymous.clone()),
+        (anybody, "kafka.listener.allow_anonymous", anonymous),
         ("--mqtt", "mqtt.listener.address", mqtt),
         ("--device", "device.listener", device),
+        ("--kafka", "kafka.listener.address", kafka),
     ];
     let set = |(flag, path, value): (_, _, Option<Value>)| check::set(values, path, value?, flag);
     let problems = flags.into_iter().filter_map(set).collect();
-    if args.mqtt.is_some() {
-        first_listener_only(values);
+    for (door, flag) in [("mqtt", &args.mqtt), ("kafka", &args.kafka)] {
+        flag.iter().for_each(|_| first_listener_only(values, door));
     }
     problems
 }
 
-/// `--mqtt` names the one address, also in the place of a Unix socket; what else the first listener
-/// says stays.
-fn first_listener_only(values: &mut Table) {
-    let mqtt = values.get_mut("mqtt").and_then(Value::as_table_mut);
-    if let Some(list) = mqtt
-        .and_then(|mqtt| mqtt.get_mut("listener"))
-        .and_then(Value::as_array_mut)
-    {
+/// `--mqtt` and `--kafka` name the one address, also in the place of a Unix socket; what else the
+/// first listener says stays.
+fn first_listener_only(values: &mut Table, door: &str) {
+    let listeners = values
+        .get_mut(door)
+        .and_then(|door| door.get_mut("listener"));
+    if let Some(list) = listeners.and_then(Value::as_array_mut) {
         list.truncate(1);
-        let first = list.first_mut().and_then(Value::as_table_mut);
-        first.and_then(|listener| listener.insert("socket".into(), "".into()));
+        if let Some(socket) = list.first_mut().and_then(|first| first.get_mut("socket")) {
+            *socket = "".into();
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use toml::{Table, Value};
 use super::nearest::nearest;
 use super::units::parse_address;
 use crate::device::{DeviceSettings, SerialSettings};
+use crate::kafka::{KafkaListener, KafkaSettings};
 use crate::logger::{self, LEVELS, Log};
 
 /// A table of the file, or a list of tables (`[[route]]`).
@@ -44,6 +45,8 @@ pub const SECTIONS: &[Section] = &[
     repeated::<ListenerConfig>("mqtt.listener", ""),
     section::<DeviceSettings>("device", ""),
     repeated::<SerialSettings>("device.serial", ""),
+    section::<KafkaSettings>("kafka", "the door for Kafka clients on the site"),
+    repeated::<KafkaListener>("kafka.listener", ""),
     section::<CentralConfig>("central", "your Apache Kafka cluster"),
     section::<TlsConfig>("central.tls", ""),
     section::<SaslConfig>("central.sasl", ""),

@@ -2,8 +2,6 @@
 //!
 //! Kafka's first version of transactions: a producer names each partition before it writes to it.
 
-use std::ops::RangeInclusive;
-
 use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 
@@ -16,8 +14,8 @@ use crate::state::{
     Transactions,
 };
 
-/// Timeouts that a producer may ask for, as in Kafka.
-const TIMEOUT_MS: RangeInclusive<i32> = 1..=900_000;
+/// The longest timeout that a producer may ask for, as in Kafka.
+pub const TIMEOUT_MS_MAX: i32 = 900_000;
 
 /// Memory of a partition in a transaction, about.
 pub(super) const PARTITION_BYTES: usize = 48;
@@ -61,7 +59,7 @@ impl Coordinator {
         was: Option<ProducerEpoch>,
         fresh_id: i64,
     ) -> Result<ProducerEpoch, ErrorCode> {
-        if !TIMEOUT_MS.contains(&timeout_ms) {
+        if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
         }
         let known = self.decided.transactions.get(id);

@@ -12,7 +12,7 @@ use crate::error::{Refused, TopicError};
 use crate::ledger::LossCause;
 use crate::state::{Applied, State};
 use crate::topics::{
-    CleanupPolicy, LETTERS, PARTITIONS_MAX, Topic, TopicConfig, TopicTable, check_topic_name,
+    CleanupPolicy, LETTERS, Topic, TopicConfig, TopicTable, check_partitions, check_topic_name,
     is_internal, names_collide,
 };
 
@@ -122,10 +122,7 @@ impl<T> SiteCore<T> {
                 settings,
             } => self.alter(&name, partitions, |config, _| config.set_all(&settings)),
             SiteOp::Configure { name, settings } => self.alter(&name, None, |config, defaults| {
-                settings.iter().try_for_each(|(name, value)| match value {
-                    Some(value) => config.set(name, value),
-                    None => config.reset(name, defaults),
-                })
+                config.change_all(&settings, defaults)
             }),
             SiteOp::Delete { name } => self.delete(&name),
             SiteOp::Trim { tp, start } => self.trim(tp, start),
@@ -316,14 +313,4 @@ pub(super) enum Planned {
     Done(Option<Arc<Topic>>),
     Control(Control),
     Join(TopicId),
-}
-
-fn check_partitions(partitions: u32, partitions_min: u32) -> Result<(), TopicError> {
-    match (partitions_min..=PARTITIONS_MAX).contains(&partitions) {
-        true => Ok(()),
-        false => Err(TopicError::InvalidPartitions {
-            partitions,
-            partitions_min,
-        }),
-    }
 }

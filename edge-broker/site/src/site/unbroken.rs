@@ -38,7 +38,8 @@ impl Site {
         Ok((batches, next.max(from)))
     }
 
-    async fn read_to_hole(
+    /// Like [`read`](Site::read), but it stops before records that another gateway may have.
+    pub async fn read_to_hole(
         &self,
         tp: TopicPartition,
         from: i64,

@@ -230,6 +230,18 @@ impl TopicConfig {
         Ok(())
     }
 
+    /// Sets several, and takes those without a value back to what they are in `defaults`.
+    pub fn change_all(
+        &mut self,
+        settings: &BTreeMap<String, Option<String>>,
+        defaults: &TopicConfig,
+    ) -> Result<(), TopicError> {
+        settings.iter().try_for_each(|(name, value)| match value {
+            Some(value) => self.set(name, value),
+            None => self.reset(name, defaults),
+        })
+    }
+
     /// Takes a setting back to what it is in `defaults`.
     pub fn reset(&mut self, name: &str, defaults: &TopicConfig) -> Result<(), TopicError> {
         // Else a client that replaces all settings would send its topic to central.

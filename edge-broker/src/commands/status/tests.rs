@@ -49,6 +49,7 @@ fn in_trouble() -> Report {
             trusted: true,
         },
         doors: Doors {
+            kafka: Vec::new(),
             mqtt: vec!["127.0.0.1:1883".into()],
             device: Vec::new(),
             http: vec!["127.0.0.1:9883".into()],

@@ -1,0 +1,149 @@
+//! One client on one connection: who it is, and what it keeps between its requests.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use door::accounts::Access;
+use door::parse_address;
+use edge_site::Site;
+use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
+use kafka_wire::protocol::{ErrorCode, KafkaString};
+
+use super::login::Sasl;
+use super::requests::Consumer;
+use super::rights::Resource;
+use super::room::Taken;
+use super::{Door, Listener};
+
+/// A client id is cut after so many letters.
+const ID_LETTERS_MAX: usize = 200;
+
+/// A client. It counts as a connection until it is dropped.
+pub(super) struct Client {
+    pub door: Arc<Door>,
+    pub listener: Arc<Listener>,
+    pub peer: SocketAddr,
+    /// Host and port under which it reaches this gateway.
+    pub advertised: (KafkaString, i32),
+    /// The name that it gives itself.
+    pub id: String,
+    /// The name in its certificate.
+    pub certificate: Option<String>,
+    pub sasl: Sasl,
+    /// Its rights, once it is logged in.
+    pub access: Option<Access>,
+    /// Memory of the request that is being answered, and of the answer.
+    pub request: Taken,
+    pub answer: Taken,
+    pub consumer: Consumer,
+}
+
+impl Client {
+    /// `local` is the address that the connection came to.
+    pub fn new(
+        door: &Arc<Door>,
+        listener: &Arc<Listener>,
+        peer: SocketAddr,
+        local: Option<SocketAddr>,
+    ) -> Client {
+        door.connections.fetch_add(1, Ordering::Relaxed);
+        let local = local.unwrap_or(listener.address);
+        let came_to = (local.ip().to_canonical().to_string(), local.port());
+        let (host, port) = parse_address(&listener.config.advertised).unwrap_or(came_to);
+        Client {
+            door: door.clone(),
+            listener: listener.clone(),
+            peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+            advertised: (host.into(), port.into()),
+            id: String::new(),
+            certificate: None,
+            sasl: Sasl::Unasked,
+            access: None,
+            request: door.requests.nothing(),
+            answer: door.answers.nothing(),
+            consumer: Consumer::new(door.kept.nothing()),
+        }
+    }
+
+    pub fn site(&self) -> &Site {
+        &self.door.site
+    }
+
+    /// Takes the client id of a request, until the client is logged in under one.
+    pub fn note_id(&mut self, id: Option<&KafkaString>) {
+        if let Some(id) = id.filter(|_| self.access.is_none()) {
+            let letters = id.as_str().chars().filter(|letter| !letter.is_control());
+            self.id = letters.take(ID_LETTERS_MAX).collect();
+        }
+    }
+
+    /// Calls the coordinator about a group, if the client may use it.
+    pub async fn call_group<R>(&self, id: &KafkaString, call: GroupCall) -> Result<R, ErrorCode>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        self.check(Resource::Group(id.as_str()))?;
+        self.call(Call::Group(id.to_string(), call)).await
+    }
+
+    /// The same about a transactional id. `knows_fenced`: the version of the request has the code
+    /// `PRODUCER_FENCED`.
+    pub async fn call_transaction<R>(
+        &self,
+        id: &KafkaString,
+        knows_fenced: bool,
+        call: TransactionCall,
+    ) -> Result<R, ErrorCode>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        self.check(Resource::Transaction(id.as_str()))?;
+        match self.call(Call::Transaction(id.to_string(), call)).await {
+            Err(ErrorCode::PRODUCER_FENCED) if !knows_fenced => {
+                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn call<R>(&self, call: Call) -> Result<R, ErrorCode>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        let outcome = self.site().call(call).await;
+        if let Err(code @ ErrorCode::POLICY_VIOLATION) = outcome {
+            let what = "there are too many groups or transactions; delete old groups, or topics \
+                        with many aborted transactions";
+            self.say(what, code);
+        }
+        outcome
+    }
+
+    /// Logs that something is refused: once for each address and minute.
+    pub fn say(&self, what: &'static str, detail: impl fmt::Display) {
+        if self.door.may_say(&self.peer.ip().to_string(), what) {
+            match detail.to_string().as_str() {
+                "" => log::warn!("{self} refused: {what}"),
+                detail => log::warn!("{self} refused: {what}: {detail}"),
+            }
+        }
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "Kafka client {:?}", self.id)?;
+        if let Some(user) = self.access.as_ref().and_then(|access| access.user()) {
+            write!(out, " (user {user})")?;
+        }
+        write!(out, " from {}", self.peer)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.door.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}

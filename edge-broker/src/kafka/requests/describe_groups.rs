@@ -1,0 +1,50 @@
+//! DescribeGroups: the phase and the members of groups.
+
+use edge_site::coordinator::{Description, GroupCall, GroupPhase};
+use kafka_wire::protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use kafka_wire::protocol::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, KafkaString};
+
+use super::{Api, Client, api, each_once, text};
+
+pub(super) const API: Api = api!(DescribeGroupsRequest, 0..=5, answer, "");
+
+async fn answer(client: &Client, _: i16, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    let mut response = DescribeGroupsResponse::default();
+    for id in each_once(request.groups, KafkaString::to_string) {
+        let group = match client.call_group(&id, GroupCall::Describe).await {
+            Ok(description) => described(description),
+            Err(ErrorCode::GROUP_ID_NOT_FOUND) => {
+                DescribedGroup::default().with_group_state(text("Dead"))
+            }
+            Err(code) => DescribedGroup::default().with_error_code(code.0),
+        };
+        response.groups.push(group.with_group_id(id));
+    }
+    response
+}
+
+/// Protocol, metadata and assignments are told only while the group is stable.
+fn described(Description { phase, generation }: Description) -> DescribedGroup {
+    let protocol = Some(&generation.protocol).filter(|_| phase == GroupPhase::Stable);
+    let members = generation.members.iter().map(|(id, member)| {
+        let metadata = protocol.and_then(|protocol| member.metadata(protocol));
+        DescribedGroupMember {
+            member_id: text(id),
+            group_instance_id: member.instance.as_deref().map(text),
+            client_id: text(&member.client_id),
+            client_host: text(&member.host),
+            member_metadata: metadata.cloned().unwrap_or_default(),
+            member_assignment: protocol
+                .map(|_| member.assignment.clone())
+                .unwrap_or_default(),
+            ..Default::default()
+        }
+    });
+    DescribedGroup {
+        group_state: text(phase.as_str()),
+        protocol_type: text(&generation.protocol_type),
+        protocol_data: text(protocol.map_or("", String::as_str)),
+        members: members.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,156 @@
+//! One partition in the answer to a Fetch: its marks, its batches, the aborted ones among them.
+
+use bytes::{Bytes, BytesMut};
+use edge_site::{Marks, TopicPartition};
+use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
+use kafka_wire::{Compression, RecordBatch};
+
+use crate::kafka::Door;
+use crate::kafka::trouble::unreadable;
+
+/// The first version whose clients read zstd.
+const ZSTD_VERSION: i16 = 10;
+
+/// The way in which a consumer reads.
+pub(super) struct Reading {
+    pub version: i16,
+    /// `read_committed`: it stops at the first open transaction.
+    pub is_committed: bool,
+    /// Records of all its partitions together.
+    pub bytes_max: usize,
+}
+
+/// The bytes that a partition may have, and whether its first batch may be larger.
+type Room = (usize, bool);
+
+impl Reading {
+    /// Whether there is something to read at an offset.
+    pub fn has_records(&self, door: &Door, tp: TopicPartition, offset: i64) -> bool {
+        let marks = door.site.marks(tp);
+        marks.is_some_and(|marks| (marks.start..self.end(marks)).contains(&offset))
+    }
+
+    /// Everything about a partition but its number.
+    pub async fn partition(
+        &self,
+        door: &Door,
+        place: Result<TopicPartition, ErrorCode>,
+        offset: i64,
+        room: Room,
+    ) -> PartitionData {
+        let read = async { self.read(door, place?, offset, room).await };
+        read.await.unwrap_or_else(|code| PartitionData {
+            error_code: code.0,
+            high_watermark: -1,
+            records: Some(Bytes::new()),
+            ..PartitionData::default()
+        })
+    }
+
+    async fn read(
+        &self,
+        door: &Door,
+        tp: TopicPartition,
+        offset: i64,
+        room: Room,
+    ) -> Result<PartitionData, ErrorCode> {
+        let marks = marks_around(door, tp, offset).await?;
+        let end = self.end(marks);
+        let wants = offset < end && (room.0 > 0 || room.1);
+        // Before the records: retention takes both away together.
+        let mut aborted = match wants && self.is_committed {
+            true => door.site.aborted(tp, offset, end),
+            false => Vec::new(),
+        };
+        let batches = match wants {
+            true => self.batches(door, tp, (offset, end), room).await?,
+            false => Vec::new(),
+        };
+        let next = batches.last().map_or(i64::MIN, RecordBatch::next_offset);
+        aborted.retain(|one| one.first_offset < next);
+        let aborted = aborted.into_iter().map(|one| AbortedTransaction {
+            producer_id: one.producer_id,
+            first_offset: one.first_offset,
+        });
+        Ok(PartitionData {
+            aborted_transactions: self.is_committed.then(|| aborted.collect()),
+            records: Some(joined(batches)),
+            ..told(marks)
+        })
+    }
+
+    async fn batches(
+        &self,
+        door: &Door,
+        tp: TopicPartition,
+        (offset, end): (i64, i64),
+        (bytes_max, may_exceed): Room,
+    ) -> Result<Vec<RecordBatch>, ErrorCode> {
+        let read = door.site.read_to_hole(tp, offset, bytes_max).await;
+        let mut batches = read.map_err(|error| unreadable(&error))?;
+        batches.retain(|batch| batch.base_offset() < end);
+        match batches.first() {
+            // These offsets have no records, as after a damaged disk. The consumer has to pass them.
+            None => batches.push(RecordBatch::empty(end - 1)),
+            Some(first) if first.bytes().len() > bytes_max && !may_exceed => batches.clear(),
+            Some(_) => {}
+        }
+        let is_zstd = |batch: &RecordBatch| batch.compression() == Compression::Zstd;
+        match self.version < ZSTD_VERSION && batches.iter().any(is_zstd) {
+            true => Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),
+            false => Ok(batches),
+        }
+    }
+
+    /// The first offset that this consumer may not see.
+    fn end(&self, marks: Marks) -> i64 {
+        match self.is_committed {
+            true => marks.stable_end,
+            false => marks.committed_end,
+        }
+    }
+}
+
+/// The marks of a partition, unless the offset is out of its range. An offset behind the end may be
+/// one that another gateway has told: the consumer then waits here, and keeps its place.
+async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
+    let marks = || {
+        door.site
+            .marks(tp)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    };
+    let known = marks()?;
+    if offset < known.start {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    if offset > known.committed_end && door.is_caught_up().await && offset > marks()?.committed_end
+    {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    Ok(known)
+}
+
+fn told(marks: Marks) -> PartitionData {
+    PartitionData {
+        high_watermark: marks.committed_end,
+        last_stable_offset: marks.stable_end,
+        log_start_offset: marks.start,
+        ..PartitionData::default()
+    }
+}
+
+/// Batches one behind the other.
+fn joined(mut batches: Vec<RecordBatch>) -> Bytes {
+    if batches.len() <= 1 {
+        return batches
+            .pop()
+            .map(RecordBatch::into_bytes)
+            .unwrap_or_default();
+    }
+    let bytes = batches.iter().map(|batch| batch.bytes().len());
+    let mut all = BytesMut::with_capacity(bytes.sum());
+    batches
+        .iter()
+        .for_each(|batch| all.extend_from_slice(batch.bytes()));
+    all.freeze()
+}

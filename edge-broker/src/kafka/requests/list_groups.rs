@@ -1,0 +1,39 @@
+//! ListGroups: all groups that the client may use.
+
+use edge_site::coordinator::{Call, Listed};
+use kafka_wire::protocol::list_groups_response::ListedGroup;
+use kafka_wire::protocol::{KafkaString, ListGroupsRequest, ListGroupsResponse};
+
+use super::{Api, Client, api, text};
+use crate::kafka::rights::Resource;
+
+pub(super) const API: Api = api!(ListGroupsRequest, 0..=5, answer, "");
+
+/// The type of groups whose members join and sync.
+const CLASSIC: &str = "classic";
+
+async fn answer(client: &Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
+    let all: Vec<Listed> = match client.site().call(Call::ListGroups).await {
+        Ok(all) => all,
+        Err(code) => return ListGroupsResponse::default().with_error_code(code.0),
+    };
+    let passes = |filter: &[KafkaString], name: &str| {
+        filter.is_empty()
+            || filter
+                .iter()
+                .any(|one| one.as_str().eq_ignore_ascii_case(name))
+    };
+    let shown = all.into_iter().filter(|group| {
+        passes(&request.states_filter, group.phase.as_str())
+            && passes(&request.types_filter, CLASSIC)
+            && client.may(Resource::Group(&group.id))
+    });
+    let groups = shown.map(|group| ListedGroup {
+        group_id: group.id.into(),
+        protocol_type: group.protocol_type.into(),
+        group_state: text(group.phase.as_str()),
+        group_type: text(CLASSIC),
+        ..Default::default()
+    });
+    ListGroupsResponse::default().with_groups(groups.collect())
+}

@@ -1,0 +1,123 @@
+//! Metadata: this gateway as the only broker, and the topics. A missing topic may be created.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use door::within;
+use edge_site::{Topic, check_topic_name};
+use kafka_wire::protocol::{
+    ErrorCode, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+
+use super::describe_cluster::cluster_id;
+use super::{Api, Client, api, code, each_once, text};
+use crate::kafka::NODE;
+use crate::kafka::rights::{Action, Resource};
+use crate::kafka::trouble::Trouble;
+
+pub(super) const API: Api = api!(
+    MetadataRequest,
+    0..=12,
+    answer,
+    "one broker and one replica, however many gateways there are; authorized operations are not told"
+);
+
+/// One request waits so long for topics that it creates. The client asks again for the rest.
+const CREATE_MAX: Duration = Duration::from_secs(2);
+
+async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
+    let may_create = request.allow_auto_topic_creation && client.site().config().auto_create;
+    let until = may_create.then(|| Instant::now() + CREATE_MAX);
+    let topics = match request.topics {
+        Some(named) if version > 0 || !named.is_empty() => named_ones(client, named, until).await,
+        _ => client
+            .topics()
+            .iter()
+            .map(|one| described(client, one))
+            .collect(),
+    };
+    let (host, port) = client.advertised.clone();
+    let broker = MetadataResponseBroker::default().with_node_id(NODE);
+    MetadataResponse {
+        brokers: vec![broker.with_host(host).with_port(port)],
+        cluster_id: Some(cluster_id(client)),
+        controller_id: NODE,
+        topics,
+        ..Default::default()
+    }
+}
+
+async fn named_ones(
+    client: &Client,
+    named: Vec<MetadataRequestTopic>,
+    until: Option<Instant>,
+) -> Vec<MetadataResponseTopic> {
+    let id = |one: &MetadataRequestTopic| Some(one.topic_id).filter(|id| *id != Default::default());
+    let name = |one: &MetadataRequestTopic| one.name.as_ref().map(KafkaString::to_string);
+    let mut topics = Vec::new();
+    for one in each_once(named, |one| id(one).ok_or_else(|| name(one))) {
+        let found = match (id(&one), &one.name) {
+            (None, Some(name)) => find(client, name, until).await,
+            _ => client.topic_by_id(one.topic_id.into(), Action::Describe),
+        };
+        topics.push(match &found {
+            Ok(topic) => described(client, topic),
+            Err(_) => MetadataResponseTopic {
+                error_code: code(&found),
+                name: one.name,
+                topic_id: one.topic_id,
+                ..Default::default()
+            },
+        });
+    }
+    topics
+}
+
+/// The topic of that name; with `until` it is created if it is missing.
+async fn find(
+    client: &Client,
+    name: &KafkaString,
+    until: Option<Instant>,
+) -> Result<Arc<Topic>, ErrorCode> {
+    check_topic_name(name.as_str()).map_err(|_| ErrorCode::INVALID_TOPIC_EXCEPTION)?;
+    let found = client.topic(name, Action::Describe);
+    let is_missing = found == Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let may_create = is_missing && client.may(Resource::Topic(name.as_str(), Action::Write));
+    let Some(until) = until.filter(|_| may_create) else {
+        return found;
+    };
+    let left = until.checked_duration_since(Instant::now());
+    let left = left.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+    let settings = client.door.forwarding.settings_for(name.as_str());
+    let create = client.site().ensure_topic_with(name.as_str(), &settings);
+    let made = within(left, create).await;
+    made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
+        .map_err(|error| {
+            client.say("its topic cannot be created", &error);
+            match Trouble::from(error).code {
+                code if code.retriable() => ErrorCode::LEADER_NOT_AVAILABLE,
+                code => code,
+            }
+        })
+}
+
+fn described(client: &Client, topic: &Topic) -> MetadataResponseTopic {
+    // Batches name the term in which they were written as their leader epoch.
+    let leader_epoch = client.site().lead().term as i32;
+    let partitions = (0..topic.partitions).map(|index| MetadataResponsePartition {
+        partition_index: index.cast_signed(),
+        leader_id: NODE,
+        leader_epoch,
+        replica_nodes: vec![NODE],
+        isr_nodes: vec![NODE],
+        ..Default::default()
+    });
+    MetadataResponseTopic {
+        name: Some(text(&topic.name)),
+        topic_id: topic.id.into(),
+        is_internal: topic.is_internal(),
+        partitions: partitions.collect(),
+        ..Default::default()
+    }
+}

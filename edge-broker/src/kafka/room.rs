@@ -1,0 +1,164 @@
+//! Memory that all connections share: taken before it is used, given back when dropped.
+//!
+//! ```text
+//! used   0 ────────── 3/4 ────── 1 ────── 5/4 of the limit
+//!        large ones ──┘  usual ──┘  small ─┘     are let in up to here
+//! ```
+//! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and no
+//! ordinary batch waiting. Holders see that others wait: see `connection`, which closes those that
+//! stall then.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+
+/// More than this is a large amount.
+const USUAL_BYTES_MAX: usize = 2 << 20;
+
+/// The memory.
+#[derive(Clone)]
+pub struct Room(Arc<Mutex<State>>);
+
+struct State {
+    used: usize,
+    bytes_max: usize,
+    /// By urgency, bytes and number.
+    waiting: BTreeMap<Place, Waker>,
+    last: u64,
+}
+
+type Place = (Need, usize, u64);
+
+/// The kind of a need, the most urgent one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// For a short request that carries no records, or its answer.
+    Small,
+    /// For anything else.
+    Usual,
+}
+
+/// A part of the memory, until it is dropped.
+pub struct Taken {
+    room: Room,
+    bytes: usize,
+    /// Its place in the line, while it waits.
+    place: Option<Place>,
+}
+
+impl State {
+    fn fits(&self, need: Need, bytes: usize) -> bool {
+        let quarter = self.bytes_max / 4;
+        match need {
+            Need::Small => self.used <= 5 * quarter,
+            Need::Usual if bytes <= USUAL_BYTES_MAX => self.used + bytes <= self.bytes_max,
+            // One that is larger than the room gets it when it is almost empty.
+            Need::Usual => self.used + bytes <= 3 * quarter || self.used <= quarter / 2,
+        }
+    }
+
+    fn wake_first(&self) {
+        if let Some((&(need, bytes, _), waker)) = self.waiting.first_key_value()
+            && self.fits(need, bytes)
+        {
+            waker.wake_by_ref();
+        }
+    }
+}
+
+impl Room {
+    /// So much memory, none of it taken.
+    pub fn new(bytes_max: usize) -> Room {
+        Room(Arc::new(Mutex::new(State {
+            used: 0,
+            bytes_max,
+            waiting: BTreeMap::new(),
+            last: 0,
+        })))
+    }
+
+    /// Nothing yet.
+    pub fn nothing(&self) -> Taken {
+        Taken {
+            room: self.clone(),
+            bytes: 0,
+            place: None,
+        }
+    }
+
+    /// Waits for so much. Dropped midway, nothing is taken.
+    pub async fn take(&self, need: Need, bytes: usize) -> Taken {
+        let mut taken = self.nothing();
+        let turn = poll_fn(|cx| {
+            let mut state = self.lock();
+            state.last += 1;
+            let place = *taken.place.get_or_insert((need, bytes, state.last));
+            let is_first = state.waiting.keys().next().is_none_or(|one| *one >= place);
+            if !is_first || !state.fits(need, bytes) {
+                state.waiting.insert(place, cx.waker().clone());
+                return Poll::Pending;
+            }
+            state.waiting.remove(&place);
+            state.used += bytes;
+            (taken.bytes, taken.place) = (bytes, None);
+            state.wake_first();
+            Poll::Ready(())
+        });
+        turn.await;
+        taken
+    }
+
+    /// Whether somebody waits.
+    pub fn is_wanted(&self) -> bool {
+        !self.lock().waiting.is_empty()
+    }
+
+    /// Whether a holder should give back what it can before it takes more.
+    pub fn is_tight(&self) -> bool {
+        let state = self.lock();
+        !state.waiting.is_empty() || state.used > state.bytes_max / 2
+    }
+
+    /// Bytes that are taken.
+    pub fn used(&self) -> usize {
+        self.lock().used
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Taken {
+    /// Holds so much from now on, whether there is room or not: it is in use already.
+    pub fn set(&mut self, bytes: usize) {
+        let mut state = self.room.lock();
+        state.used = state.used + bytes - std::mem::replace(&mut self.bytes, bytes);
+        state.wake_first();
+    }
+
+    /// The same if there is room; if not, it holds nothing and says so.
+    pub fn try_set(&mut self, bytes: usize) -> bool {
+        self.set(bytes);
+        let state = self.room.lock();
+        let fits = bytes == 0 || state.used <= state.bytes_max;
+        drop(state);
+        if !fits {
+            self.set(0);
+        }
+        fits
+    }
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        if let Some(place) = self.place {
+            self.room.lock().waiting.remove(&place);
+        }
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! Settings of the Kafka door: `[kafka]` and `[[kafka.listener]]`.
+
+use bridge::{Anonymous, ClientCertificate, ClientIdentity};
+use door::parse_address;
+
+const KIB: i64 = 1 << 10;
+const MIB: i64 = 1 << 20;
+
+settings::settings! {
+    /// `[kafka]`
+    pub struct KafkaSettings {
+        connections_max: usize = 4000, Int(1, 100_000),
+            "most connections at the same time; a client has two or three";
+        login_timeout_s: u64 = 10, Int(1, 300),
+            "a connection that has to log in must be done with TLS and SASL within this time";
+        idle_s_max: u64 = 600, Int(1, 86_400), "a connection without a request for so long is closed";
+        #[serde(with = "settings::size")]
+        request_bytes_max: usize = 8 << 20, Bytes(64 * KIB, 100 * MIB),
+            "largest request; a topic has its own limit for each batch, max.message.bytes";
+        #[serde(with = "settings::size")]
+        in_flight_bytes_max: usize = 24 << 20, Bytes(8 * MIB, 1024 * MIB),
+            "memory for requests and answers of all clients, beside memory.bytes_max; when it is \
+             full, clients wait, and those that stall are closed";
+        ..
+        /// The `[[kafka.listener]]` sections.
+        listener: Vec<KafkaListener> = vec![KafkaListener::default()];
+    }
+}
+
+settings::settings! {
+    /// One `[[kafka.listener]]` section.
+    pub struct KafkaListener {
+        address: String = "localhost:9092".into(), AddressOrOff,
+            "localhost = this machine only; \":9092\" = every address it has; \"\" = off";
+        advertised: String = String::new(), AddressOrOff,
+            "host:port that clients are told to use, behind a router or in a container; \"\" = the \
+             address that each came to";
+        cert_file: String = String::new(), Text,
+            "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one";
+        key_file: String = String::new(), Text,
+            "its private key; only its owner may read the file (chmod 600)";
+        client_ca_file: String = String::new(), Text,
+            "clients with a certificate from these authorities (PEM) need no password; \"\" = no \
+             client is asked for one";
+        #[serde(with = "settings::text")]
+        client_certificate: ClientCertificate = ClientCertificate::Required,
+            Choice(ClientCertificate::NAMES),
+            "required | optional = clients without a certificate may connect, too";
+        #[serde(with = "settings::text")]
+        client_identity: ClientIdentity = ClientIdentity::CommonName, Choice(ClientIdentity::NAMES),
+            "user name of a client: cn = the common name in its certificate | san = the first DNS \
+             name, e-mail address or URI there";
+        #[serde(with = "settings::text")]
+        allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
+            "clients without SASL or a certificate may connect: loopback = from this machine | yes \
+             = from everywhere | no = not at all";
+    }
+}
+
+impl KafkaListener {
+    /// Keys that contradict others, each with the remedy.
+    pub fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let [has_cert, has_key] = [!self.cert_file.is_empty(), !self.key_file.is_empty()];
+        let advertised = parse_address(&self.advertised).ok();
+        let is_vague = advertised.is_some_and(|(host, port)| host.is_empty() || port == 0);
+        let asks = !self.client_ca_file.is_empty();
+        let both = "goes together with cert_file: set both or neither";
+        let needs_tls = "needs TLS, which alone shows certificates: set cert_file and key_file";
+        let whole = "needs a host and a port, as in gateway.example.com:9092";
+        let rules = [
+            (has_cert != has_key, "key_file", both),
+            (asks && !has_cert, "client_ca_file", needs_tls),
+            (is_vague, "advertised", whole),
+        ];
+        let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+        broken.map(|(_, key, remedy)| (key, remedy))
+    }
+}
