@@ -70,7 +70,7 @@ impl Transactions {
     }
 
     /// A batch of a transaction is in the log, or its marker.
-    pub(super) fn note(&mut self, tp: TopicPartition, batch: &RecordBatch) {
+    pub(crate) fn note(&mut self, tp: TopicPartition, batch: &RecordBatch) {
         let (producer_id, offset) = (batch.header().producer_id, batch.base_offset());
         let Some(commits) = batch.marker_commits() else {
             self.open.entry((tp, producer_id)).or_insert(offset);

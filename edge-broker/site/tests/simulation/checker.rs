@@ -80,6 +80,7 @@ impl Checker {
     pub fn marks(&mut self, node: usize, tp: TopicPartition, marks: Marks, work: &Work) {
         let first = Marks {
             start: 0,
+            stable_end: 0,
             committed_end: 0,
             end: 0,
             forwarded: marks.forwarded.map(|_| 0),

@@ -10,9 +10,9 @@
 //! ```
 //! `one` drives a gateway alone, `three` a site of three voters. `site` is a site that is founded
 //! and joined, for the schedules of `pair`, `members`, `disks`, `links`, `spools` and `hours`;
-//! `growing` one that gateways join and leave for a while, for `copying` and `images`. A failing
-//! seed is printed; put it into `OLD_SEEDS` of its test, so that it is run for ever. More seeds, or
-//! one of them:
+//! `growing` one that gateways join and leave for a while, for `copying` and `images`. `kafka`
+//! has Kafka clients at a `site`. A failing seed is printed; put it into `OLD_SEEDS` of its test, so
+//! that it is run for ever. More seeds, or one of them:
 //!
 //! ```text
 //! EDGE_SIM_SEEDS=100000 cargo test --release -p edge-site --test simulation
@@ -28,6 +28,7 @@ mod disks;
 mod growing;
 mod hours;
 mod images;
+mod kafka;
 mod links;
 mod members;
 mod network;
@@ -137,6 +138,12 @@ pub struct Seen {
     pub late_questions: u64,
     /// Gateways that came or left.
     pub changes: u64,
+    /// Assignments that members of groups got.
+    pub rebalances: u64,
+    /// Producers that were told that they are zombies.
+    pub fenced: u64,
+    /// Transactions that their producers aborted.
+    pub aborted: u64,
     /// The schedule of a site, and what it must have hit.
     pub site: Option<Must>,
 }
@@ -175,6 +182,9 @@ impl Seen {
         self.referee_away += other.referee_away;
         self.late_questions += other.late_questions;
         self.changes += other.changes;
+        self.rebalances += other.rebalances;
+        self.fenced += other.fenced;
+        self.aborted += other.aborted;
         self.site = self.site.or(other.site);
     }
 

@@ -21,6 +21,15 @@ use crate::work::Work;
 /// The time that a write takes at a moment.
 pub type WriteMs = dyn FnMut(u64, &mut fastrand::Rng) -> u64;
 
+/// Tickets from this one on are those of Kafka clients.
+pub const KAFKA_TICKETS: u64 = 1 << 62;
+
+/// An answer for a Kafka client.
+pub enum Told {
+    Spent(Result<edge_site::Appended, edge_site::Refused>),
+    Replied(edge_site::coordinator::Outcome),
+}
+
 /// A gateway, up or down.
 pub struct Node {
     pub number: usize,
@@ -34,6 +43,8 @@ pub struct Node {
     /// Questions for the referee since the last step.
     pub questions: Vec<Option<Question>>,
     pub up: Option<Up>,
+    /// So often it was started.
+    pub starts: u64,
     pub rng: fastrand::Rng,
     clocks: Clocks,
     /// The next start is a boot of the machine.
@@ -62,6 +73,8 @@ pub struct Up {
     report_due_ms: u64,
     /// Requests that left the queue.
     pub released: usize,
+    /// Answers that Kafka clients have not taken yet, by ticket.
+    pub told: BTreeMap<u64, Told>,
 }
 
 /// A persist on its way: written at one moment, reported at a later one.
@@ -119,6 +132,7 @@ impl Node {
             write_ms: None,
             questions: Vec::new(),
             up: None,
+            starts: 0,
             clocks: Clocks::new(number, rng.i64(0..1_000_000)),
             rng,
             boots: false,
@@ -216,6 +230,7 @@ impl Node {
         }
         core.handle_clock(now, self.clocks.trust(world));
         core.start(now);
+        self.starts += 1;
         self.up = Some(Up {
             core,
             store,
@@ -230,6 +245,7 @@ impl Node {
             import: None,
             report_due_ms: 0,
             released: 0,
+            told: BTreeMap::new(),
         });
         true
     }
@@ -450,6 +466,9 @@ impl Node {
                     assert_eq!(up.writing.len(), 1, "one persist at a time");
                 }
                 Output::Send(to, message) => send.push((to, message)),
+                Output::Spent { ticket, outcome } if ticket >= KAFKA_TICKETS => {
+                    up.told.insert(ticket, Told::Spent(outcome));
+                }
                 Output::Spent { ticket, outcome } => {
                     let stored = outcome.as_ref().is_ok_and(|one| !one.offsets.is_empty());
                     seen.handed_in += u64::from(stored && !up.core.leads());
@@ -495,7 +514,9 @@ impl Node {
                     }
                 }
                 Output::Released { count, .. } => up.released += count,
-                Output::Replied { .. } => {}
+                Output::Replied { ticket, outcome } => {
+                    up.told.insert(ticket, Told::Replied(outcome));
+                }
                 Output::Members
                 | Output::Sessions(_)
                 | Output::TopicDone { .. }

@@ -132,7 +132,7 @@ impl Site {
         self.operate_anywhere(SiteOp::Leave { name });
     }
 
-    fn operate_anywhere(&mut self, op: SiteOp) {
+    pub fn operate_anywhere(&mut self, op: SiteOp) {
         let up = (0..self.nodes.len()).filter(|number| self.nodes[*number].up.is_some());
         let number = self.leader().or(up.into_iter().next());
         if let Some(number) = number {
