@@ -276,7 +276,7 @@ impl Running {
         let note = Note::of(&config.storage.dir);
         note.recall(&site).await;
         let central = cloud_sync::start(config.central.clone(), site.clone());
-        let kafka = Arc::new(kafka::start(config, &site, &bridge, &users.accounts));
+        let kafka = Arc::new(kafka::start(config, &site, &bridge, &users));
         facts.doors = admin.with_doors(&bridge.addresses(), devices.addresses(), &kafka);
         let app = App::new(
             site.clone(),

@@ -14,7 +14,8 @@ use crate::topics::TopicConfig;
 /// Up to where the store may compact each partition, at a time that all gateways have reached.
 ///
 /// A record that central is to have stays until it has it, and so does all from an open transaction
-/// on. The last record of a partition stays anyway: below the end there is always something to read.
+/// on. The last record of a partition stays anyway: below the end there is always something to
+/// read.
 pub fn plan(state: &State, now_ms: i64, forwarding: bool) -> BTreeMap<TopicPartition, CompactTo> {
     let mut to = BTreeMap::new();
     for (&id, topic) in &state.topics {

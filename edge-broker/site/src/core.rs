@@ -136,7 +136,8 @@ pub struct SiteCore<T> {
     /// Topics on their way, and whether they go to central.
     creating: BTreeMap<String, (TopicId, bool)>,
     deleting: Vec<TopicId>,
-    /// Partitions and settings of the topics that this leader changed: the next change adds to them.
+    /// Partitions and settings of the topics that this leader changed: the next change adds to
+    /// them.
     altered: BTreeMap<TopicId, (u32, TopicConfig)>,
     notes: Notes,
     /// How far central has partitions, where the applied state does not say so yet.

@@ -157,8 +157,7 @@ impl SiteLoop {
             Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {
-                let begins = self.core.handle_copy_wanted(now).then_some(begins);
-                self.copy_begins = begins;
+                self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
             }
             Event::CopyOver => self.core.handle_copy_over(),
             Event::Stop => {

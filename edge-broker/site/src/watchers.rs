@@ -65,7 +65,8 @@ impl Watchers {
 }
 
 impl PartitionWatch {
-    /// Returns after the next change, or at once if there was one since the last call. Safe to drop.
+    /// Returns after the next change, or at once if there was one since the last call. Safe to
+    /// drop.
     pub async fn changed(&mut self) {
         self.changed.heard().await;
     }

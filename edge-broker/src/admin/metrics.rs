@@ -234,28 +234,25 @@ pub fn text(report: &Report, kafka: &Figures) -> String {
     text
 }
 
+/// A table that is registered, and the way to fill it.
+fn table(registry: &mut Registry, name: &str, help: &str) -> impl Fn(&Labels, f64) + use<> {
+    let table = Table::default();
+    registry.register(name, help, table.clone());
+    move |labels, value| {
+        table.get_or_create(labels).set(value);
+    }
+}
+
 /// Offsets and lags have the names of kafka_exporter, which ready boards of Grafana know.
-fn of_kafka(registry: &mut Registry, kafka: &Figures) {
-    let mut table = |name: &str, help: &str| {
-        let table = Table::default();
-        registry.register(name, help, table.clone());
-        move |labels: &Labels, value: f64| {
-            table.get_or_create(labels).set(value);
-        }
-    };
-    table("edge_kafka_connections", "Connections of Kafka clients")(
-        &vec![],
-        kafka.connections as f64,
-    );
-    table("edge_kafka_in_flight_bytes", "Their requests and answers")(
-        &vec![],
-        kafka.in_flight_bytes as f64,
-    );
-    let start = table("kafka_topic_partition_oldest_offset", "First offset");
-    let end = table("kafka_topic_partition_current_offset", "Next offset");
-    let at = table("kafka_consumergroup_current_offset", "Committed offset");
-    let lag = table("kafka_consumergroup_lag", "Records behind it");
-    let members = table("kafka_consumergroup_members", "Members of a group");
+fn of_kafka(all: &mut Registry, kafka: &Figures) {
+    let [connections, bytes] = [kafka.connections, kafka.in_flight_bytes].map(|n| n as f64);
+    table(all, "edge_kafka_connections", "Of Kafka clients")(&vec![], connections);
+    table(all, "edge_kafka_in_flight_bytes", "Requests and answers")(&vec![], bytes);
+    let start = table(all, "kafka_topic_partition_oldest_offset", "First offset");
+    let end = table(all, "kafka_topic_partition_current_offset", "Next offset");
+    let at = table(all, "kafka_consumergroup_current_offset", "Next to read");
+    let lag = table(all, "kafka_consumergroup_lag", "Records still to read");
+    let members = table(all, "kafka_consumergroup_members", "Members of a group");
     let place =
         |topic: &String, at: &u32| vec![("topic", topic.clone()), ("partition", at.to_string())];
     let of_group = |id: &String| vec![("consumergroup", id.clone())];

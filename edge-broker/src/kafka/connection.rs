@@ -4,8 +4,8 @@
 //! size ─▶ first 4 KiB ─▶ room for all of it ─▶ the rest ─▶ handler ─▶ answer
 //!                                                Produce ─▶ line ───▶ answers, once committed
 //! ```
-//! Produce requests are read ahead, so that those of one client share a sync. Any other request waits
-//! for the answers before it, as in Kafka.
+//! Produce requests are read ahead, so that those of one client share a sync. Any other request
+//! waits for the answers before it, as in Kafka.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -26,7 +26,8 @@ pub(super) const MECHANISMS: [(&str, Option<Hash>); 3] = [
 pub(super) enum Sasl {
     /// It has not begun, or is through.
     Unasked,
-    /// It has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without a header.
+    /// It has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without a
+    /// header.
     Chosen { hash: Option<Hash>, bare: bool },
     /// It owes the proof.
     Challenged {

@@ -39,6 +39,7 @@ pub use self::settings::{KafkaListener, KafkaSettings};
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::forwarding::Forwarding;
+use crate::users::Users;
 
 /// The id of the only broker, the same at every gateway: an address may move from one to another.
 const NODE: i32 = 1;
@@ -78,18 +79,13 @@ pub struct Kafka {
 }
 
 /// Opens all listeners that can be opened. A gateway serves its devices without them, too.
-pub fn start(
-    config: &Config,
-    site: &Site,
-    bridge: &Arc<Bridge>,
-    accounts: &Arc<Accounts>,
-) -> Kafka {
+pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) -> Kafka {
     let (stop, stopped) = smol::channel::bounded(1);
     let half = config.kafka.in_flight_bytes_max / 2;
     let door = Arc::new(Door {
         site: site.clone(),
         bridge: bridge.clone(),
-        accounts: accounts.clone(),
+        accounts: users.accounts.clone(),
         forwarding: Forwarding::new(config, bridge),
         settings: config.kafka.clone(),
         requests: Room::new(half),

@@ -4,9 +4,9 @@
 //! used   0 ────────── 3/4 ────── 1 ────── 5/4 of the limit
 //!        large ones ──┘  usual ──┘  small ─┘     are let in up to here
 //! ```
-//! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and no
-//! ordinary batch waiting. Holders see that others wait: see `connection`, which closes those that
-//! stall then.
+//! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and
+//! no ordinary batch waiting. Holders see that others wait: see `connection`, which closes those
+//! that stall then.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

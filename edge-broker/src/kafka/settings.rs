@@ -13,7 +13,8 @@ settings::settings! {
             "most connections at the same time; a client has two or three";
         login_timeout_s: u64 = 10, Int(1, 300),
             "a connection that has to log in must be done with TLS and SASL within this time";
-        idle_s_max: u64 = 600, Int(1, 86_400), "a connection without a request for so long is closed";
+        idle_s_max: u64 = 600, Int(1, 86_400),
+            "a connection without a request for so long is closed";
         #[serde(with = "settings::size")]
         request_bytes_max: usize = 8 << 20, Bytes(64 * KIB, 100 * MIB),
             "largest request; a topic has its own limit for each batch, max.message.bytes";

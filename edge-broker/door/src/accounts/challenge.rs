@@ -6,8 +6,8 @@
 //! client   c=biws,r=NONCE+OURS,p=PROOF
 //! server   v=SIGNATURE
 //! ```
-//! An unknown user gets a challenge, too, with the same salt each time. So nobody learns which names
-//! there are.
+//! An unknown user gets a challenge, too, with the same salt each time. So nobody learns which
+//! names there are.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;

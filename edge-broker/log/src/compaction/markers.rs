@@ -4,8 +4,8 @@
 //! one producer   data commit  data commit  data abort  data commit  data commit
 //! afterwards     data         data commit       abort  data         data commit
 //! ```
-//! A commit marker goes when the next marker of its producer commits, too. The two transactions then
-//! look like one, and every reader comes to the same result. So ten commits a second leave one
+//! A commit marker goes when the next marker of its producer commits, too. The two transactions
+//! then look like one, and every reader comes to the same result. So ten commits a second leave one
 //! marker for each producer, and two for each abort.
 //!
 //! An abort marker stays. A consumer is told of the aborted transaction with each fetch, and

@@ -5,9 +5,9 @@
 //!             Call 5, each second: still there?
 //!             Replied 5: done, applied at 812 ◀─┘
 //! ```
-//! A call is sent once: the end of a transaction that came late could end the next one. If it or its
-//! reply gets lost, the client is told to ask again, as Kafka's clients do by themselves. It hears
-//! the reply once this gateway's own log shows what the leader's did.
+//! A call is sent once: the end of a transaction that came late could end the next one. If it or
+//! its reply gets lost, the client is told to ask again, as Kafka's clients do by themselves. It
+//! hears the reply once this gateway's own log shows what the leader's did.
 
 use std::collections::BTreeMap;
 

@@ -18,6 +18,18 @@ pub(super) struct Checkpoints {
     pub(super) cooled: bool,
 }
 
+impl Checkpoints {
+    /// The newest one is of this index and size.
+    pub(super) fn at(index: u64, bytes: usize) -> Checkpoints {
+        Checkpoints {
+            index,
+            bytes: bytes as u64,
+            cooled: true,
+            ..Checkpoints::default()
+        }
+    }
+}
+
 impl<T> SiteCore<T> {
     /// A checkpoint, when replaying the log since the last one would take longer than it is worth.
     pub(super) fn save_checkpoint(&mut self, force: bool) {

@@ -4,8 +4,8 @@
 //! call ─▶ coordinator ─▶ decided ─▶ frame 812 ─▶ applied ─▶ replies that were made since frame 807
 //! ```
 //! Decisions are proposed before any parcel that comes later. So a batch of a transaction is judged
-//! by the coordinator as the log will show it, and never lands behind the marker of its transaction.
-//! `calling` is the other end, at the gateway of the client.
+//! by the coordinator as the log will show it, and never lands behind the marker of its
+//! transaction. `calling` is the other end, at the gateway of the client.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -144,7 +144,10 @@ impl<T> SiteCore<T> {
     ) {
         let last = self.coordinating.last.entry(from).or_default();
         let is_new = id > std::mem::replace(last, id.max(*last));
-        let is_it = |(caller, _): &(Caller<T>, bool)| matches!(*caller, Caller::There(gateway, number) if (gateway, number) == (from, id));
+        let is_it = |(caller, _): &(Caller<T>, bool)| match caller {
+            Caller::There(gateway, number) => (*gateway, *number) == (from, id),
+            Caller::Here(_) => false,
+        };
         match call.filter(|_| is_new && term == self.term()) {
             Some(call) => self.carry_out_call(now, Caller::There(from, id), call),
             None if self.coordinating.callers.values().any(is_it) => {}

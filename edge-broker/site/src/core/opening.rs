@@ -68,12 +68,7 @@ impl<T> SiteCore<T> {
         }
         let last = recovery.last_index.max(state.applied_index);
         let proven = recovery.proven_index.clamp(state.applied_index, last);
-        let checkpoints = Checkpoints {
-            index: state.applied_index,
-            bytes: saved.map_or(0, |c| c.data.len() as u64),
-            cooled: true,
-            ..Checkpoints::default()
-        };
+        let checkpoints = Checkpoints::at(state.applied_index, saved.map_or(0, |c| c.data.len()));
         let next = (state.applied_index + 1).max(recovery.first_index);
         let site_clock = SiteClock {
             site_ms: state.site_time_ms,

@@ -291,17 +291,7 @@ impl<T> SiteCore<T> {
         }
         self.clock.mends_changed |= applied.mends_changed;
         if applied.topics_changed {
-            let topics = &self.state.topics;
-            self.reported.retain(|tp, _| topics.contains_key(&tp.topic));
-            self.table = Arc::new(topic::table(&self.state));
-            self.deleting
-                .retain(|id| self.state.topics.contains_key(id));
-            self.creating
-                .retain(|_, (id, _)| !self.state.topics.contains_key(id));
-            self.altered
-                .retain(|id, _| self.state.topics.contains_key(id));
-            self.tell_coordinator_topics();
-            self.out.push_back(Output::Topics(self.table.clone()));
+            self.publish_topics();
         }
         for (id, _) in &applied.not_created {
             self.creating.retain(|_, (other, _)| other != id);
@@ -310,6 +300,20 @@ impl<T> SiteCore<T> {
             self.disk.moves_proposed = false;
             self.out.push_back(Output::Starts(self.state.starts()));
         }
+    }
+
+    fn publish_topics(&mut self) {
+        let topics = &self.state.topics;
+        self.reported.retain(|tp, _| topics.contains_key(&tp.topic));
+        self.table = Arc::new(topic::table(&self.state));
+        self.deleting
+            .retain(|id| self.state.topics.contains_key(id));
+        self.creating
+            .retain(|_, (id, _)| !self.state.topics.contains_key(id));
+        self.altered
+            .retain(|id, _| self.state.topics.contains_key(id));
+        self.tell_coordinator_topics();
+        self.out.push_back(Output::Topics(self.table.clone()));
     }
 
     /// The frame at this index is committed, or it overtook another one.

@@ -11,6 +11,9 @@
 
 use std::collections::BTreeMap;
 
+use edge_log::TopicPartition;
+use kafka_wire::BatchHeader;
+
 use super::SiteCore;
 use super::refusing::Left;
 use crate::append::AppendRequest;
@@ -33,15 +36,8 @@ impl<T> SiteCore<T> {
     ) -> Result<(), Refused> {
         let knows_writers = self.state.level >= Level::SECOND;
         for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
-            let header = batch.header();
-            if knows_writers && header.producer_id >= 0 {
-                let written = self.row(Writer::Producer(header.producer_id, *tp), rows);
-                let offset = written.offset_of(&header)?;
-                if offset.is_none() && header.is_transactional() {
-                    self.check_transaction(*tp, &header)?;
-                }
-                let repeat = offset.map(|offset| (number, Why::Repeated(offset)));
-                left.items.extend(repeat);
+            if knows_writers && let Some(offset) = self.offset_of(*tp, &batch.header(), rows)? {
+                left.items.push((number, Why::Repeated(offset)));
             }
         }
         let gone = left.items.len();
@@ -58,6 +54,24 @@ impl<T> SiteCore<T> {
             }
         }
         Ok(())
+    }
+
+    /// The offset of a batch that its producer repeats; none if it is new and may be written.
+    fn offset_of(
+        &self,
+        tp: TopicPartition,
+        header: &BatchHeader,
+        rows: &mut Rows,
+    ) -> Result<Option<i64>, Refused> {
+        if header.producer_id < 0 {
+            return Ok(None);
+        }
+        let written = self.row(Writer::Producer(header.producer_id, tp), rows);
+        let offset = written.offset_of(header)?;
+        if offset.is_none() && header.is_transactional() {
+            self.check_transaction(tp, header)?;
+        }
+        Ok(offset)
     }
 
     /// Whether the device has sent this record before; if not, it counts as written from here on.

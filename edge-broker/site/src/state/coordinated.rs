@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! group "billing"   generation 7 of two members   orders[0] read up to 1200
-//! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0], with offsets of "billing"
+//! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0] and "billing"
 //! ```
 //! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
 //! under way: see [`crate::coordinator`].

@@ -4,8 +4,8 @@
 //! offset   10    11    12       13    14
 //! batch    A     B     A abort  B     plain      aborted: A from 10 to 12   stable end: 11
 //! ```
-//! It follows from batches alone. A reader that wants committed records stops at the stable end, and
-//! leaves out the batches of aborted transactions.
+//! It follows from batches alone. A reader that wants committed records stops at the stable end,
+//! and leaves out the batches of aborted transactions.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Every setting of a topic by its name: values, default and effect.
 //!
-//! The names are Kafka's, and `edge.*` are ours. Some settings have no meaning here, as there are no
-//! segments and no replicas. Tools set them all the same, so they are checked, kept and shown.
+//! The names are Kafka's, and `edge.*` are ours. Some settings have no meaning here, as there are
+//! no segments and no replicas. Tools set them all the same, so they are checked, kept and shown.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

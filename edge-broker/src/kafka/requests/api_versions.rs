@@ -20,7 +20,8 @@ async fn answer(_: &Client, version: i16, request: ApiVersionsRequest) -> ApiVer
     }
 }
 
-/// The answer to a version that is not known here: in version 0, which every client reads (KIP-511).
+/// The answer to a version that is not known here: in version 0, which every client reads
+/// (KIP-511).
 pub(super) fn too_new(correlation_id: i32) -> Result<BytesMut, Closed> {
     let response = table(ErrorCode::UNSUPPORTED_VERSION);
     Ok(response_frame::<ApiVersionsRequest>(

@@ -65,9 +65,8 @@ async fn create(
 ) -> Result<Topic, Trouble> {
     let (name, site) = (asked.name.as_str(), client.site());
     check_topic_name(name)?;
-    let writes = Resource::Topic(name, Action::Write);
     if !client.may(Resource::Topic(name, Action::Manage)) {
-        client.check(writes)?;
+        client.check(Resource::Topic(name, Action::Write))?;
     }
     if site.topics().get(name).is_some() {
         return Err(TopicError::Exists(name.to_owned()).into());
@@ -85,12 +84,7 @@ async fn create(
         });
     }
     let topic = site.create_topic(name, Some(partitions), &settings).await?;
-    let (wanted, copies) = (asked.replication_factor, copies(client));
-    if wanted > copies {
-        log::info!(
-            "topic {name} has one copy on each gateway, {copies} in all; {client} asked for {wanted}"
-        );
-    }
+    tell_copies(client, asked);
     Ok(Topic::clone(&topic))
 }
 
@@ -139,6 +133,13 @@ fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, 
         settings.insert(name.to_owned(), value.to_owned());
     }
     Ok(settings)
+}
+
+fn tell_copies(client: &Client, asked: &CreatableTopic) {
+    let (name, wanted, copies) = (&asked.name, asked.replication_factor, copies(client));
+    if wanted > copies {
+        log::info!("topic {name} has a copy on each gateway: {copies}, and not {wanted}");
+    }
 }
 
 /// The gateways of the site.

@@ -1,5 +1,6 @@
 //! DescribeConfigs: every setting of a topic with its type and source, and what tools ask a broker.
 
+use edge_site::coordinator::{IDLE_MS_MAX, TIMEOUT_MS_MAX};
 use edge_site::{TOPIC_SETTINGS, Topic, TopicConfig, TopicSetting, Values};
 use kafka_wire::protocol::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -35,34 +36,31 @@ async fn answer(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let named = |one: &DescribeConfigsResource| (one.resource_type, one.resource_name.to_string());
-    let results = each_once(request.resources, named)
-        .into_iter()
-        .map(|asked| {
-            let found = entries(client, &asked);
-            let keys = asked.configuration_keys.as_deref().unwrap_or_default();
-            let wanted = found
-                .iter()
-                .flatten()
-                .filter(|one| keys.is_empty() || keys.contains(&one.name));
-            let configs = wanted.cloned().map(|mut entry| {
-                entry.synonyms.retain(|_| request.include_synonyms);
-                entry
-                    .documentation
-                    .take_if(|_| !request.include_documentation);
-                entry
-            });
-            let configs = configs.collect();
-            let (error_code, error_message) = Trouble::of(found);
-            DescribeConfigsResult {
-                error_code,
-                error_message,
-                resource_type: asked.resource_type,
-                resource_name: asked.resource_name,
-                configs,
-                ..Default::default()
-            }
-        });
-    DescribeConfigsResponse::default().with_results(results.collect())
+    let resources = each_once(request.resources, named).into_iter();
+    let mut results: Vec<_> = resources.map(|asked| described(client, asked)).collect();
+    for entry in results.iter_mut().flat_map(|result| &mut result.configs) {
+        entry.synonyms.retain(|_| request.include_synonyms);
+        entry
+            .documentation
+            .take_if(|_| !request.include_documentation);
+    }
+    DescribeConfigsResponse::default().with_results(results)
+}
+
+fn described(client: &Client, asked: DescribeConfigsResource) -> DescribeConfigsResult {
+    let mut found = entries(client, &asked);
+    let mut configs = found.as_mut().map(std::mem::take).unwrap_or_default();
+    let keys = asked.configuration_keys.unwrap_or_default();
+    configs.retain(|entry| keys.is_empty() || keys.contains(&entry.name));
+    let (error_code, error_message) = Trouble::of(found);
+    DescribeConfigsResult {
+        error_code,
+        error_message,
+        resource_type: asked.resource_type,
+        resource_name: asked.resource_name,
+        configs,
+        ..Default::default()
+    }
 }
 
 fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, Trouble> {
@@ -84,7 +82,8 @@ fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry
     }
 }
 
-/// Whether clients see a setting. The gateway keeps one for itself: what `edge.forward` falls back to.
+/// Whether clients see a setting. The gateway keeps one for itself: what `edge.forward` falls back
+/// to.
 pub(super) fn is_shown(setting: &&TopicSetting) -> bool {
     setting.name != "edge.forward.default"
 }
@@ -121,6 +120,7 @@ fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
 fn of_broker(client: &Client) -> Vec<Entry> {
     let (site, door) = (client.site().config(), &client.door.settings);
     let (topics, int, long) = (&site.topic_defaults, Values::Int(0, 0), Values::Long(0));
+    let name = Values::Choice(&[]);
     let rows: [(_, _, &dyn ToString); 15] = [
         ("auto.create.topics.enable", Values::Bool, &site.auto_create),
         ("broker.id", int, &NODE),
@@ -129,27 +129,15 @@ fn of_broker(client: &Client) -> Vec<Entry> {
         ("delete.topic.enable", Values::Bool, &true),
         ("group.initial.rebalance.delay.ms", int, &0),
         // Dashboards read from it which requests they may make.
-        (
-            "inter.broker.protocol.version",
-            Values::Choice(&[]),
-            &"3.9-IV0",
-        ),
+        ("inter.broker.protocol.version", name, &"3.9-IV0"),
         ("log.cleanup.policy", Values::List, &topics.cleanup_policy),
         ("log.retention.bytes", long, &topics.retention_bytes),
         ("log.retention.ms", long, &topics.retention_ms),
         ("message.max.bytes", int, &topics.max_message_bytes),
         ("num.partitions", int, &site.partitions_default),
-        (
-            "offsets.retention.minutes",
-            int,
-            &(edge_site::coordinator::IDLE_MS_MAX / 60_000),
-        ),
+        ("offsets.retention.minutes", int, &(IDLE_MS_MAX / 60_000)),
         ("socket.request.max.bytes", int, &door.request_bytes_max),
-        (
-            "transaction.max.timeout.ms",
-            int,
-            &edge_site::coordinator::TIMEOUT_MS_MAX,
-        ),
+        ("transaction.max.timeout.ms", int, &TIMEOUT_MS_MAX),
     ];
     let rows = rows.map(|(name, values, value)| entry(name, values, &value.to_string(), OF_FILE));
     rows.map(|entry| entry.with_read_only(true)).into()

@@ -70,14 +70,7 @@ impl Consumer {
     /// Takes the partitions of a request. False if there is no memory to wait for them.
     fn take(&mut self, version: i16, request: &FetchRequest) -> Result<bool, ErrorCode> {
         let by_id = version >= IDS_VERSION;
-        let keys = |name: &KafkaString, id: KafkaUuid| {
-            let (name, id) = ((!by_id).then(|| Arc::<str>::from(name.as_str())), id.into());
-            move |index| Key {
-                name: name.clone(),
-                id,
-                index,
-            }
-        };
+        let keys = |name, id| Key::of(Some(name).filter(|_| !by_id), id);
         let changed = request.topics.iter().flat_map(|topic| {
             let key = keys(&topic.topic, topic.topic_id);
             topic.partitions.iter().map(move |one| Wanted {
@@ -92,13 +85,12 @@ impl Consumer {
             let indexes = topic.partitions.iter().copied();
             indexes.map(keys(&topic.topic, topic.topic_id))
         });
-        let (at, fresh) = (
+        let (at, gone) = (
             (request.session_id, request.session_epoch),
-            fastrand::i32(1..),
+            Vec::from_iter(gone),
         );
-        let gone: Vec<Key> = gone.collect();
-        self.session
-            .handle_fetch(at, fresh, changed.collect(), &gone)?;
+        let (session, fresh_id) = (&mut self.session, fastrand::i32(1..));
+        session.handle_fetch(at, fresh_id, changed.collect(), &gone)?;
         self.keep(by_id)
     }
 
@@ -130,21 +122,31 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     let taken = client.consumer.take(version, &request);
     drop(request);
     let wait = match taken {
-        Ok(true) => {
-            client.request.set(0);
-            wait
-        }
+        Ok(true) => wait,
         Ok(false) => Duration::ZERO,
-        Err(code) => {
-            let error_code = code.0;
-            return FetchResponse {
-                error_code,
-                ..FetchResponse::default()
-            };
-        }
+        Err(code) => return refusal(code),
     };
+    if !wait.is_zero() {
+        client.request.set(0);
+    }
     let found = poll(client, &reading, bytes_min, wait).await;
-    response(&mut client.consumer, found)
+    let responses = told(&mut client.consumer.session, found);
+    let session_id = client.consumer.session.id();
+    if session_id == 0 {
+        client.consumer.kept.set(0);
+    }
+    FetchResponse {
+        session_id,
+        responses,
+        ..FetchResponse::default()
+    }
+}
+
+fn refusal(code: ErrorCode) -> FetchResponse {
+    FetchResponse {
+        error_code: code.0,
+        ..FetchResponse::default()
+    }
 }
 
 fn places(client: &Client) -> Places {
@@ -226,9 +228,8 @@ async fn gather(
     (found, bytes)
 }
 
-/// The answer: neighbours of one topic stand together, and a session leaves out what it has told.
-fn response(consumer: &mut Consumer, found: Vec<PartitionData>) -> FetchResponse {
-    let session = &mut consumer.session;
+/// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.
+fn told(session: &mut FetchSession<Key>, found: Vec<PartitionData>) -> Vec<FetchableTopicResponse> {
     let (mut responses, mut last, mut served) = (Vec::new(), None::<Key>, None);
     for (at, data) in found.into_iter().enumerate() {
         let marks = [
@@ -253,18 +254,20 @@ fn response(consumer: &mut Consumer, found: Vec<PartitionData>) -> FetchResponse
         }
     }
     session.served_up_to(served);
-    let session_id = session.id();
-    if session_id == 0 {
-        consumer.kept.set(0);
-    }
-    FetchResponse {
-        session_id,
-        responses,
-        ..FetchResponse::default()
-    }
+    responses
 }
 
 impl Key {
+    /// The keys of a topic's partitions by their numbers. They share one copy of its name.
+    fn of(name: Option<&KafkaString>, id: KafkaUuid) -> impl Fn(i32) -> Key + use<> {
+        let (name, id) = (name.map(|name| Arc::<str>::from(name.as_str())), id.into());
+        move |index| Key {
+            name: name.clone(),
+            id,
+            index,
+        }
+    }
+
     /// Whether both are of one topic.
     fn is_beside(&self, other: &Key) -> bool {
         (&self.name, self.id) == (&other.name, other.id)

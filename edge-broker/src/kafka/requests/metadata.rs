@@ -20,7 +20,7 @@ pub(super) const API: Api = api!(
     MetadataRequest,
     0..=12,
     answer,
-    "one broker and one replica, however many gateways there are; authorized operations are not told"
+    "one broker and one replica, whatever the site has; authorized operations are not told"
 );
 
 /// One request waits so long for topics that it creates. The client asks again for the rest.

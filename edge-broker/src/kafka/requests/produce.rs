@@ -4,7 +4,8 @@
 //! request ─▶ rights, checksum, records ─▶ Site::append, a ticket for each batch
 //!                                                   └─▶ task: all tickets ─▶ answer, in its turn
 //! ```
-//! Repeats, sequences and transactions are judged by the leader of the site, before it gives offsets.
+//! Repeats, sequences and transactions are judged by the leader of the site, before it gives
+//! offsets.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,7 +25,8 @@ use crate::kafka::rights::{Action, Resource, partition};
 use crate::kafka::trouble::Trouble;
 use crate::machine::wall_ms;
 
-/// Versions 0 to 2 are only named: an older librdkafka does not compress without them (KAFKA-18659).
+/// Versions 0 to 2 are only named: an older librdkafka does not compress without them
+/// (KAFKA-18659).
 pub(super) const API: Api = Api {
     key: ApiKey::Produce,
     versions: 0..=11,

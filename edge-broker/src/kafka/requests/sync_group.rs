@@ -9,30 +9,12 @@ use super::{Api, Client, api, text, who};
 pub(super) const API: Api = api!(SyncGroupRequest, 0..=5, answer, "");
 
 async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncGroupResponse {
-    let (group, instance) = (
-        text(request.group_id.as_str()),
-        request.group_instance_id.as_ref(),
-    );
-    let all = request.assignments.iter();
-    let all = all.map(|one| {
-        (
-            one.member_id.to_string(),
-            Bytes::copy_from_slice(&one.assignment),
-        )
-    });
-    let sync = Sync {
-        who: who(&request.member_id, instance, request.generation_id),
-        protocol_type: request.protocol_type.as_ref().map(KafkaString::to_string),
-        protocol: request.protocol_name.as_ref().map(KafkaString::to_string),
-        assignments: all.collect(),
-    };
+    let group = text(request.group_id.as_str());
+    let call = GroupCall::Sync(sync(&request));
     // The leader of the group may take its time.
     drop(request);
     client.request.set(0);
-    match client
-        .call_group::<Assigned>(&group, GroupCall::Sync(sync))
-        .await
-    {
+    match client.call_group::<Assigned>(&group, call).await {
         Ok(assigned) => SyncGroupResponse {
             protocol_type: Some(assigned.protocol_type.into()),
             protocol_name: Some(assigned.protocol.into()),
@@ -40,5 +22,23 @@ async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncG
             ..Default::default()
         },
         Err(code) => SyncGroupResponse::default().with_error_code(code.0),
+    }
+}
+
+/// The call, with copies: a slice would keep the whole request in memory.
+fn sync(request: &SyncGroupRequest) -> Sync {
+    let instance = request.group_instance_id.as_ref();
+    let all = request.assignments.iter();
+    let all = all.map(|one| {
+        (
+            one.member_id.to_string(),
+            Bytes::copy_from_slice(&one.assignment),
+        )
+    });
+    Sync {
+        who: who(&request.member_id, instance, request.generation_id),
+        protocol_type: request.protocol_type.as_ref().map(KafkaString::to_string),
+        protocol: request.protocol_name.as_ref().map(KafkaString::to_string),
+        assignments: all.collect(),
     }
 }

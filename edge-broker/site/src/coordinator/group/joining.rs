@@ -20,7 +20,8 @@ const MEMBERS_MAX: usize = 1000;
 const PROTOCOLS_MAX: usize = 16;
 
 impl Group {
-    /// A client wants to be in the next generation. Without an error it gets a reply, perhaps later.
+    /// A client wants to be in the next generation. Without an error it gets a reply, perhaps
+    /// later.
     pub(in crate::coordinator) fn join(
         &mut self,
         now_ms: u64,
@@ -112,8 +113,8 @@ impl Group {
         self.replies.push((call, Ok(Reply::Joined(joined))));
     }
 
-    /// A static member is back after a restart: it fences its former self and has its share, without
-    /// a rebalance (KIP-345).
+    /// A static member is back after a restart: it fences its former self and has its share,
+    /// without a rebalance (KIP-345).
     fn replace(&mut self, now_ms: u64, call: u64, before: &str, mut join: Join) {
         let id = join.fresh_id.clone();
         let share = self.share_of(before, &join);

@@ -87,6 +87,8 @@ impl Client {
                 Some(Told::Spent(Ok(appended))) if self.rng.u8(..10) > 0 => {
                     return Ok(appended.offsets[0]);
                 }
+                // A gateway that has just started may not know the partition yet.
+                Some(Told::Spent(Err(Refused::UnknownTopic))) => {}
                 Some(Told::Spent(Err(refused))) if !refused.is_retriable() => return Err(refused),
                 _ => self.world().site.seen.repeats += 1,
             }

@@ -90,7 +90,8 @@ impl Reading {
         let mut batches = read.map_err(|error| unreadable(&error))?;
         batches.retain(|batch| batch.base_offset() < end);
         match batches.first() {
-            // These offsets have no records, as after a damaged disk. The consumer has to pass them.
+            // These offsets have no records, as after a damaged disk. The consumer has to pass
+            // them.
             None => batches.push(RecordBatch::empty(end - 1)),
             Some(first) if first.bytes().len() > bytes_max && !may_exceed => batches.clear(),
             Some(_) => {}
