@@ -220,6 +220,10 @@ async fn copy(member: &mut Member, transactor: &mut Transactor) -> Result<(), Er
             .await?;
         let commit = TransactionCall::Commit(producer, COPIERS.into(), who, offsets.clone());
         transactor.call(client, commit).await?;
+        // Its partitions may go to another one meanwhile, which has to wait for this end.
+        if !client.world().is_calm && client.rng.u8(..4) == 0 {
+            client.sleep(u64::from(REBALANCE_MS) + 500).await;
+        }
         transactor.end(client, true).await?;
         client.world().book.committed(COPIERS, &offsets);
     }

@@ -10,7 +10,7 @@ use kafka_wire::protocol::ErrorCode;
 use super::client::{Client, batch};
 
 /// Transactions that take longer are aborted.
-const TIMEOUT_MS: i32 = 4000;
+const TIMEOUT_MS: i32 = 5000;
 
 /// A producer with a transactional id.
 pub struct Transactor {
@@ -101,7 +101,9 @@ pub async fn transactional(mut client: Client) {
             client.world().site.seen.fenced += 1;
             return;
         }
-        client.sleep(700).await;
+        // Without a pause, a call that the network repeats meets the next transaction.
+        let pause_ms = [0, 1400][client.rng.usize(..2)];
+        client.sleep(pause_ms).await;
     }
 }
 
