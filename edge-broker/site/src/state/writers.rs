@@ -9,8 +9,9 @@
 //! last batches are enough. Records of a device may come late, by way of another gateway: 118 and
 //! 119 of the example are still new, whenever they come.
 //!
-//! Bounded by number: once there are 30,000 writers, the half that wrote longest ago in the log is
-//! forgotten. No clock decides. A forgotten writer is taken for a new one: should it send its last
+//! Bounded by number: once there are 30,000 writers, half of the producers or of the devices are
+//! forgotten: those that wrote longest ago in the log.
+//! No clock decides. A forgotten writer is taken for a new one: should it send its last
 //! records again just then, they are stored twice.
 
 use std::cmp::Ordering;
@@ -192,10 +193,20 @@ impl Writers {
         }
     }
 
+    /// Of the kind that there are more of: producers that come and go cost no device its row.
     fn forget_half(&mut self) {
-        let mut indexes: Vec<u64> = self.0.values().map(|written| written.index).collect();
-        let (_, &mut middle, _) = indexes.select_nth_unstable(WRITERS_MAX / 2);
-        self.0.retain(|_, written| written.index > middle);
+        let is_device = |writer: &Writer| matches!(writer, Writer::Device(..));
+        let devices = self.0.keys().filter(|writer| is_device(writer)).count();
+        let of_devices = 2 * devices > self.0.len();
+        let many = self
+            .0
+            .iter()
+            .filter(|(writer, _)| is_device(writer) == of_devices);
+        let mut indexes: Vec<u64> = many.map(|(_, written)| written.index).collect();
+        let half = indexes.len() / 2;
+        let (_, &mut middle, _) = indexes.select_nth_unstable(half);
+        self.0
+            .retain(|writer, written| is_device(writer) != of_devices || written.index > middle);
     }
 }
 

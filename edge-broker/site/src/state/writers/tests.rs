@@ -113,3 +113,15 @@ fn a_device_that_boots_for_ever_makes_nobody_forgotten() {
             .is_some_and(|one| one.has(4))
     );
 }
+
+#[test]
+fn producers_that_come_and_go_make_no_device_forgotten() {
+    let (device, mut writers) = (Writer::Device("quiet".into(), 1), Writers::default());
+    writers.writes(device.clone(), 0);
+    let (topic, partition) = (TopicId::nil(), 0);
+    for id in 1..=WRITERS_MAX as i64 {
+        let producer = Writer::Producer(id, TopicPartition { topic, partition });
+        writers.writes(producer, id as u64);
+    }
+    assert!(writers.0.len() < WRITERS_MAX && writers.get(&device).is_some());
+}
