@@ -84,7 +84,7 @@ const BRIDGE_ORDER: [&str; 37] = [
 ];
 
 /// Modules that decide and never act: `now` and everything else is an argument.
-const CORES: [&str; 30] = [
+const CORES: [&str; 32] = [
     "bridge/src/backlog",
     "bridge/src/codec",
     "bridge/src/conversation",
@@ -107,7 +107,9 @@ const CORES: [&str; 30] = [
     "cloud-sync/src/seat/value",
     "edge-broker/kafka-wire/src",
     "edge-broker/site/src/age",
+    "edge-broker/site/src/coordinator",
     "edge-broker/site/src/core",
+    "edge-broker/site/src/fetch_session",
     "edge-broker/site/src/ledger",
     "edge-broker/site/src/retention",
     "edge-broker/site/src/state",
@@ -338,6 +340,7 @@ fn pages_name_files_that_are_there() {
         "README.md",
         "ARCHITECTURE.md",
         "bridge/CONFORMANCE.md",
+        "edge-broker/src/kafka/README.md",
         "configs/two-gateways.md",
         "tests/bench/README.md",
     ];
