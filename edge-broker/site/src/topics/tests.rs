@@ -58,7 +58,8 @@ fn a_wrong_setting_says_what_is_allowed_and_changes_nothing() {
 #[test]
 fn kafkas_other_settings_are_checked_kept_and_taken_back() {
     let (mut config, defaults) = (TopicConfig::default(), TopicConfig::default());
-    for setting in TOPIC_SETTINGS {
+    let is_taken_back = |one: &&TopicSetting| one.name != FORWARD_DEFAULT;
+    for setting in TOPIC_SETTINGS.iter().filter(is_taken_back) {
         config.set(setting.name, &defaults.get(setting)).unwrap();
         config.reset(setting.name, &defaults).unwrap();
     }

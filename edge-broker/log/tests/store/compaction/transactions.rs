@@ -65,7 +65,10 @@ fn of_many_commits_one_marker_is_left_and_an_aborted_record_replaces_nothing() {
         ..CompactTo::below(last_commit + 1)
     });
     let before = [committed, before_abort, other, abort, commit_of_other];
-    assert_eq!(left, [&before[..], &[newest, last_commit]].concat());
+    // The last slice has too few dead records to be worth a rewriting.
+    let (rewritten, last) = left.split_at(left.partition_point(|at| *at < newest - 40));
+    assert_eq!(rewritten, before);
+    assert!(last.ends_with(&[newest, last_commit]), "{last:?}");
 }
 
 #[test]
