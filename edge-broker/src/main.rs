@@ -31,6 +31,8 @@ mod serve;
 mod signals;
 mod systemd;
 mod table;
+#[cfg(test)]
+mod tests;
 mod users;
 mod view;
 

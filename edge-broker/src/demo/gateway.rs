@@ -40,6 +40,8 @@ pub struct Recipe {
     pub central: Option<SocketAddr>,
     /// Its MQTT address: port 0 the first time, then the one it got.
     pub mqtt: SocketAddr,
+    /// Its Kafka door, if it is central. The others have none: port 9092 is not the demo's.
+    pub kafka: Option<SocketAddr>,
 }
 
 impl Recipe {
@@ -116,6 +118,8 @@ impl Recipe {
             .arg(self.config())
             .arg("--data")
             .arg(self.data());
+        let kafka = self.kafka.map(|address| address.to_string());
+        command.args(["--kafka", &kafka.unwrap_or_default()]);
         if let Some(central) = &self.central {
             command.args(["--central", &central.to_string()]);
         }

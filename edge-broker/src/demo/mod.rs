@@ -6,8 +6,9 @@
 //!     └── ids ──▶ check ◀──── the log, read by a fresh process ──── ids ◀──────────┘
 //! ```
 //!
-//! Everything but the gateway lives in this process; the gateway is killed for real. `stage` runs
-//! the script of `plan`, `check` compares at the end. Called by `main`.
+//! Central is the Kafka door of a second gateway. Everything else lives in this process; the
+//! gateway is killed for real. `stage` runs the script of `plan`, `check` compares at the end.
+//! Called by `main`.
 
 mod central;
 mod check;
@@ -28,9 +29,6 @@ mod stage;
 mod text;
 mod uplink;
 mod watch;
-
-#[cfg(test)]
-pub use {central::StandIn, uplink::Uplink};
 
 use std::io;
 use std::path::PathBuf;
@@ -66,7 +64,7 @@ pub struct DemoArgs {
     /// Number that decides the ids and payloads, up to 6 hexadecimal digits [default: drawn]
     #[arg(long, value_name = "HEX", value_parser = seed)]
     pub seed: Option<u64>,
-    /// A real Kafka in the place of the stand-in
+    /// A real Kafka as central, in the place of a second gateway
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub central: Option<String>,
     /// A new folder to work in, which is left [default: a temporary one]

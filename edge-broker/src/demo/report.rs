@@ -32,8 +32,6 @@ pub struct Facts {
     pub unread: Option<(Place, String)>,
     /// The longest that a device waited for a PUBACK after a gateway of a site was killed.
     pub pauses: Vec<(&'static str, Duration)>,
-    /// Refusals of central, oldest first.
-    pub refusals: Vec<String>,
 }
 
 impl Facts {
@@ -53,7 +51,6 @@ impl Facts {
             payload_bytes: book.payload_bytes,
             unread: None,
             pauses: Vec::new(),
-            refusals: Vec::new(),
         }
     }
 }
@@ -156,12 +153,6 @@ fn figures(facts: &Facts) -> Vec<String> {
         let waited = text::seconds(*waited);
         format!("  without {name}    devices waited {waited} at most, from publishing to PUBACK")
     }));
-    if let Some(first) = facts.refusals.first() {
-        let refused = facts.refusals.len();
-        lines.push(format!(
-            "  central        refused {refused} batches, the first: {first}"
-        ));
-    }
     lines
 }
 

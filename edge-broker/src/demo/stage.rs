@@ -54,7 +54,10 @@ impl Stage {
     ) -> io::Result<Stage> {
         let seed = args.seed();
         let uplink = Uplink::new();
-        let central = Central::start(args.central.as_deref(), seed, uplink.clone()).await?;
+        let central = match &args.central {
+            Some(bootstrap) => Central::reach(bootstrap, seed, uplink.clone()).await?,
+            None => Central::start(folder.path(), uplink.clone()).await?,
+        };
         let (recipe, gateway) = first_start(folder, &central).await?;
         let field = Field::new(vec![recipe.mqtt], args.load(), Arc::new(Machines { seed }));
         let length = Duration::from_secs(args.seconds);
@@ -178,11 +181,12 @@ impl Play for Stage {
         self.watch.uplink = self.uplink.state();
         // A real cluster does not say what it has, but the gateway knows.
         let known = self.watch.gateway.on_disk().saturating_sub(self.backlog());
+        let central = self.central.count().await.unwrap_or(known);
         let book = self.run.field.book();
         let counters = Counters {
             published: book.published,
             acked: book.acked,
-            central: self.central.count().unwrap_or(known),
+            central,
         };
         self.watch.ack_us = book.ack_us();
         drop(book);
@@ -200,7 +204,6 @@ impl Play for Stage {
         let (found, unread) = self.read_back().await?;
         let facts = Facts {
             unread,
-            refusals: self.central.refusals(),
             ..Facts::of(&self.run.field, &[&self.watch.gateway], &self.recipe.folder).await
         };
         Ok(self.run.conclude(self.head.seed, &found, &facts))
@@ -215,7 +218,8 @@ impl Play for Stage {
         let (folder, data, config) = (folder.display(), data.display(), config.display());
         format!(
             "\nkept {folder}\n  \
-             edge-broker serve --data {data} --config {config} --mqtt localhost:0 --admin \"\"\n  \
+             edge-broker serve --data {data} --config {config} --mqtt localhost:0 --admin \"\" \
+             --kafka \"\"\n  \
              edge-broker tail mqtt --from-beginning --data {data}\n  \
              edge-broker status --data {data}\n  \
              rm -r {folder}\n"
@@ -229,6 +233,7 @@ async fn first_start(folder: &Folder, central: &Central) -> io::Result<(Recipe, 
         folder: folder.path().to_owned(),
         central: Some(central.address),
         mqtt: ANY_PORT,
+        kafka: None,
     };
     std::fs::write(recipe.config(), configuration(&central.prefix))?;
     let gateway = recipe.start_first().await?;

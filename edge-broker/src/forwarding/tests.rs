@@ -5,6 +5,7 @@ use bridge::{BridgeConfig, RouteConfig};
 use edge_site::{Priority, SiteConfig};
 
 use super::*;
+use crate::tests::{Central, transact, until};
 
 /// A gateway with a route from `plant/+` to `plant.{1}`.
 struct House {
@@ -91,5 +92,36 @@ fn settings_that_are_taken_back_do_not_send_a_topic_to_central() {
         let configured = house.site.configure_topic("orders", back.into()).await;
         configured.unwrap();
         assert_eq!(house.forwarded().await, ["mqtt"]);
+    });
+}
+
+#[test]
+fn central_gets_committed_records_only_and_then_nothing_waits() {
+    smol::block_on(async {
+        let folder = tempfile::tempdir().unwrap();
+        let house = House::start(&folder, &["orders"]).await;
+        house.create("orders", None).await;
+        let site = &house.site;
+        let tp = site.topics().get("orders").unwrap().partition(0);
+        let (yes, no) = (Some(true), Some(false));
+        for (value, commits) in [("a", yes), ("b", no), ("c", yes), ("d", no), ("e", None)] {
+            transact(site, tp, value, commits).await;
+        }
+        let central = Central::start().await;
+        let sync = cloud_sync::start(central.config(), site.clone());
+        let is_at_the_open_one = || site.marks(tp).unwrap().forwarded == Some(8);
+        until("progress passes the last marker", is_at_the_open_one).await;
+        let topics = sync.status().topics;
+        assert!(topics.iter().all(|topic| topic.waiting_records == 0));
+        let mut values = Vec::new();
+        for batch in central.batches("orders").await {
+            assert!(!batch.header().is_transactional());
+            let records = batch.records(1 << 20).unwrap();
+            values.extend(records.map(|record| record.unwrap().1.value.unwrap()));
+        }
+        assert_eq!(values, ["a", "c"]);
+        assert!(site.status().await.ledger.is_empty());
+        sync.stop().await;
+        house.forwarded().await;
     });
 }

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use cloud_sync::{CentralConfig, CloudSync};
+use cloud_sync::CloudSync;
 use edge_log::sim::MemDisk;
 use edge_site::{AckLevel, AppendRequest, Record, SiteConfig};
 
 use super::*;
-use crate::demo::{StandIn, Uplink};
+use crate::tests::{Central, until};
 
 fn progress() -> Progress {
     let partition = |topic, partition| TopicPartition {
@@ -25,25 +25,11 @@ fn a_note_is_read_back_by_the_store_that_it_is_about() {
     assert_eq!(parse(&text[..text.len() - 4], 5), None, "cut short");
 }
 
-async fn until(what: &str, done: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !done() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
-        Timer::after(Duration::from_millis(10)).await;
-    }
-}
-
 /// A start of the gateway as far as forwarding goes.
-async fn start(disk: &MemDisk, note: &Note, central: &StandIn) -> (Site, CloudSync) {
+async fn start(disk: &MemDisk, note: &Note, central: &Central) -> (Site, CloudSync) {
     let (site, _) = Site::open_on(disk.clone(), SiteConfig::default()).unwrap();
     note.recall(&site).await;
-    let config = CentralConfig {
-        bootstrap: vec![central.address().to_string()],
-        drain_jitter_s: 0,
-        linger_ms: 0,
-        ..CentralConfig::default()
-    };
-    let sync = cloud_sync::start(config, site.clone());
+    let sync = cloud_sync::start(central.config(), site.clone());
     until("its topics", || !sync.status().topics.is_empty()).await;
     (site, sync)
 }
@@ -80,11 +66,11 @@ fn a_restart_on_a_read_only_disk_sends_nothing_twice() {
         site.append(request).await.unwrap().await.unwrap();
         site.stop().await;
 
-        let central = StandIn::start(Uplink::new()).await.unwrap();
+        let central = Central::start().await;
         let disk = disk.restarted();
         disk.set_read_only(true);
         let (site, sync) = start(&disk, &note, &central).await;
-        until("all is forwarded", || central.count() == 5).await;
+        until("all is forwarded", || central.count("t") == 5).await;
         until("and known to be", || sync.status().records_forwarded == 5).await;
         stop(site, sync, &note).await;
 
@@ -93,7 +79,7 @@ fn a_restart_on_a_read_only_disk_sends_nothing_twice() {
         assert_eq!(site.marks(tp).unwrap().forwarded, Some(5));
         assert_eq!(sync.status().topics[0].waiting_records, 0);
         stop(site, sync, &note).await;
-        assert_eq!(central.count(), 5);
+        assert_eq!(central.count("t"), 5);
 
         let disk = disk.restarted();
         disk.set_read_only(false);
@@ -101,6 +87,6 @@ fn a_restart_on_a_read_only_disk_sends_nothing_twice() {
         assert_eq!(sync.status().topics[0].waiting_records, 0);
         assert!(note.file.read().is_empty(), "it is in the log now");
         stop(site, sync, &note).await;
-        assert_eq!(central.count(), 5);
+        assert_eq!(central.count("t"), 5);
     });
 }

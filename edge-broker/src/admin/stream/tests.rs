@@ -4,12 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use edge_site::coordinator::{Call, TransactionCall};
-use edge_site::state::ProducerEpoch;
 use edge_site::{AckLevel, AppendRequest, Record, SiteConfig};
-use kafka_wire::{BatchBuilder, Compression};
 
 use super::*;
+use crate::tests::transact;
 
 /// A site with the topic `t`; the folder lives as long as this.
 struct House {
@@ -325,32 +323,6 @@ fn a_tail_goes_past_what_is_damaged_and_says_what_it_left_out() {
         assert_eq!(shown(&tail.next_chunk().await.unwrap()), ["e"]);
         house.site.stop().await;
     });
-}
-
-/// A producer writes one record in a transaction; `commits`: none = it stays open.
-async fn transact(site: &Site, tp: TopicPartition, value: &'static str, commits: Option<bool>) {
-    let call = |call| Call::Transaction(value.to_owned(), call);
-    let init = TransactionCall::Init {
-        timeout_ms: 60_000,
-        was: None,
-        fresh_id: fastrand::i64(1..1 << 40),
-    };
-    let producer: ProducerEpoch = site.call(call(init)).await.unwrap();
-    let add = TransactionCall::AddPartitions(producer, vec![tp]);
-    site.call::<()>(call(add)).await.unwrap();
-    let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&Record {
-        value: Some(value.into()),
-        ..Record::default()
-    });
-    let batch = builder.build(0, -1).in_transaction();
-    let batch = batch.with_producer(producer.id, producer.epoch, 0);
-    let request = AppendRequest::batches(vec![(tp, batch)], AckLevel::Disk);
-    site.append(request).await.unwrap().await.unwrap();
-    if let Some(commits) = commits {
-        let end = TransactionCall::End(producer, commits);
-        site.call::<()>(call(end)).await.unwrap();
-    }
 }
 
 #[test]

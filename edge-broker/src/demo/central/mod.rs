@@ -1,29 +1,28 @@
-//! The central cluster of the demo: a stand-in in memory, or with `--central` a real one.
+//! The central cluster of the demo: a second gateway, or with `--central` a Kafka cluster.
 //!
 //! ```text
-//!  gateway ──▶ uplink ──▶ stand-in ──frames──▶ cluster (pure: topics, requests) ──▶ partition
-//!                 └─────▶ relays ──▶ a real cluster ──▶ reader            (pure: what it takes)
+//!  gateway ──▶ uplink ──▶ relays ──▶ the Kafka door of a second gateway, or a cluster ──▶ reader
 //! ```
 //!
-//! Of every record it keeps what the check needs, not the record. Used by `stage`.
+//! The second gateway is this program in a child, as the first one. It is never killed. Used by
+//! `stage`.
 
-mod cluster;
-mod partition;
 mod reader;
 mod relay;
-mod stand_in;
 mod wire;
 
-use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use door::within;
 use relay::Relays;
-pub use stand_in::StandIn;
 use wire::Wire;
 
 use super::TOPIC;
+use super::figures::Figures;
+use super::gateway::{ANY_PORT, Process, Recipe};
 use super::machines::Sighting;
 use super::uplink::Uplink;
 
@@ -35,14 +34,10 @@ pub struct Central {
     pub name: String,
     /// First letters of its topics: a real cluster keeps those of every demo apart.
     pub prefix: String,
-    place: Place,
-}
-
-enum Place {
-    /// The one built in.
-    StandIn(StandIn),
-    /// A real cluster, as it was named.
-    Cluster(String),
+    /// Its own address, past the uplink.
+    bootstrap: String,
+    /// The second gateway; it ends with this value.
+    own: Option<(Recipe, Process)>,
 }
 
 /// How long a real cluster may take to answer the first connection.
@@ -59,50 +54,56 @@ async fn answers(bootstrap: &str) -> io::Result<()> {
 }
 
 impl Central {
-    /// The stand-in, or the way to a real cluster.
-    pub async fn start(real: Option<&str>, seed: u64, uplink: Uplink) -> io::Result<Central> {
-        let Some(bootstrap) = real else {
-            let stand_in = StandIn::start(uplink).await?;
-            return Ok(Central {
-                address: stand_in.address(),
-                name: format!("built-in stand-in {}", stand_in.address()),
-                prefix: String::new(),
-                place: Place::StandIn(stand_in),
-            });
+    /// Starts a gateway as central, in a folder of its own below this one.
+    pub async fn start(folder: &Path, uplink: Uplink) -> io::Result<Central> {
+        let recipe = Recipe {
+            folder: folder.join("central"),
+            central: None,
+            mqtt: ANY_PORT,
+            kafka: Some(ANY_PORT),
         };
+        fs::create_dir(&recipe.folder)?;
+        fs::write(
+            recipe.config(),
+            "# Central of the demo: built-in defaults.\n",
+        )?;
+        let (process, report) = recipe.start().await?;
+        let door = report.doors.kafka.into_iter().next();
+        let bootstrap = door.ok_or_else(|| io::Error::other("central has no Kafka door"))?;
+        Ok(Central {
+            address: Relays::new(uplink).to(&bootstrap)?,
+            name: format!("a second gateway, kafka {bootstrap}"),
+            prefix: String::new(),
+            bootstrap,
+            own: Some((recipe, process)),
+        })
+    }
+
+    /// The way to a real cluster.
+    pub async fn reach(bootstrap: &str, seed: u64, uplink: Uplink) -> io::Result<Central> {
         answers(bootstrap).await?;
         let prefix = format!("edge-demo-{seed:06x}-{:04x}-", fastrand::u16(..));
         Ok(Central {
             address: Relays::new(uplink).to(bootstrap)?,
             name: format!("{bootstrap}, topic {prefix}{TOPIC}"),
             prefix,
-            place: Place::Cluster(bootstrap.to_owned()),
+            bootstrap: bootstrap.to_owned(),
+            own: None,
         })
     }
 
-    /// Records it has; a real cluster does not say.
-    pub fn count(&self) -> Option<u64> {
-        match &self.place {
-            Place::StandIn(stand_in) => Some(stand_in.count()),
-            Place::Cluster(_) => None,
-        }
+    /// Records it has, if it answers soon; a real cluster does not say.
+    pub async fn count(&self) -> Option<u64> {
+        let (recipe, _) = self.own.as_ref()?;
+        let figures = Figures {
+            report: recipe.answer().await?,
+            ..Figures::default()
+        };
+        Some(figures.on_disk())
     }
 
     /// Everything it has, partition by partition.
     pub async fn sightings(&self) -> io::Result<Vec<Vec<Sighting>>> {
-        match &self.place {
-            Place::StandIn(stand_in) => Ok(stand_in.sightings()),
-            Place::Cluster(bootstrap) => {
-                reader::read_topic(bootstrap, &format!("{}{TOPIC}", self.prefix)).await
-            }
-        }
-    }
-
-    /// Batches that it refused; a real cluster does not say.
-    pub fn refusals(&self) -> Vec<String> {
-        match &self.place {
-            Place::StandIn(stand_in) => stand_in.refusals(),
-            Place::Cluster(_) => Vec::new(),
-        }
+        reader::read_topic(&self.bootstrap, &format!("{}{TOPIC}", self.prefix)).await
     }
 }

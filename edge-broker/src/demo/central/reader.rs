@@ -1,4 +1,4 @@
-//! Reading a topic of a real cluster back: every record, partition by partition.
+//! Reading a topic of central back: every record, partition by partition.
 //!
 //! A consumer without a group, on its own connections, past the relays. Nothing here is shared
 //! with the forwarder, so that a mistake there is not repeated here.

@@ -1,4 +1,4 @@
-//! The way to a real cluster: one relay per broker, so that the demo can cut it.
+//! The way to central: one relay per broker, so that the demo can cut it.
 //!
 //! ```text
 //!  gateway ──▶ relay of broker 1 ──▶ broker 1       answers to Metadata name brokers: their

@@ -1,7 +1,6 @@
 //! Connections that carry Kafka's frames, and the uplink that may stand in their way.
 //!
-//! Used by the stand-in and the relays towards the gateway, and by relays and the reader towards a
-//! real cluster.
+//! Used by the relays towards the gateway, and by relays and the reader towards central.
 
 use std::io;
 use std::net::{self, Ipv4Addr};

@@ -34,6 +34,7 @@ impl Gateway {
             folder: folder.join(name),
             central: None,
             mqtt: free_address()?,
+            kafka: None,
         };
         fs::create_dir(&recipe.folder)?;
         fs::write(recipe.config(), configuration(recipe.mqtt, referee))?;

@@ -286,7 +286,7 @@ impl Play for Pair {
         format!(
             "\nkept {folder}\n  \
              for gw in {first} {second}; do edge-broker serve --data {folder}/$gw/data --config \
-             {folder}/$gw/edge-broker.toml --mqtt localhost:0 --admin \"\" & done\n  \
+             {folder}/$gw/edge-broker.toml --mqtt localhost:0 --admin \"\" --kafka \"\" & done\n  \
              edge-broker site status --data {folder}/{first}/data\n  \
              edge-broker tail mqtt --from-beginning --data {folder}/{second}/data\n  \
              rm -r {folder}\n"

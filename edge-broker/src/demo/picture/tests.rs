@@ -76,11 +76,11 @@ fn the_picture_is_as_documented() {
     };
     let places = Places {
         mqtt: ([127, 0, 0, 1], 41_883).into(),
-        central: "built-in stand-in 127.0.0.1:49092".into(),
+        central: "a second gateway, kafka 127.0.0.1:49092".into(),
     };
     let expected = "\
 edge-broker demo   20 devices, 2 000 msg/s, QoS 1, 30 s, seed 4f2a91
-  gateway  pid 48260  mqtt 127.0.0.1:41883     central  built-in stand-in 127.0.0.1:49092
+  gateway  pid 48260  mqtt 127.0.0.1:41883     central  a second gateway, kafka 127.0.0.1:49092
   ━━━━━━━━━━━━━━━━━━━━━━━━━━━╸━━━━━━━━━━━━━━━━━━━━━━━━━━  15 s of 30    uplink UP, draining
 
               total        now

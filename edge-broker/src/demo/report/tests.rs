@@ -25,7 +25,6 @@ fn facts() -> Facts {
         payload_bytes: 10_400_000,
         unread: None,
         pauses: Vec::new(),
-        refusals: Vec::new(),
     }
 }
 
