@@ -211,11 +211,14 @@ apis! {
         init_producer_id_request::InitProducerIdRequestData as InitProducerIdRequest,
         init_producer_id_response::InitProducerIdResponseData as InitProducerIdResponse;
     OffsetForLeaderEpoch 2..=4:
-        offset_for_leader_epoch_request::OffsetForLeaderEpochRequestData as OffsetForLeaderEpochRequest,
-        offset_for_leader_epoch_response::OffsetForLeaderEpochResponseData as OffsetForLeaderEpochResponse;
+        offset_for_leader_epoch_request::OffsetForLeaderEpochRequestData
+            as OffsetForLeaderEpochRequest,
+        offset_for_leader_epoch_response::OffsetForLeaderEpochResponseData
+            as OffsetForLeaderEpochResponse;
     AddPartitionsToTxn 0..=5:
         add_partitions_to_txn_request::AddPartitionsToTxnRequestData as AddPartitionsToTxnRequest,
-        add_partitions_to_txn_response::AddPartitionsToTxnResponseData as AddPartitionsToTxnResponse;
+        add_partitions_to_txn_response::AddPartitionsToTxnResponseData
+            as AddPartitionsToTxnResponse;
     AddOffsetsToTxn 0..=4:
         add_offsets_to_txn_request::AddOffsetsToTxnRequestData as AddOffsetsToTxnRequest,
         add_offsets_to_txn_response::AddOffsetsToTxnResponseData as AddOffsetsToTxnResponse;
@@ -253,11 +256,15 @@ apis! {
         delete_groups_request::DeleteGroupsRequestData as DeleteGroupsRequest,
         delete_groups_response::DeleteGroupsResponseData as DeleteGroupsResponse;
     IncrementalAlterConfigs 0..=1:
-        incremental_alter_configs_request::IncrementalAlterConfigsRequestData as IncrementalAlterConfigsRequest,
-        incremental_alter_configs_response::IncrementalAlterConfigsResponseData as IncrementalAlterConfigsResponse;
+        incremental_alter_configs_request::IncrementalAlterConfigsRequestData
+            as IncrementalAlterConfigsRequest,
+        incremental_alter_configs_response::IncrementalAlterConfigsResponseData
+            as IncrementalAlterConfigsResponse;
     ListPartitionReassignments 0..=0:
-        list_partition_reassignments_request::ListPartitionReassignmentsRequestData as ListPartitionReassignmentsRequest,
-        list_partition_reassignments_response::ListPartitionReassignmentsResponseData as ListPartitionReassignmentsResponse;
+        list_partition_reassignments_request::ListPartitionReassignmentsRequestData
+            as ListPartitionReassignmentsRequest,
+        list_partition_reassignments_response::ListPartitionReassignmentsResponseData
+            as ListPartitionReassignmentsResponse;
     OffsetDelete 0..=0:
         offset_delete_request::OffsetDeleteRequestData as OffsetDeleteRequest,
         offset_delete_response::OffsetDeleteResponseData as OffsetDeleteResponse;
@@ -268,17 +275,23 @@ apis! {
         describe_producers_request::DescribeProducersRequestData as DescribeProducersRequest,
         describe_producers_response::DescribeProducersResponseData as DescribeProducersResponse;
     DescribeTransactions 0..=0:
-        describe_transactions_request::DescribeTransactionsRequestData as DescribeTransactionsRequest,
-        describe_transactions_response::DescribeTransactionsResponseData as DescribeTransactionsResponse;
+        describe_transactions_request::DescribeTransactionsRequestData
+            as DescribeTransactionsRequest,
+        describe_transactions_response::DescribeTransactionsResponseData
+            as DescribeTransactionsResponse;
     ListTransactions 0..=2:
         list_transactions_request::ListTransactionsRequestData as ListTransactionsRequest,
         list_transactions_response::ListTransactionsResponseData as ListTransactionsResponse;
     ConsumerGroupHeartbeat 0..=1:
-        consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestData as ConsumerGroupHeartbeatRequest,
-        consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponseData as ConsumerGroupHeartbeatResponse;
+        consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestData
+            as ConsumerGroupHeartbeatRequest,
+        consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponseData
+            as ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe 0..=1:
-        consumer_group_describe_request::ConsumerGroupDescribeRequestData as ConsumerGroupDescribeRequest,
-        consumer_group_describe_response::ConsumerGroupDescribeResponseData as ConsumerGroupDescribeResponse;
+        consumer_group_describe_request::ConsumerGroupDescribeRequestData
+            as ConsumerGroupDescribeRequest,
+        consumer_group_describe_response::ConsumerGroupDescribeResponseData
+            as ConsumerGroupDescribeResponse;
 }
 
 pub use wire::add_partitions_to_txn_request::{
