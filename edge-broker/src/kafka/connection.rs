@@ -175,6 +175,10 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed>
     if size == head.len() {
         return Ok(head.into());
     }
+    if !is_produce(&head) {
+        // Long lists take milliseconds. So only as many as have room stand before a short request.
+        smol::future::yield_now().await;
+    }
     let mut frame = vec![0; size];
     frame[..HEAD_BYTES].copy_from_slice(&head);
     for step in frame[HEAD_BYTES..].chunks_mut(STEP_BYTES) {
