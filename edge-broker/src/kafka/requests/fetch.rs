@@ -194,6 +194,22 @@ async fn poll(
     }
 }
 
+/// The most bytes that the answer can have; none if there is nothing to read. A consumer that asks
+/// for one byte gets a whole batch.
+fn needed_bytes(client: &Client, reading: &Reading, places: &Places) -> Option<usize> {
+    let topics = client.site().topics();
+    let wanted = client.consumer.session.wanted.iter().zip(places);
+    let readable = wanted.filter_map(|(one, tp)| {
+        let has_records = |tp: &_| reading.has_records(&client.door, *tp, one.offset);
+        let topic = topics.by_id(tp.ok().filter(has_records)?.topic);
+        let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
+        Some((one.bytes_max, batch_bytes))
+    });
+    let (asked, batch_bytes) =
+        readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
+    Some(asked.min(reading.bytes_max).max(batch_bytes))
+}
+
 /// Each partition with its records, and the bytes of them all.
 async fn gather(
     client: &mut Client,
@@ -202,13 +218,10 @@ async fn gather(
 ) -> (Vec<PartitionData>, usize) {
     let wanted = &client.consumer.session.wanted;
     let (door, mut bytes) = (&client.door, 0);
-    let mut all = wanted.iter().zip(places);
-    let is_readable = |(one, tp): (&Wanted<Key>, &Result<_, _>)| {
-        tp.is_ok_and(|tp| reading.has_records(door, tp, one.offset))
-    };
-    let has_records = all.any(is_readable);
-    if has_records {
-        client.answer = door.answers.take(Need::Usual, reading.bytes_max).await;
+    let needed = needed_bytes(client, reading, places);
+    let has_records = needed.is_some();
+    if let Some(needed) = needed {
+        client.answer = door.answers.take(Need::Usual, needed).await;
     }
     let mut found = Vec::with_capacity(wanted.len());
     for (one, place) in wanted.iter().zip(places) {
