@@ -47,6 +47,9 @@ const NODE: i32 = 1;
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 
+/// Clients make no topic and no partition beyond so many partitions of all topics together.
+const PARTITIONS_MAX: usize = 10_000;
+
 /// Everything that the connections share.
 struct Door {
     site: Site,
@@ -59,6 +62,8 @@ struct Door {
     requests: Room,
     answers: Room,
     kept: Room,
+    /// Partitions that clients are creating, counted as bytes are.
+    creating: Room,
     guests: Guests,
     connections: AtomicUsize,
     /// Closed when the door stops.
@@ -91,6 +96,7 @@ pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) 
         requests: Room::new(half),
         answers: Room::new(half),
         kept: Room::new(KEPT_BYTES_MAX),
+        creating: Room::new(PARTITIONS_MAX),
         guests: Guests::default(),
         connections: AtomicUsize::new(0),
         stopped,

@@ -5,7 +5,7 @@ use kafka_wire::protocol::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::protocol::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_wire::protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::create_topics::check_brokers;
+use super::create_topics::{check_brokers, count_in};
 use super::{Api, Client, api, each_once};
 use crate::kafka::rights::Action;
 use crate::kafka::trouble::Trouble;
@@ -38,6 +38,7 @@ async fn grow(
     check_partitions(count, topic.partitions + 1)?;
     let mut assignments = asked.assignments.iter().flatten();
     assignments.try_for_each(|one| check_brokers(&one.broker_ids))?;
+    let _counted = count_in(client, count - topic.partitions)?;
     if !only_checks {
         client
             .site()

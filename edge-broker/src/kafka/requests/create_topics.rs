@@ -13,9 +13,10 @@ use kafka_wire::protocol::{
 use super::describe_configs::{is_shown, source};
 use super::incremental_alter_configs::check_route;
 use super::{Api, Client, api, each_once, text};
-use crate::kafka::NODE;
 use crate::kafka::rights::{Action, Resource};
+use crate::kafka::room::Taken;
 use crate::kafka::trouble::Trouble;
+use crate::kafka::{NODE, PARTITIONS_MAX};
 
 pub(super) const API: Api = api!(
     CreateTopicsRequest,
@@ -27,6 +28,9 @@ pub(super) const API: Api = api!(
 /// A number that the request leaves to the gateway.
 const DEFAULT: i32 = -1;
 
+/// Topics of one request. The answer has all settings of each, some kilobytes.
+const TOPICS_MAX: usize = 1000;
+
 async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut times: BTreeMap<String, usize> = BTreeMap::new();
     for topic in &request.topics {
@@ -35,6 +39,7 @@ async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> Create
     let mut response = CreateTopicsResponse::default();
     for asked in each_once(request.topics, |topic| topic.name.to_string()) {
         let made = match times.get(asked.name.as_str()) {
+            _ if response.topics.len() >= TOPICS_MAX => Err(ErrorCode::POLICY_VIOLATION.into()),
             Some(2..) => Err(Trouble::new(
                 ErrorCode::INVALID_REQUEST,
                 "the topic is named twice",
@@ -74,6 +79,7 @@ async fn create(
     let (partitions, settings) = (partitions(client, asked)?, settings(client, asked)?);
     let mut config: TopicConfig = site.config().topic_defaults.clone();
     config.set_all(&settings)?;
+    let _counted = count_in(client, partitions)?;
     if only_checks {
         let (id, name) = (Default::default(), name.into());
         return Ok(Topic {
@@ -107,6 +113,20 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, Trouble> {
     };
     check_partitions(count, 1)?;
     Ok(count)
+}
+
+/// Counts new partitions while they are created, unless the site would have too many. Each takes
+/// memory at every gateway, and in every answer that lists them.
+pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Taken, Trouble> {
+    let (topics, creating) = (client.site().topics(), &client.door.creating);
+    let existing: usize = topics.iter().map(|one| one.partitions as usize).sum();
+    let mut counted = creating.nothing();
+    counted.set(partitions as usize);
+    if existing + creating.used() <= PARTITIONS_MAX {
+        return Ok(counted);
+    }
+    let words = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
+    Err(Trouble::new(ErrorCode::POLICY_VIOLATION, words))
 }
 
 /// Whether a partition can be on these brokers.
