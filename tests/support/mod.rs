@@ -22,6 +22,7 @@ pub mod modem;
 pub mod mosquitto;
 pub mod mqtt;
 pub mod notebook;
+pub mod raw_kafka;
 pub mod recording;
 pub mod sensor;
 pub mod shim;

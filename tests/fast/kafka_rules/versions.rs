@@ -1,0 +1,314 @@
+//! Every request in every version that the door advertises gets an answer that can be read.
+//!
+//! The requests name a topic, a group and a transaction that exist. So the answers are filled, and
+//! a field that an old version lacks is noticed.
+
+use std::collections::BTreeMap;
+
+use kafka_wire::Bytes;
+use kafka_wire::protocol::*;
+
+use super::Door;
+use crate::support::proved;
+use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of};
+use crate::support::raw_kafka::text;
+use crate::support::raw_kafka::topics::*;
+
+/// The advertised ranges that were not asked yet.
+struct Tour {
+    door: Door,
+    left: BTreeMap<i16, (i16, i16)>,
+    asked: usize,
+}
+
+#[test]
+fn every_advertised_version_is_answered() {
+    let (door, mut client) = Door::open();
+    client.produce("t", &batch(&["v"])).unwrap();
+    let apis = client.ask(0, &ApiVersionsRequest::default()).api_keys;
+    let range = |api: &ApiVersion| (api.api_key, (api.min_version, api.max_version));
+    let mut tour = Tour {
+        door,
+        left: apis.iter().map(range).collect(),
+        asked: 0,
+    };
+    tour.records();
+    tour.topics();
+    tour.configs();
+    tour.members();
+    tour.offsets();
+    tour.transactions();
+    tour.cluster();
+    tour.logins_and_rights();
+    assert_eq!(tour.left, BTreeMap::new(), "advertised, and not asked here");
+    let (asked, apis) = (tour.asked, apis.len());
+    proved(
+        "fast",
+        &format!("{asked} versions of {apis} Kafka requests were answered"),
+    );
+}
+
+/// A struct of the protocol with these fields, and defaults in all others.
+macro_rules! with {
+    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {
+        $($path)::+ { $($field: $value,)* ..Default::default() }
+    };
+}
+
+impl Tour {
+    /// No error may be in any answer.
+    fn each<R: Request>(&mut self, request: impl FnMut(i16) -> R) {
+        self.each_or(ErrorCode::NONE, request);
+    }
+
+    /// This error may be in the answers.
+    fn each_or<R: Request>(&mut self, allowed: ErrorCode, mut request: impl FnMut(i16) -> R) {
+        let Some((first, last)) = self.left.remove(&(R::KEY as i16)) else {
+            return;
+        };
+        // `Produce` 0 to 2 are advertised and not served, as in Kafka.
+        for version in first.max(R::VERSIONS.0)..=last {
+            let answer = format!("{:?}", self.door.client().ask(version, &request(version)));
+            for rest in answer.split("error_code: ").skip(1) {
+                let code = ErrorCode(rest.split([',', ' ']).next().unwrap().parse().unwrap());
+                assert!(
+                    !code.is_error() || code == allowed,
+                    "v{version}: {code}: {answer}"
+                );
+            }
+            self.asked += 1;
+        }
+    }
+
+    fn records(&mut self) {
+        use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+        use offset_for_leader_epoch_request::OffsetForLeaderTopic;
+        let id = self.door.topic_id;
+        self.each(|_| producing("t", batch(&["v"]).into_bytes()));
+        self.each(|_| {
+            let mut request = fetching("t", 0);
+            request.topics[0].topic_id = id;
+            request
+        });
+        self.each(|_| offset_at("t", 0));
+        let topic = with!(OffsetForLeaderTopic {
+            topic: text("t"),
+            partitions: vec![Default::default()]
+        });
+        self.each(|_| {
+            with!(OffsetForLeaderEpochRequest {
+                topics: vec![topic.clone()]
+            })
+        });
+        let first = vec![with!(DeleteRecordsPartition { offset: 1 })];
+        let topic = with!(DeleteRecordsTopic {
+            name: text("t"),
+            partitions: first
+        });
+        self.each(|_| {
+            with!(DeleteRecordsRequest {
+                topics: vec![topic.clone()],
+                timeout_ms: 9000
+            })
+        });
+    }
+
+    fn topics(&mut self) {
+        use create_partitions_request::CreatePartitionsTopic;
+        use delete_topics_request::DeleteTopicState;
+        self.each(|v| metadata_of("t").with_include_topic_authorized_operations(v >= 8));
+        self.each(|v| {
+            creating(vec![new_topic(
+                &format!("new-{v}"),
+                1,
+                &[("retention.ms", "9000")],
+            )])
+        });
+        self.each(|v| {
+            let topic = with!(CreatePartitionsTopic {
+                name: text("new-2"),
+                count: 2 + i32::from(v),
+                assignments: None
+            });
+            with!(CreatePartitionsRequest {
+                topics: vec![topic],
+                timeout_ms: 9000
+            })
+        });
+        self.each(|v| {
+            let name = text(&format!("new-{}", v + 1));
+            let request = with!(DeleteTopicsRequest { timeout_ms: 9000 });
+            match v {
+                ..6 => request.with_topic_names(vec![name]),
+                _ => request.with_topics(vec![with!(DeleteTopicState { name: Some(name) })]),
+            }
+        });
+    }
+
+    fn configs(&mut self) {
+        self.each(|v| {
+            configs_of("t")
+                .with_include_synonyms(true)
+                .with_include_documentation(v >= 3)
+        });
+        self.each(|_| super::topics::replacing("retention.ms", "60000000"));
+        self.each(|_| super::topics::altering("retention.ms", 0, "70000000"));
+    }
+
+    fn members(&mut self) {
+        use leave_group_request::MemberIdentity;
+        let (mut client, metadata) = (self.door.client(), Bytes::from("m"));
+        self.each(|v| match v {
+            ..4 => with!(FindCoordinatorRequest { key: text("g") }),
+            _ => with!(FindCoordinatorRequest {
+                coordinator_keys: vec![text("g")]
+            }),
+        });
+        self.each(|v| {
+            let request = joining(&format!("joined-{v}"), &["a"], &metadata);
+            let id = (v >= 4).then(|| client.ask(v, &request).member_id);
+            request.with_member_id(id.unwrap_or_default())
+        });
+        let member = client.join_alone("g", &metadata);
+        self.each(|_| {
+            member
+                .syncing(&[&member])
+                .with_protocol_type(Some(text("opaque")))
+                .with_protocol_name(Some(text("a")))
+        });
+        self.each(|_| member.beating());
+        self.each(|v| {
+            with!(DescribeGroupsRequest {
+                groups: vec![text("g")],
+                include_authorized_operations: v >= 3
+            })
+        });
+        self.each(|_| ListGroupsRequest::default());
+        self.each(|v| {
+            let Member { group, id, .. } = client.join_alone(&format!("left-{v}"), &metadata);
+            let request = with!(LeaveGroupRequest { group_id: group });
+            match v {
+                ..3 => request.with_member_id(id),
+                _ => request.with_members(vec![with!(MemberIdentity { member_id: id })]),
+            }
+        });
+        let unknown = ErrorCode::GROUP_ID_NOT_FOUND;
+        self.each_or(unknown, |_| {
+            with!(ConsumerGroupDescribeRequest {
+                group_ids: vec![text("g")]
+            })
+        });
+    }
+
+    fn offsets(&mut self) {
+        use offset_delete_request::OffsetDeleteRequestTopic;
+        use offset_fetch_request::OffsetFetchRequestGroup;
+        self.each(|v| Member::outside(&format!("o-{v}")).committing("t", 1, "m"));
+        let group = with!(OffsetFetchRequestGroup {
+            group_id: text("o-2"),
+            topics: None
+        });
+        self.each(|v| match v {
+            ..8 => offsets_of("o-2", "t"),
+            _ => with!(OffsetFetchRequest {
+                groups: vec![group.clone()]
+            }),
+        });
+        let topic = with!(OffsetDeleteRequestTopic {
+            name: text("t"),
+            partitions: vec![Default::default()]
+        });
+        self.each(|_| {
+            with!(OffsetDeleteRequest {
+                group_id: text("o-2"),
+                topics: vec![topic.clone()]
+            })
+        });
+        self.each(|v| {
+            with!(DeleteGroupsRequest {
+                groups_names: vec![text(&format!("o-{}", v + 3))]
+            })
+        });
+        self.each(|_| {
+            with!(ConsumerGroupHeartbeatRequest {
+                group_id: text("new"),
+                member_id: text("VbbsdQzKTzSYxUHIz0O3fA"),
+                rebalance_timeout_ms: 9000,
+                subscribed_topic_names: Some(vec![text("t")]),
+                topic_partitions: Some(Vec::new()),
+            })
+        });
+    }
+
+    fn transactions(&mut self) {
+        use describe_producers_request::TopicRequest;
+        let mut client = self.door.client();
+        self.each(|v| initing(Some(&format!("init-{v}"))));
+        let producer = client.transactor("x");
+        self.each(|_| producer.adding("t"));
+        client
+            .produced(&producer.producing("t", batch(&["v"]), 0))
+            .unwrap();
+        self.each(|_| producer.adding_group("tx"));
+        self.each(|_| producer.committing("tx", "t", 1));
+        self.each(|_| {
+            with!(DescribeTransactionsRequest {
+                transactional_ids: vec![text("x")]
+            })
+        });
+        self.each(|_| ListTransactionsRequest::default());
+        let topic = with!(TopicRequest {
+            name: text("t"),
+            partition_indexes: vec![0]
+        });
+        self.each(|_| {
+            with!(DescribeProducersRequest {
+                topics: vec![topic.clone()]
+            })
+        });
+        self.each(|v| {
+            let producer = client.transactor(&format!("end-{v}"));
+            assert_eq!(client.add(&producer, "t"), ErrorCode::NONE);
+            producer.ending(true)
+        });
+    }
+
+    fn cluster(&mut self) {
+        let software = with!(ApiVersionsRequest {
+            client_software_name: text("raw"),
+            client_software_version: text("1.0")
+        });
+        self.each(|_| software.clone());
+        self.each(|_| {
+            with!(DescribeClusterRequest {
+                include_cluster_authorized_operations: true
+            })
+        });
+        self.each(|_| with!(DescribeLogDirsRequest { topics: None }));
+        self.each(|_| ListPartitionReassignmentsRequest::default());
+    }
+
+    fn logins_and_rights(&mut self) {
+        self.each(|_| {
+            with!(SaslHandshakeRequest {
+                mechanism: text("PLAIN")
+            })
+        });
+        // No handshake came before it on its connection.
+        self.each_or(ErrorCode::ILLEGAL_SASL_STATE, |_| {
+            SaslAuthenticateRequest::default()
+        });
+        let disabled = ErrorCode::SECURITY_DISABLED;
+        self.each_or(disabled, |_| DescribeAclsRequest::default());
+        self.each_or(disabled, |_| {
+            with!(CreateAclsRequest {
+                creations: vec![Default::default()]
+            })
+        });
+        self.each_or(disabled, |_| {
+            with!(DeleteAclsRequest {
+                filters: vec![Default::default()]
+            })
+        });
+    }
+}
