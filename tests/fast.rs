@@ -28,6 +28,10 @@ mod first_minutes;
 mod half_open;
 #[path = "fast/hostile.rs"]
 mod hostile;
+#[path = "fast/kafka_hostile.rs"]
+mod kafka_hostile;
+#[path = "fast/kafka_rules.rs"]
+mod kafka_rules;
 #[path = "fast/legal.rs"]
 mod legal;
 #[path = "fast/old_data.rs"]
