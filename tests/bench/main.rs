@@ -22,6 +22,9 @@ mod network;
 mod payload;
 mod peers;
 mod process;
+#[allow(dead_code)] // the tests use the rest
+#[path = "../support/raw_kafka/mod.rs"]
+mod raw_kafka;
 mod relay;
 mod scenarios;
 mod table;

@@ -18,6 +18,8 @@ pub struct Setup<'a> {
     pub config: &'a str,
     /// Central, if it forwards.
     pub central: Option<String>,
+    /// Its Kafka door, if it has one.
+    pub kafka: Option<SocketAddr>,
     /// How its syncs are treated.
     pub syncs: Syncs,
     /// Nothing is left of its wear budget.
@@ -31,6 +33,7 @@ impl Default for Setup<'_> {
         Setup {
             config: "",
             central: None,
+            kafka: None,
             syncs: Syncs::Plain,
             worn: false,
             ip: Ipv4Addr::LOCALHOST.into(),
@@ -66,6 +69,8 @@ pub fn start(options: &Options, folder: &Folder, setup: &Setup<'_>) -> io::Resul
     flag("--config", config.display().to_string());
     flag("--data", data(folder.path()));
     flag("--admin", http.to_string());
+    let kafka = setup.kafka.map(|address| address.to_string());
+    flag("--kafka", kafka.unwrap_or_default());
     if let Some(central) = &setup.central {
         flag("--central", central.clone());
     }

@@ -1,14 +1,17 @@
 //! Apache Kafka from Maven Central: one broker in KRaft mode, and its own producer test.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use kafka_wire::protocol::ApiVersionsRequest;
 
 use super::Folder;
 use crate::Options;
 use crate::process::{self, Server, Syncs};
+use crate::raw_kafka::Client;
 
 const VERSION: &str = "4.3.1";
 const START_MAX: Duration = Duration::from_secs(60);
@@ -22,13 +25,21 @@ pub struct Kafka {
     pub behind_relay: SocketAddr,
     /// The port for a relay to that door.
     pub relay_port: u16,
+    /// From starting the process to its first answer.
+    pub ready_after: Duration,
+    /// The process.
+    pub server: Server,
     classpath: String,
-    _server: Server,
     _folder: Folder,
 }
 
 /// Starts an empty one.
 pub fn start(options: &Options) -> io::Result<Kafka> {
+    start_with(options, &Syncs::Plain)
+}
+
+/// The same with its syncs treated so.
+pub fn start_with(options: &Options, syncs: &Syncs) -> io::Result<Kafka> {
     let classpath = install(options)?;
     let folder = Folder::create(options, "kafka")?;
     let port = process::free_port;
@@ -73,19 +84,30 @@ pub fn start(options: &Options) -> io::Result<Kafka> {
     ];
     let args = args.map(str::to_owned);
     let java = super::debian("java", "default-jre-headless")?;
-    let server = Server::start(&java, &args, &folder.join("log"), &Syncs::Plain)?;
+    let begun = Instant::now();
+    let server = Server::start(&java, &args, &folder.join("log"), syncs)?;
     let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
+    process::wait_for("Kafka", START_MAX, || answers(loopback(plain)))?;
     let kafka = Kafka {
         address: loopback(plain),
         behind_relay: loopback(relayed),
         relay_port,
         classpath,
-        _server: server,
+        ready_after: begun.elapsed(),
+        server,
         _folder: folder,
     };
     // Answering a tool is being ready; an open port is not.
     process::wait_for("Kafka", START_MAX, || kafka.topics(&["--list"]).is_ok())?;
     Ok(kafka)
+}
+
+fn answers(address: SocketAddr) -> bool {
+    TcpStream::connect(address).is_ok() && {
+        let mut client = Client::connect(address);
+        client.send(0, &ApiVersionsRequest::default());
+        client.frame(START_MAX).is_ok()
+    }
 }
 
 impl Kafka {
@@ -161,14 +183,14 @@ impl Kafka {
     }
 }
 
-fn java(classpath: &str, heap_mb: u32) -> Command {
+pub(super) fn java(classpath: &str, heap_mb: u32) -> Command {
     let mut command = Command::new("java");
     command.args([&format!("-Xmx{heap_mb}m"), "-cp", classpath]);
     command
 }
 
 /// The jars, from Maven Central when they are missing; the class path.
-fn install(options: &Options) -> io::Result<String> {
+pub(super) fn install(options: &Options) -> io::Result<String> {
     let folder = options.peers.join(format!("kafka-{VERSION}"));
     let libs = folder.join("libs");
     let classpath = format!("{}/*", libs.display());

@@ -2,6 +2,7 @@
 
 pub mod gateway;
 pub mod kafka;
+pub mod kafka_tools;
 pub mod mosquitto;
 pub mod nats;
 pub mod rumqttd;

@@ -5,7 +5,7 @@ mod connections;
 mod devices;
 mod drain;
 mod handshakes;
-
+mod kafka_door;
 mod latency;
 mod link;
 mod memory;
@@ -79,6 +79,16 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "latency",
         about: "acks at 2 000 msg/s over 10 clients, beside one bare fdatasync of this disk",
         run: latency::run,
+    },
+    Scenario {
+        name: "kafka",
+        about: "Kafka's tools against the Kafka door, beside Apache Kafka with and without flush",
+        run: kafka_door::plain,
+    },
+    Scenario {
+        name: "kafka-slow",
+        about: "the same with every sync 10 ms slower",
+        run: kafka_door::slow_card,
     },
     Scenario {
         name: "drain",
