@@ -28,6 +28,8 @@ pub struct Setup {
     config: String,
     /// Whether the configuration names the addresses for clients.
     has_listeners: bool,
+    /// Whether the doors for clients are at their customary ports.
+    has_usual_ports: bool,
     args: Vec<String>,
     env: Vec<(String, String)>,
     wrapper: Vec<String>,
@@ -59,6 +61,7 @@ impl Setup {
             dir: dir.to_path_buf(),
             config,
             has_listeners: false,
+            has_usual_ports: false,
             args,
             env,
             wrapper,
@@ -76,6 +79,12 @@ impl Setup {
     pub fn listeners(mut self, toml: &str) -> Setup {
         self.has_listeners = true;
         self.config(toml)
+    }
+
+    /// Leaves the doors for clients at their defaults: for a gateway with a network of its own.
+    pub fn usual_ports(mut self) -> Setup {
+        self.has_usual_ports = true;
+        self
     }
 
     /// Adds flags of `serve`.
@@ -170,11 +179,11 @@ impl Setup {
     fn command(&self) -> Command {
         let mut command = program_under(&self.wrapper);
         command.arg("serve").arg("--data").arg(&self.dir);
-        if !self.has_listeners {
+        if !self.has_usual_ports && !self.has_listeners {
             command.args(["--mqtt", "127.0.0.1:0"]);
         }
         let names_kafka = self.args.iter().any(|arg| arg == "--kafka");
-        if !names_kafka && !self.config.contains("kafka.listener") {
+        if !self.has_usual_ports && !names_kafka && !self.config.contains("kafka.listener") {
             command.args(["--kafka", "127.0.0.1:0"]);
         }
         command.args(["--admin", "127.0.0.1:0"]).args(&self.args);
