@@ -24,6 +24,8 @@ impl Java {
     pub fn tool(self, script: &str, address: &str, args: &str) -> Command {
         let mut java = self.program(self.class(script));
         match script {
+            // By itself it gives up after 5 s, which a busy machine needs to start it.
+            "consumer-groups" => java.args(["--bootstrap-server", address, "--timeout", "60000"]),
             "copier" => java.args(["--broker-list", address]),
             "producer-perf-test" => {
                 java.args(["--producer-props", &format!("bootstrap.servers={address}")])
