@@ -343,6 +343,7 @@ fn pages_name_files_that_are_there() {
         "edge-broker/src/kafka/README.md",
         "configs/two-gateways.md",
         "tests/bench/README.md",
+        "tests/kafka/README.md",
     ];
     for page in pages {
         let text = fs::read_to_string(root().join(page)).unwrap();

@@ -5,12 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::BytesMut;
 use door::accounts::Access;
 use door::parse_address;
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
+use super::connection::{Answer, Closed};
 use super::login::Sasl;
 use super::requests::Consumer;
 use super::rights::Resource;
@@ -80,12 +82,18 @@ impl Client {
     }
 
     /// Calls the coordinator about a group, if the client may use it.
-    pub async fn call_group<R>(&self, id: &KafkaString, call: GroupCall) -> Result<R, ErrorCode>
+    /// The call is on its way when this returns.
+    pub fn call_group<R>(
+        &self,
+        id: &KafkaString,
+        call: GroupCall,
+    ) -> impl Future<Output = Result<R, ErrorCode>> + use<R>
     where
         R: TryFrom<Reply, Error = ErrorCode>,
     {
-        self.check(Resource::Group(id.as_str()))?;
-        self.call(Call::Group(id.to_string(), call)).await
+        let allowed = self.check(Resource::Group(id.as_str()));
+        let called = allowed.map(|()| self.call(Call::Group(id.to_string(), call)));
+        async { called?.await }
     }
 
     /// The same about a transactional id. `knows_fenced`: the version of the request has the code
@@ -108,17 +116,36 @@ impl Client {
         }
     }
 
-    async fn call<R>(&self, call: Call) -> Result<R, ErrorCode>
+    fn call<R>(&self, call: Call) -> impl Future<Output = Result<R, ErrorCode>> + use<R>
     where
         R: TryFrom<Reply, Error = ErrorCode>,
     {
-        let outcome = self.site().call(call).await;
-        if let Err(code @ ErrorCode::POLICY_VIOLATION) = outcome {
+        let (door, peer, called) = (self.door.clone(), self.peer, self.site().call(call));
+        async move {
             let what = "there are too many groups or transactions; delete old groups, or topics \
                         with many aborted transactions";
-            self.say(what, code);
+            called.await.inspect_err(|code| {
+                if *code == ErrorCode::POLICY_VIOLATION && door.may_say("", what) {
+                    log::warn!("Kafka client from {peer} refused: {what}");
+                }
+            })
         }
-        outcome
+    }
+
+    /// An answer that waits for the log while the next requests are read. The request keeps its
+    /// memory until then.
+    pub fn later(
+        &mut self,
+        frame: impl Future<Output = Result<BytesMut, Closed>> + Send + 'static,
+    ) -> Answer {
+        let request = std::mem::replace(&mut self.request, self.door.requests.nothing());
+        let mut held = self.door.answers.nothing();
+        Answer::Later(smol::spawn(async move {
+            let frame = frame.await?;
+            held.set(frame.len());
+            drop(request);
+            Ok((frame, held))
+        }))
     }
 
     /// Logs that something is refused: once for each address and minute.

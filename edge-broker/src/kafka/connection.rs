@@ -4,8 +4,8 @@
 //! size ─▶ first 4 KiB ─▶ room for all of it ─▶ the rest ─▶ handler ─▶ answer
 //!                                                Produce ─▶ line ───▶ answers, once committed
 //! ```
-//! Produce requests are read ahead, so that those of one client share a sync. Any other request
-//! waits for the answers before it, as in Kafka.
+//! Produce and OffsetCommit requests are read ahead, so that those of one client share a sync. Any
+//! other request waits for the answers before it, as in Kafka.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -36,13 +36,13 @@ const STEP: Duration = Duration::from_secs(1);
 /// Without others it has so long for them.
 const STEP_MAX: Duration = Duration::from_secs(60);
 
-/// Produce requests of one connection that wait for their answers.
+/// Requests of one connection that wait for their answers.
 const AHEAD_MAX: usize = 64;
 
 /// The socket, with a small buffer for reading.
 pub(super) type Socket = BufReader<Stream>;
 
-/// The answer to a Produce request with its memory, once the records are stored; empty = it wants
+/// The answer to a request with its memory, once the log has what it brought; empty = it wants
 /// none. It is a task: the memory of the request comes back whatever the connection waits for.
 pub(super) type Later = smol::Task<Result<(BytesMut, Taken), Closed>>;
 
@@ -103,7 +103,8 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
         let begun = within(idle, socket.fill_buf())
             .await
             .ok_or(Closed::Gone)??;
-        let may_pass = is_produce(begun.get(4..).unwrap_or_default());
+        let next = begun.get(4..).unwrap_or_default();
+        let may_pass = is_produce(next) || is(ApiKey::OffsetCommit, next);
         while line.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
             let Some(first) = line.pop_front() else { break };
             send(client, &mut socket, first.await?.0, &mut line).await?;
@@ -130,7 +131,11 @@ async fn send(
 }
 
 fn is_produce(request: &[u8]) -> bool {
-    request.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
+    is(ApiKey::Produce, request)
+}
+
+fn is(key: ApiKey, request: &[u8]) -> bool {
+    request.starts_with(&(key as i16).to_be_bytes())
 }
 
 /// Hands a request to its handler and sends the answer; gives back one that comes later.

@@ -7,7 +7,7 @@ use super::Door;
 use crate::support::eventually;
 use crate::support::raw_kafka::groups::{Member, joining, offsets_of};
 use crate::support::raw_kafka::topics::batch;
-use crate::support::raw_kafka::{PATIENCE, text};
+use crate::support::raw_kafka::{PATIENCE, frame_of, text};
 
 const METADATA: &[u8] = b"\xff not a subscription";
 
@@ -143,6 +143,21 @@ fn an_offset_its_metadata_and_its_member_outlive_a_kill() {
         (7, Some(text("note")))
     );
     assert_eq!(client.heartbeat(&member), ErrorCode::NONE);
+}
+
+/// A consumer that committed after each record lost its group: its heartbeats stood behind a sync
+/// for each commit.
+#[test]
+fn commits_that_a_client_does_not_wait_for_share_their_syncs() {
+    let (door, mut client) = Door::open();
+    let syncs = || door.gateway.status()["log"]["commits"].as_u64().unwrap();
+    let (member, before) = (Member::outside("g"), syncs());
+    let frames = (1..=200).map(|offset| frame_of(8, &member.committing("t", offset, "")));
+    client.send_bytes(&frames.collect::<Vec<_>>().concat(), PATIENCE);
+    (0..200).for_each(|_| drop(client.frame(PATIENCE).unwrap()));
+    let stored = door.client().committed(&offsets_of("g", "t"));
+    assert_eq!(stored.committed_offset, 200);
+    assert!(syncs() - before < 180, "{}", syncs() - before);
 }
 
 #[test]

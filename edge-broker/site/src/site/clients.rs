@@ -19,14 +19,14 @@ use crate::watchers::PartitionWatch;
 impl Site {
     /// Calls the coordinator, wherever it is. `R` is the content of the [`Reply`] to that call.
     ///
-    /// Dropped midway, the call may be carried out all the same.
-    pub async fn call<R>(&self, call: Call) -> Result<R, ErrorCode>
+    /// The call is on its way when this returns, so calls keep their order without being awaited.
+    pub fn call<R>(&self, call: Call) -> impl Future<Output = Result<R, ErrorCode>> + use<R>
     where
         R: TryFrom<Reply, Error = ErrorCode>,
     {
         let (spender, outcome) = promise(|| Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
         self.shared().inbox.post(Event::Call(spender, call));
-        outcome.await?.try_into()
+        async { outcome.await?.try_into() }
     }
 
     /// Tells when one of these partitions has more to read, or is gone.

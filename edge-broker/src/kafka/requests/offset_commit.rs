@@ -1,22 +1,29 @@
 //! OffsetCommit: how far a group has read. It is answered once that is in the log of the site.
+//!
+//! The next ones are read meanwhile. A consumer that commits after each record would else wait for
+//! a sync each time, and its heartbeats behind them all.
 
+use bytes::Bytes;
 use edge_site::coordinator::GroupCall;
 use edge_site::state::{Committed, Offsets};
 use edge_site::{Topic, TopicPartition};
 use kafka_wire::protocol::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use kafka_wire::protocol::{ErrorCode, KafkaString, OffsetCommitRequest, OffsetCommitResponse};
+use kafka_wire::protocol::{
+    ApiKey, ErrorCode, KafkaString, Message, OffsetCommitRequest, OffsetCommitResponse,
+    response_frame,
+};
 
-use super::{Api, Client, api, code, who};
+use super::{Answer, Api, Client, Closed, code, who};
 use crate::kafka::rights::{Action, partition};
 
-pub(super) const API: Api = api!(
-    OffsetCommitRequest,
-    2..=9,
-    answer,
-    "offsets are kept until the site has run for seven days without the group"
-);
+pub(super) const API: Api = Api {
+    key: ApiKey::OffsetCommit,
+    versions: 2..=9,
+    differs: "offsets are kept until the site has run for seven days without the group",
+    serve: |client, version, id, body| Box::pin(async move { serve(client, version, id, body) }),
+};
 
 /// Kafka's `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4096;
@@ -63,7 +70,8 @@ impl Commit {
     }
 }
 
-async fn answer(client: &Client, _: i16, request: OffsetCommitRequest) -> OffsetCommitResponse {
+fn serve(client: &mut Client, version: i16, id: i32, mut body: Bytes) -> Result<Answer, Closed> {
+    let request = OffsetCommitRequest::decode(&mut body, version)?;
     let mut commit = Commit::default();
     for asked in &request.topics {
         let topic = client.topic(&asked.name, Action::Read);
@@ -82,7 +90,19 @@ async fn answer(client: &Client, _: i16, request: OffsetCommitRequest) -> Offset
     );
     let who = who(&request.member_id, instance.as_ref(), generation);
     let call = GroupCall::Commit(who, std::mem::take(&mut commit.offsets));
-    let mut codes = commit.codes(client.call_group(&request.group_id, call).await);
+    let committed = client.call_group(&request.group_id, call);
+    Ok(client.later(async move {
+        let response = response(request, commit.codes(committed.await));
+        Ok(response_frame::<OffsetCommitRequest>(
+            version, id, &response,
+        )?)
+    }))
+}
+
+fn response(
+    request: OffsetCommitRequest,
+    mut codes: impl Iterator<Item = i16>,
+) -> OffsetCommitResponse {
     let topics = request.topics.into_iter().map(|asked| {
         let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
             let partition = OffsetCommitResponsePartition::default().with_error_code(code);

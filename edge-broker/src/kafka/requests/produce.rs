@@ -73,23 +73,22 @@ async fn serve(
     let mut request = ProduceRequest::decode(&mut body, version)?;
     let count = request.topic_data.iter();
     let count: usize = count.map(|topic| 1 + topic.partition_data.len()).sum();
-    let mut held = std::mem::replace(&mut client.request, client.door.requests.nothing());
-    held.set(bytes + count * PART_BYTES);
+    client.request.set(bytes + count * PART_BYTES);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let until = Instant::now() + timeout.max(TIMEOUT_MIN);
     let parts = send_all(client, version, &mut request).await;
-    let (door, acks) = (client.door.clone(), request.acks);
-    Ok(Answer::Later(smol::spawn(async move {
-        let response = settle_all(&door.site, parts, until).await;
-        drop(held);
-        let frame = match acks {
-            NO_ACKS => no_answer(&response)?,
-            _ => response_frame::<ProduceRequest>(version, correlation_id, &response)?,
-        };
-        let mut held = door.answers.nothing();
-        held.set(frame.len());
-        Ok((frame, held))
-    })))
+    let (site, acks) = (client.site().clone(), request.acks);
+    Ok(client.later(async move {
+        let response = settle_all(&site, parts, until).await;
+        match acks {
+            NO_ACKS => no_answer(&response),
+            _ => Ok(response_frame::<ProduceRequest>(
+                version,
+                correlation_id,
+                &response,
+            )?),
+        }
+    }))
 }
 
 async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -> Parts {
