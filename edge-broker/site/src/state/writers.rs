@@ -10,9 +10,8 @@
 //! 119 of the example are still new, whenever they come.
 //!
 //! Bounded by number: once there are 30,000 writers, half of the producers or of the devices are
-//! forgotten: those that wrote longest ago in the log.
-//! No clock decides. A forgotten writer is taken for a new one: should it send its last
-//! records again just then, they are stored twice.
+//! forgotten: those that wrote longest ago in the log. No clock decides. A forgotten writer is
+//! taken for a new one: should it send its last records again just then, they are stored twice.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
