@@ -2,6 +2,7 @@
 
 use crate::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
 use crate::support::gateway::Gateway;
+use crate::support::load::value;
 use crate::support::mqtt::{Client, Hello};
 use crate::support::{eventually, proved};
 
@@ -85,6 +86,29 @@ fn of_two_states_of_one_thing_that_of_the_site_stays() {
     let mut reader = Client::connect(first.mqtt(), &Hello::v3("reader"));
     reader.subscribe(&[("lamp/1", 1)]);
     assert_eq!(reader.receive().1, b"on");
+}
+
+/// The older state came first, and then counted as the site's.
+#[test]
+fn of_the_states_that_a_gateway_brings_the_newest_stays() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    retain(&second, "lamp/gone", "on");
+    retain(&second, "lamp/gone", "");
+    // More than one read of the old log takes.
+    for round in 0..20 {
+        retain(&second, "lamp/1", &value(1, round, 100_000));
+    }
+    retain(&second, "lamp/1", "off");
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let said = eventually("the state", AGREED, || {
+        let said = first.ask(&["retained", "lamp/#", "--json"]);
+        said.contains("lamp/1").then_some(said)
+    });
+    assert!(!said.contains("lamp/gone"), "a deleted state is back");
+    let mut reader = Client::connect(first.mqtt(), &Hello::v3("reader"));
+    reader.subscribe(&[("lamp/1", 1)]);
+    assert!(reader.receive().1 == b"off", "an older state stays");
 }
 
 /// It took itself for a member, and refused every invitation.

@@ -210,6 +210,9 @@ impl Bringer {
             let to = self.topic(topic).await?;
             let mut keys = to.config.cleanup_policy.compacts().then(Keys::default);
             for from in partitions(topic) {
+                if let (Some(keys), Some(rest)) = (&mut keys, rest(&self.log, &begins, from)) {
+                    keys.look_ahead(self, from, rest).await?;
+                }
                 while let Some((offset, end)) = rest(&self.log, &begins, from) {
                     brought += self.step((from, offset, end), &to, &mut keys).await?;
                     shown.store(left(&self.log, &begins), Ordering::Relaxed);
@@ -287,7 +290,7 @@ impl Bringer {
         for batch in &batches {
             for (at, record) in Unpacked::new(batch, offset).records() {
                 match record {
-                    Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(&record)) => {
+                    Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(at, &record)) => {
                         if request.is_full(&record) {
                             brought += std::mem::replace(&mut request, begin()).send().await?;
                         }

@@ -1,11 +1,14 @@
-//! Keys that a compacted topic of the site has: for these the old log has nothing to say.
+//! Keys of a compacted topic: which records of the old log come to the site.
+//!
+//! For a key that the site has, the old log has nothing to say. Of any other key only the newest
+//! record comes: once an older one was there, the key would count as the site's.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use edge_site::{ReadError, RecordView, Site, Topic, Unpacked};
+use edge_site::{ReadError, RecordView, Site, Topic, TopicPartition, Unpacked};
 
-use super::{READ_BYTES, failure};
+use super::{Bringer, READ_BYTES, failure};
 use crate::failure::Failure;
 
 /// Hashes of the keys, eight bytes each.
@@ -14,13 +17,37 @@ pub struct Keys {
     known: HashSet<u64>,
     /// By partition, the first offset that was not read.
     next: Vec<i64>,
+    /// The offset of each key's newest record, in the old partition that is under way.
+    newest: HashMap<u64, i64>,
 }
 
 impl Keys {
-    /// Whether the site lacks this key. A deletion of one that it lacks means nothing.
-    pub fn wants(&self, record: &RecordView<'_>) -> bool {
-        let lacks = |key: &[u8]| !self.known.contains(&hash(key));
-        record.value.is_some() && record.key.is_some_and(lacks)
+    /// Whether this is the newest record of a key that the site lacks. A deletion of such a key
+    /// means nothing.
+    pub fn wants(&self, offset: i64, record: &RecordView<'_>) -> bool {
+        let comes = |key| !self.known.contains(&key) && self.newest.get(&key) == Some(&offset);
+        record.value.is_some() && record.key.map(hash).is_some_and(comes)
+    }
+
+    /// Reads what is left of a partition of the old log, before any of it is handed in.
+    pub(super) async fn look_ahead(
+        &mut self,
+        bringer: &Bringer,
+        from: TopicPartition,
+        (mut offset, end): (i64, i64),
+    ) -> Result<(), Failure> {
+        self.newest.clear();
+        while offset < end {
+            let (batches, next) = bringer.read(from, offset, end).await?;
+            for batch in &batches {
+                let unpacked = Unpacked::new(batch, offset);
+                let records = unpacked.records();
+                let keys = records.filter_map(|(at, record)| Some((hash(record.ok()?.key?), at)));
+                self.newest.extend(keys);
+            }
+            offset = next;
+        }
+        Ok(())
     }
 
     /// Reads what came to the topic since the last time.
