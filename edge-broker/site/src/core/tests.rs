@@ -16,6 +16,7 @@ use crate::error::{Refused, TopicError};
 use crate::ledger::LossCause;
 use crate::topics::{Topic, TopicConfig};
 
+mod calls;
 mod figures;
 mod holes;
 mod read_only;
