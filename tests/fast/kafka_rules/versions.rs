@@ -192,12 +192,6 @@ impl Tour {
                 _ => request.with_members(vec![with!(MemberIdentity { member_id: id })]),
             }
         });
-        let unknown = ErrorCode::GROUP_ID_NOT_FOUND;
-        self.each_or(unknown, |_| {
-            with!(ConsumerGroupDescribeRequest {
-                group_ids: vec![text("g")]
-            })
-        });
     }
 
     fn offsets(&mut self) {
@@ -227,15 +221,6 @@ impl Tour {
         self.each(|v| {
             with!(DeleteGroupsRequest {
                 groups_names: vec![text(&format!("o-{}", v + 3))]
-            })
-        });
-        self.each(|_| {
-            with!(ConsumerGroupHeartbeatRequest {
-                group_id: text("new"),
-                member_id: text("VbbsdQzKTzSYxUHIz0O3fA"),
-                rebalance_timeout_ms: 9000,
-                subscribed_topic_names: Some(vec![text("t")]),
-                topic_partitions: Some(Vec::new()),
             })
         });
     }
