@@ -175,10 +175,3 @@ pub fn run(command: &mut Command) -> io::Result<String> {
         output.status
     )))
 }
-
-/// A port nobody uses now.
-pub fn free_port() -> io::Result<u16> {
-    Ok(std::net::TcpListener::bind(("127.0.0.1", 0))?
-        .local_addr()?
-        .port())
-}

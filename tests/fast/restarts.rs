@@ -11,7 +11,7 @@ use edge_log::{SledDisk, Store, StoreConfig};
 use crate::support::gateway::{Gateway, Setup, command_on, program, serve_once};
 use crate::support::load::{self, Load, Plan};
 use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch};
+use crate::support::{eventually, proved, reserved_address, scratch};
 
 #[test]
 fn offsets_retained_messages_and_topics_outlive_a_kill() {
@@ -135,9 +135,7 @@ fn a_second_gateway_on_the_folder_is_refused() {
 #[test]
 fn a_script_that_sees_the_mqtt_port_can_ask_for_the_status() {
     let dir = scratch();
-    let free = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = free.local_addr().unwrap();
-    drop(free);
+    let address = reserved_address();
     let mut command = program();
     command.args(["serve", "--admin", "", "--mqtt", &address.to_string()]);
     command
@@ -159,6 +157,20 @@ fn a_script_that_sees_the_mqtt_port_can_ask_for_the_status() {
     assert!(said.contains(&address.to_string()), "{said}");
 }
 
+/// A gateway that was to take the port of a Mosquitto found another gateway there.
+#[test]
+fn a_reserved_port_goes_to_nobody_but_its_server() {
+    let reserved: Vec<_> = (0..100).map(|_| reserved_address()).collect();
+    for address in &reserved {
+        TcpStream::connect(address).unwrap_err();
+        drop(TcpListener::bind(address).unwrap());
+    }
+    for _ in 0..5000 {
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert!(!reserved.contains(&other.local_addr().unwrap()));
+    }
+}
+
 #[test]
 fn a_port_in_use_is_named() {
     let (dir, other) = (scratch(), scratch());
@@ -168,6 +180,7 @@ fn a_port_in_use_is_named() {
     assert_eq!(out.status.code(), Some(69), "{out:?}");
     let said = String::from_utf8_lossy(&out.stderr).into_owned();
     assert!(said.contains(&address) && said.contains("in use"), "{said}");
+    assert!(said.contains(&format!("kill {}", first.pid())), "{said}");
 }
 
 /// Gives the newest checkpoint's state another format, as a newer program would write it.

@@ -8,8 +8,7 @@ use crate::broker::{add_user, create_topic, says};
 use crate::clients::{JAVA_4, kcat};
 use crate::running::{Running, run};
 use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::kafka::free_port;
-use crate::support::{proved, scratch};
+use crate::support::{proved, reserved_address, scratch};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
@@ -39,7 +38,7 @@ impl Guarded {
         let (certificate, key) = (file("server.crt"), file("server.key"));
         let shown = format!("cert_file = {certificate:?}\nkey_file = {key:?}\n");
         let asked = format!("{shown}client_ca_file = {:?}\n", file("ca.crt"));
-        let [plain, tls, mutual] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        let [plain, tls, mutual] = [(); 3].map(|()| reserved_address().to_string());
         let doors = [(&plain, ""), (&tls, &shown), (&mutual, &asked)].map(|(address, more)| {
             format!("[[kafka.listener]]\naddress = {address:?}\nallow_anonymous = \"no\"\n{more}")
         });

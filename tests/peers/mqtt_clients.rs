@@ -2,14 +2,14 @@
 //! itself as a bridge.
 
 use std::io::Write;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::support::gateway::Gateway;
 use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch, tools};
+use crate::support::{eventually, proved, reserved_address, scratch, tools};
 
 const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
 
@@ -158,9 +158,7 @@ struct Bridge {
 
 impl Bridge {
     fn start(dir: &Path, gateway: &Gateway) -> Bridge {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = free.local_addr().unwrap();
-        drop(free);
+        let address = reserved_address();
         let (port, remote) = (address.port(), gateway.mqtt());
         let config = format!(
             "listener {port} 127.0.0.1\nallow_anonymous true\nconnection plant\n\

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use super::kafka::{Kafka, free_port};
+use super::kafka::Kafka;
 use super::tools;
 
 /// One broker beside the first; its port stays the same over restarts.
@@ -22,7 +22,7 @@ impl Follower {
     pub fn join(first: &Kafka, node: u16, dir: &Path) -> Follower {
         fs::create_dir_all(dir).unwrap();
         let dir = dir.canonicalize().unwrap();
-        let port = free_port();
+        let port = super::reserved_address().port();
         let first_properties = fs::read_to_string(first.dir().join("server.properties")).unwrap();
         let config = dir.join("server.properties");
         let text = properties(&first_properties, node, &dir, port);

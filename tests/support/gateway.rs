@@ -3,9 +3,11 @@
 //! Ports are always 0; the real ones are read from the door lines. Leaves what clients say to
 //! [`super::mqtt`]. Used by every system test.
 
+use std::fs::Permissions;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
@@ -224,7 +226,12 @@ fn config_file(text: &str) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     let file = super::scratch_root().join(format!("config-{:x}.toml", hasher.finish()));
-    std::fs::write(&file, text).expect("a configuration file");
+    // Another test's gateway may be reading it, and must not find it empty.
+    let next = tempfile::NamedTempFile::new_in(super::scratch_root()).expect("a file");
+    let next = next.into_temp_path();
+    std::fs::write(&next, text).expect("a configuration file");
+    std::fs::set_permissions(&next, Permissions::from_mode(0o644)).expect("its mode");
+    next.persist(&file).expect("its name");
     file
 }
 

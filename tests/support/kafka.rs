@@ -4,12 +4,11 @@
 //! by the group `peers`.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::tools;
+use super::{reserved_address, tools};
 
 /// One Kafka on one folder; ports stay the same over restarts.
 pub struct Kafka {
@@ -53,7 +52,7 @@ impl Kafka {
 
     /// The same with one more door, which asks for TLS and a login.
     pub fn start_guarded(dir: &Path, version: &str) -> (Kafka, GuardedDoor) {
-        let port = free_port();
+        let port = reserved_address().port();
         let kafka = Kafka::start_with(dir, version, Some(port));
         let door = GuardedDoor {
             address: format!("127.0.0.1:{port}"),
@@ -69,11 +68,10 @@ impl Kafka {
             "no {}: start this through tests/run",
             libs.display()
         );
-        let (port, controller) = (free_port(), free_port());
-        let (behind_relay, relay_port) = (free_port(), free_port());
+        let ports = [(); 4].map(|()| reserved_address().port());
+        let [port, behind_relay, relay_port, _] = ports;
         fs::create_dir_all(dir).unwrap();
         let dir = dir.canonicalize().unwrap();
-        let ports = [port, behind_relay, relay_port, controller];
         let guarded = guarded.map(|port| format!("GUARDED://127.0.0.1:{port},"));
         let mut properties = properties(&dir, ports, guarded.as_deref().unwrap_or_default());
         let mut users = Vec::new();
@@ -277,12 +275,6 @@ impl Read {
             payload: text(&json["payload"]).unwrap_or_default(),
         }
     }
-}
-
-/// A port that nobody uses now.
-pub fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("its address").port()
 }
 
 /// A key for `localhost` in `server.p12`, and its certificate in `server.pem`.

@@ -4,9 +4,9 @@
 //! publishes and knows what was acknowledged; [`crowd`] has clients with sessions, each with its
 //! [`notebook`]; [`shim`], [`recording`] and [`image`] make power cuts, [`clock`] a wrong time,
 //! [`modem`] a slow link, [`lan`] a network that can be cut, [`tunnel`] TLS and WebSockets;
-//! [`tools`] finds the programs that some
-//! groups need. Used by the test targets of this folder; every target uses a part, so unused parts
-//! are allowed here and only here.
+//! [`tools`] finds the programs that some groups need, and [`port`] keeps ports for them. Used by
+//! the test targets of this folder; every target uses a part, so unused parts are allowed here and
+//! only here.
 
 #![allow(dead_code)]
 
@@ -22,6 +22,7 @@ pub mod modem;
 pub mod mosquitto;
 pub mod mqtt;
 pub mod notebook;
+pub mod port;
 pub mod raw_kafka;
 pub mod recording;
 pub mod sensor;
@@ -29,6 +30,7 @@ pub mod shim;
 pub mod tools;
 pub mod tunnel;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -64,6 +66,11 @@ pub fn scratch_in_memory() -> tempfile::TempDir {
         .prefix("edge-broker-t")
         .tempdir_in(root)
         .expect("a scratch folder")
+}
+
+/// An address for a server that has to be told its port; nobody else gets it.
+pub fn reserved_address() -> SocketAddr {
+    ([127, 0, 0, 1], port::reserve().expect("a free port")).into()
 }
 
 /// Waits until `done` gives a value; fails with `what` after `time`.

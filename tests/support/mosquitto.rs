@@ -1,12 +1,12 @@
 //! A real Mosquitto in its own process. Used by the peer tests.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::eventually;
 use super::mqtt::Client;
+use super::{eventually, reserved_address};
 
 /// Killed when it is dropped.
 pub struct Mosquitto {
@@ -20,9 +20,7 @@ pub struct Mosquitto {
 impl Mosquitto {
     /// Starts it with `passwd` and `acl` of a folder, and these lines of configuration.
     pub fn start(dir: &Path, lines: &str) -> Mosquitto {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = free.local_addr().unwrap();
-        drop(free);
+        let address = reserved_address();
         let file = dir.join("mosquitto.conf");
         let (port, dir) = (address.port(), dir.display());
         let config = format!(

@@ -86,7 +86,7 @@ fn a_name_without_address_is_dns() {
 
 #[test]
 fn a_closed_port_is_tcp() {
-    let (stage, text) = Case::plain().stage("127.0.0.1", stand_in::closed_port());
+    let (stage, text) = Case::plain().stage("127.0.0.1", 1);
     assert_eq!(stage, Stage::Tcp);
     assert!(text.ends_with("connection refused"), "{text}");
 }

@@ -300,7 +300,8 @@ mod tests {
     #[test]
     fn a_crowd_that_calls_at_once_gets_through_and_the_address_is_free_afterwards() {
         let identity = Identity::open(tempfile::tempdir().unwrap().path()).unwrap();
-        let any = "127.0.0.1:0".parse().unwrap();
+        // No other test asks for a port of this address.
+        let any = "127.0.48.83:0".parse().unwrap();
         let port = Port::open(any, &identity, &[b"test"]).unwrap();
         let (listen, served) = (port.listen_addr().unwrap(), port.clone());
         let take = |guest: Guest| async move { drop(guest.connection.closed().await) };

@@ -42,7 +42,7 @@ pub fn start(options: &Options) -> io::Result<Kafka> {
 pub fn start_with(options: &Options, syncs: &Syncs) -> io::Result<Kafka> {
     let classpath = install(options)?;
     let folder = Folder::create(options, "kafka")?;
-    let port = process::free_port;
+    let port = crate::port::reserve;
     let (plain, relayed, relay_port, controller) = (port()?, port()?, port()?, port()?);
     let properties = folder.join("server.properties");
     let data = folder.join("data");

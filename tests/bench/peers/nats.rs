@@ -58,7 +58,7 @@ fn start_one(
 ) -> io::Result<Nats> {
     let program = install(options)?;
     let folder = Folder::create(options, name)?;
-    let (port, mqtt) = (process::free_port()?, process::free_port()?);
+    let (port, mqtt) = (crate::port::reserve()?, crate::port::reserve()?);
     let config = folder.join("nats.conf");
     let store = folder.join("store");
     let replicas = if more.is_empty() { 1 } else { REPLICAS };

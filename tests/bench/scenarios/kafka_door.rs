@@ -76,7 +76,7 @@ struct Figures {
 }
 
 fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Table> {
-    let address = SocketAddr::from(([127, 0, 0, 1], process::free_port()?));
+    let address = SocketAddr::from(([127, 0, 0, 1], crate::port::reserve()?));
     let setup = Setup {
         kafka: Some(address),
         syncs: syncs.clone(),

@@ -86,15 +86,6 @@ pub struct StandIn {
     oldest: bool,
 }
 
-/// A port where nobody listens.
-pub fn closed_port() -> u16 {
-    StdListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port()
-}
-
 impl StandIn {
     pub fn new() -> Self {
         Self::default()

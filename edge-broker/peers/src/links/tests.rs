@@ -99,9 +99,10 @@ fn event(peer: u64, lane: Lane, message: &'static str) -> Event {
     }
 }
 
+/// An address that nobody else asks for, not even while its gateway is away.
 fn free() -> SocketAddr {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap()
+    let [second, third, fourth] = [(); 3].map(|()| fastrand::u8(1..255));
+    ([127, second, third, fourth], 4883).into()
 }
 
 /// Gateways that start in this order, each knowing all others.

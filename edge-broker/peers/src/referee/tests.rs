@@ -20,7 +20,8 @@ impl Bench {
     fn new() -> Bench {
         let folder = tempfile::tempdir().unwrap();
         let identity = Identity::open(folder.path()).unwrap();
-        let any = "127.0.0.1:0".parse().unwrap();
+        // An address of its own: nobody takes its port while it restarts.
+        let any = ([127, fastrand::u8(1..), fastrand::u8(..), 1], 0).into();
         let referee = Referee::open(any, &identity, folder.path()).unwrap();
         Bench {
             folder,
