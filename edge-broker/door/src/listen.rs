@@ -71,9 +71,25 @@ fn bind_by<L>(
 ) -> Result<Vec<(SocketAddr, L)>, Failed> {
     let wrong = |what: String| (None, io::Error::new(io::ErrorKind::InvalidInput, what));
     let (host, port) = parse_address(address).map_err(wrong)?;
+    let is_taken = |(_, error): &Failed| error.kind() == io::ErrorKind::AddrInUse;
+    // The port that is free on the first address may be taken on the second.
+    for _ in 1..if port == 0 { FREE_PORT_TRIES } else { 1 } {
+        match bind_all(&host, port, &listen) {
+            Err(failed) if is_taken(&failed) => {}
+            result => return result,
+        }
+    }
+    bind_all(&host, port, &listen)
+}
+
+fn bind_all<L>(
+    host: &str,
+    port: u16,
+    listen: impl Fn(SocketAddr) -> io::Result<(SocketAddr, L)>,
+) -> Result<Vec<(SocketAddr, L)>, Failed> {
     let mut bound: Vec<(SocketAddr, L)> = Vec::new();
     let mut missing: Failed = (None, io::ErrorKind::NotFound.into());
-    for mut at in resolve(&host, port).map_err(|error| (None, error))? {
+    for mut at in resolve(host, port).map_err(|error| (None, error))? {
         match bound.first() {
             Some(_) if host.is_empty() => break, // `[::]` takes IPv4 as well
             Some((first, _)) => at.set_port(first.port()),
@@ -92,6 +108,9 @@ fn bind_by<L>(
         false => Ok(bound),
     }
 }
+
+/// How many ports are tried for port 0.
+const FREE_PORT_TRIES: usize = 10;
 
 /// Connections that may wait to be accepted; the system may allow less.
 const BACKLOG: i32 = 4096;
@@ -173,6 +192,23 @@ mod tests {
         assert_eq!(bound(":9883").unwrap(), [Ipv4Addr::UNSPECIFIED]);
         assert_eq!(bound("localhost:9883").unwrap(), [Ipv4Addr::LOCALHOST]);
         bound("[::1]:9883").unwrap_err();
+    }
+
+    #[test]
+    fn port_0_is_a_port_that_is_free_on_every_address() {
+        let next = std::cell::Cell::new(5000);
+        let listen = |mut at: SocketAddr| {
+            if at.port() == 0 {
+                at.set_port(next.replace(next.get() + 1));
+            }
+            match at.is_ipv6() && at.port() == 5000 {
+                true => Err(io::ErrorKind::AddrInUse.into()),
+                false => Ok((at, ())),
+            }
+        };
+        let bound = bind_by("localhost:0", listen).unwrap();
+        let ports: Vec<_> = bound.iter().map(|(at, ())| at.port()).collect();
+        assert_eq!(ports, [5001, 5001]);
     }
 
     #[test]
