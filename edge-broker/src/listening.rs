@@ -4,6 +4,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::process;
 
 use door::BindError;
 
@@ -26,7 +27,13 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
 
 /// `127.0.0.1:1883 is in use by mosquitto (pid 712)`.
 fn in_use(address: SocketAddr, flag: &str) -> Failure {
+    let other = address.port().saturating_add(1);
     let owner = machine::port_owner(address);
+    if owner.as_ref().is_some_and(|it| it.pid == process::id()) {
+        let text = format!("{address} is in use by another door of this gateway");
+        let fix = format!("give each door its own port: {flag} localhost:{other}");
+        return Failure::new(Exit::UNAVAILABLE, text).fix(fix);
+    }
     let by = owner
         .as_ref()
         .map(|owner| format!(" by {} (pid {})", owner.name, owner.pid));
@@ -40,7 +47,6 @@ fn in_use(address: SocketAddr, flag: &str) -> Failure {
         Some(owner) => failure.fix(format!("stop it: kill {}", owner.pid)),
         None => failure,
     };
-    let other = address.port().saturating_add(1);
     failure.fix(format!("or use another port: {flag} localhost:{other}"))
 }
 
@@ -50,19 +56,16 @@ mod tests {
 
     use super::*;
 
+    /// The hint was to kill the gateway that had just ended.
     #[test]
-    fn a_port_in_use_names_the_process() {
+    fn a_port_that_two_doors_ask_for_blames_no_other_process() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
         let error = door::bind("admin.http", &address.to_string()).unwrap_err();
         let failure = cannot_listen(&error, "--admin", 9883);
         assert_eq!(failure.code, Exit::UNAVAILABLE);
-        assert!(
-            failure
-                .message
-                .contains(&format!("(pid {})", std::process::id())),
-            "{failure}"
-        );
+        assert!(failure.message.contains("another door"), "{failure}");
+        assert!(!failure.to_string().contains("kill"), "{failure}");
         assert!(
             failure.fixes.iter().any(|fix| fix.contains("--admin")),
             "{failure}"
