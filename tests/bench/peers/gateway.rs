@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::Folder;
 use crate::Options;
-use crate::process::{self, Server, Syncs};
+use crate::process::{Server, Syncs};
 
 /// How to start one.
 #[derive(Debug, Clone)]

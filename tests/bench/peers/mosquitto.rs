@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::Folder;
 use crate::Options;
-use crate::process::{self, Server, Syncs};
+use crate::process::{Server, Syncs};
 
 /// A running Mosquitto.
 #[derive(Debug)]
