@@ -20,5 +20,7 @@ mod levels;
 mod pair;
 #[path = "site/returning.rs"]
 mod returning;
+#[path = "site/transactions.rs"]
+mod transactions;
 #[path = "site/updating.rs"]
 mod updating;

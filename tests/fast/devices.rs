@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use firmware_client::wire::down::{Denial, Refusal};
 use firmware_client::{Event, Level};
+use kafka_wire::{Compression, Header};
 
 use crate::support::gateway::{Gateway, Setup};
+use crate::support::raw_kafka::topics::{batch_of, record};
 use crate::support::sensor::{KEY_HEX, Sensor, serial_line};
-use crate::support::{eventually, scratch};
+use crate::support::{eventually, raw_kafka, scratch};
 
 /// A gateway with an open device door, and a device that may connect.
 fn start(dir: &std::path::Path) -> (Gateway, SocketAddr) {
@@ -126,6 +128,36 @@ fn commands_wait_for_a_device_that_sleeps() {
     assert_eq!(obey(&mut sensor, address, 40), texts(41)[1..]);
     gateway.ask(&["publish", SET, "41"]);
     assert_eq!(obey(&mut sensor, address, 1), ["41"]);
+}
+
+#[test]
+fn a_record_of_a_kafka_client_is_a_command_for_a_device() {
+    const SET: &str = "dev/press-7/set";
+    let dir = scratch();
+    let (gateway, address) = start(dir.path());
+    add(&gateway, "press-7");
+    let mut sensor = Sensor::new("press-7");
+    sensor.client.subscribe(SET).unwrap();
+    let own = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.publish(address, own, "behind its subscription");
+    sensor.drive_until(address, |sensor| sensor.client.is_empty());
+    let mut kafka = raw_kafka::Client::connect(gateway.kafka_address());
+    kafka.create("orders", 1, &[]);
+    let mut order = |topic: &'static str, text: &'static str| {
+        let mut order = record(text);
+        let (key, value) = ("mqtt.topic".into(), Some(topic.into()));
+        order.headers.push(Header { key, value });
+        let batch = batch_of(Compression::Lz4, &[order]);
+        kafka.produce("orders", &batch).unwrap();
+    };
+    order(SET, "at once");
+    assert_eq!(obey(&mut sensor, address, 1), ["at once"]);
+    sensor.cut();
+    order("dev/press-8/set", "another's");
+    order(SET, "while it slept");
+    gateway.kill9();
+    let (_gateway, address) = start(dir.path());
+    assert_eq!(obey(&mut sensor, address, 1), ["while it slept"]);
 }
 
 #[test]

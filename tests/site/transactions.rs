@@ -1,0 +1,88 @@
+//! Transactions of Kafka clients when a gateway joins: what was aborted stays hidden.
+
+use std::net::SocketAddr;
+
+use kafka_wire::protocol::ErrorCode;
+
+use crate::gateways::{AGREED, Network, PICTURES, SMALL, has_all_pictures, invite, join};
+use crate::support::gateway::Gateway;
+use crate::support::load::value;
+use crate::support::mqtt::{self, Hello};
+use crate::support::raw_kafka::Client;
+use crate::support::raw_kafka::groups::{Member, Transactor, offsets_of};
+use crate::support::raw_kafka::topics::{batch, fetching};
+use crate::support::{eventually, reserved_address};
+
+/// A gateway, and its Kafka door, which is at the same address after it joined.
+fn start(network: &Network, number: u8) -> (Gateway, SocketAddr) {
+    let door = reserved_address();
+    let setup = network.setup(number, SMALL);
+    (setup.args(&["--kafka", &door.to_string()]).start(), door)
+}
+
+/// Writes one record to `t` in each of three transactions; gives the one that stays open.
+fn abort_commit_and_leave_open(client: &mut Client) -> Transactor {
+    client.create("t", 1, &[]);
+    let producer = client.transactor("x");
+    let fates = [
+        ("aborted", Some(false)),
+        ("committed", Some(true)),
+        ("open", None),
+    ];
+    for (sequence, (text, commits)) in (0..).zip(fates) {
+        assert_eq!(client.add(&producer, "t"), ErrorCode::NONE);
+        let request = producer.producing("t", batch(&[text]), sequence);
+        client.produced(&request).unwrap();
+        if let Some(commits) = commits {
+            assert_eq!(client.end(&producer, commits), ErrorCode::NONE);
+        }
+    }
+    producer
+}
+
+/// The committed records of `t`, once this one is among them.
+fn values_up_to(gateway: &Gateway, last: &str) -> Vec<String> {
+    eventually(last, AGREED, || {
+        let values = gateway.log_now("t")?.into_iter().map(|one| one.value);
+        Some(Vec::from_iter(values)).filter(|all| all.iter().any(|one| one == last))
+    })
+}
+
+#[test]
+fn a_gateway_that_joins_brings_only_what_was_committed() {
+    let network = Network::new();
+    let ((first, _), (second, door)) = (start(&network, 1), start(&network, 2));
+    let mut client = Client::connect(door);
+    abort_commit_and_leave_open(&mut client);
+    client.produce("t", &batch(&["plain"])).unwrap();
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    assert_eq!(values_up_to(&first, "plain"), ["committed", "plain"]);
+}
+
+/// The frames that said so are behind raft's window: the state has to come with the copy.
+#[test]
+fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
+    let network = Network::new();
+    let ((first, old), (second, new)) = (start(&network, 1), start(&network, 2));
+    let mut client = Client::connect(old);
+    let producer = abort_commit_and_leave_open(&mut client);
+    let commit = Member::outside("readers").committing("t", 3, "");
+    assert_eq!(client.commit(&commit), ErrorCode::NONE);
+    let mut camera = mqtt::Client::connect(first.mqtt(), &Hello::v3("camera"));
+    for _ in 0..PICTURES {
+        camera.publish_acked("pictures", value(0, 0, 500_000).as_bytes());
+    }
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    has_all_pictures(&second);
+
+    let mut client = Client::connect(new);
+    let fetched = client.fetched(&fetching("t", 0).with_isolation_level(1));
+    let aborted = fetched.aborted_transactions.unwrap();
+    let aborted = aborted.iter().map(|it| (it.producer_id, it.first_offset));
+    assert_eq!(Vec::from_iter(aborted), [(producer.id, 0)]);
+    assert_eq!(fetched.last_stable_offset, 4);
+    let offset = client.committed(&offsets_of("readers", "t"));
+    assert_eq!(offset.committed_offset, 3);
+    assert_eq!(client.end(&producer, true), ErrorCode::NONE);
+    assert_eq!(values_up_to(&second, "open"), ["committed", "open"]);
+}
