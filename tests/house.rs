@@ -12,10 +12,10 @@ use std::process::Command;
 
 /// Which of our packages may depend on which. Think hard before changing this list.
 const ARROWS: [(&str, &[&str]); 10] = [
-    ("door", &[]),
     ("firmware-client", &[]),
     ("kafka-wire", &[]),
     ("settings", &[]),
+    ("door", &["settings"]),
     ("edge-log", &["kafka-wire"]),
     ("edge-site", &["edge-log", "kafka-wire", "settings"]),
     // Of the site it knows the line of a referee, and nothing else.

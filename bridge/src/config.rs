@@ -8,6 +8,7 @@ mod listener;
 use std::sync::Arc;
 
 use door::accounts::Accounts;
+use door::{Anonymous, ClientCertificate, ClientIdentity};
 use edge_site::{AckLevel, Priority, TopicWhenFull};
 
 /// Everything the door is told at its start.
@@ -150,51 +151,6 @@ settings::settings! {
              everywhere | no = not at all";
     }
 }
-
-/// Clients that may connect without an account.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Anonymous {
-    /// Programs on this machine.
-    Loopback,
-    /// Everybody who can reach the listener.
-    Yes,
-    /// Nobody.
-    No,
-}
-
-settings::names!(Anonymous {
-    Loopback = "loopback",
-    Yes = "yes",
-    No = "no",
-});
-
-/// Whether a client needs a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientCertificate {
-    /// Without one the handshake fails.
-    Required,
-    /// Without one a client is as any other.
-    Optional,
-}
-
-settings::names!(ClientCertificate {
-    Required = "required",
-    Optional = "optional",
-});
-
-/// The name in a certificate that a client is known by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientIdentity {
-    /// The common name of the subject.
-    CommonName,
-    /// The first of the subject alternative names.
-    AlternativeName,
-}
-
-settings::names!(ClientIdentity {
-    CommonName = "cn",
-    AlternativeName = "san",
-});
 
 /// Treatment of publishes and subscriptions that a client has no right to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

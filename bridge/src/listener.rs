@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Login};
-use door::{Place, Refused, Seat, Stream, linger, within};
+use door::{Anonymous, Place, Refused, Seat, Stream, linger, within};
 use smol::channel::Sender;
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncWrite};
@@ -32,7 +32,6 @@ pub(crate) use self::peer::Peer;
 use crate::clients::{NoPlace, Registered};
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
-use crate::config::Anonymous;
 use crate::connection::{Connection, read_some};
 use crate::conversation::{Conversation, Limits, admit};
 use crate::hub::Hub;
@@ -326,11 +325,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
             password: connect.password.as_deref(),
             client_id: &String::from_utf8_lossy(client_id),
             certificate: self.peer.identity.as_deref(),
-            anonymous: match self.anonymous {
-                Anonymous::Yes => true,
-                Anonymous::Loopback => self.peer.is_local,
-                Anonymous::No => false,
-            },
+            anonymous: self.anonymous.takes(self.peer.is_local),
             address: self.peer.network_address(),
         };
         log_in(&self.hub.config.accounts, login, connect.will.as_ref()).await

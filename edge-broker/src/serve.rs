@@ -14,8 +14,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bridge::{Anonymous, Bridge, BridgeConfig, ClientCertificate, ClientDoor};
+use bridge::{Bridge, BridgeConfig, ClientDoor};
 use door::Tls;
+use door::{Anonymous, ClientCertificate};
 use edge_log::SledDisk;
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenError, OpenReport, Site, SiteConfig, SiteStatus, StoreConfig, node_id};

@@ -1,11 +1,10 @@
 //! Keys of `[[mqtt.listener]]` that contradict each other.
 
-use super::{ClientCertificate, ClientIdentity, ListenerConfig, MqttConfig};
+use door::TlsKeys;
+
+use super::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
 
-const BOTH: &str = "goes together with cert_file: set both or neither";
-const NEEDS_TLS: &str = "needs TLS, which alone shows certificates: set cert_file and key_file";
-const NOBODY_ASKED: &str = "has no effect without client_ca_file: set that, too, or leave it out";
 const NO_NETWORK: &str = "is for TLS, and nobody listens in on a Unix socket: leave out cert_file \
                           and key_file, or socket";
 const NO_MODE: &str = "must be a mode as chmod takes it, such as 0660 or 0666";
@@ -17,22 +16,25 @@ impl ListenerConfig {
         mode.filter(|mode| *mode <= 0o777)
     }
 
+    /// Its keys about TLS.
+    pub(crate) fn tls(&self) -> TlsKeys<'_> {
+        TlsKeys {
+            cert_file: &self.cert_file,
+            key_file: &self.key_file,
+            client_ca_file: &self.client_ca_file,
+            client_certificate: self.client_certificate,
+            client_identity: self.client_identity,
+        }
+    }
+
     /// Keys that contradict others, each with the remedy.
     fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let [has_cert, has_key] = [!self.cert_file.is_empty(), !self.key_file.is_empty()];
-        let [asks, is_local] = [!self.client_ca_file.is_empty(), !self.socket.is_empty()];
-        let is_optional = self.client_certificate != ClientCertificate::Required;
-        let is_renamed = self.client_identity != ClientIdentity::CommonName;
-        let rules = [
-            (has_cert != has_key, "key_file", BOTH),
-            (asks && !has_cert, "client_ca_file", NEEDS_TLS),
-            (!asks && is_optional, "client_certificate", NOBODY_ASKED),
-            (!asks && is_renamed, "client_identity", NOBODY_ASKED),
-            (is_local && has_cert, "cert_file", NO_NETWORK),
-            (self.socket_mode().is_none(), "socket_mode", NO_MODE),
-        ];
-        let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-        broken.map(|(_, key, remedy)| (key, remedy))
+        let is_needless = !self.socket.is_empty() && !self.cert_file.is_empty();
+        let has_no_mode = self.socket_mode().is_none();
+        let of_tls = self.tls().contradictions().into_iter();
+        of_tls
+            .chain(is_needless.then_some(("cert_file", NO_NETWORK)))
+            .chain(has_no_mode.then_some(("socket_mode", NO_MODE)))
     }
 
     /// The value of one of those keys.

@@ -6,13 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use door::{
-    Guests, Layers, Refused, Seat, Stream, Tls, TlsFiles, alternative_name, bind_unix, common_name,
+    Anonymous, ClientCertificate, ClientIdentity, Guests, Layers, Refused, Seat, Stream, Tls,
+    bind_unix,
 };
 use smol::Async;
 
 use super::gate::Gate;
 use super::peer::Peer;
-use crate::config::{Anonymous, ClientCertificate, ClientIdentity, ListenerConfig, MqttConfig};
+use crate::config::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
 
 /// A socket that listens.
@@ -45,13 +46,6 @@ const NAMELESS: &str = "the certificate of the client has no name that could be 
 
 impl ClientDoor {
     fn new(at: usize, config: &ListenerConfig, gate: &Arc<Gate>) -> ClientDoor {
-        let files = (!config.cert_file.is_empty()).then(|| TlsFiles {
-            section: format!("mqtt.listener[{at}]"),
-            cert_file: config.cert_file.clone(),
-            key_file: config.key_file.clone(),
-            client_ca_file: config.client_ca_file.clone(),
-            client_required: config.client_certificate == ClientCertificate::Required,
-        });
         let asks = !config.client_ca_file.is_empty();
         ClientDoor {
             url: config.socket.clone(),
@@ -59,7 +53,7 @@ impl ClientDoor {
             anonymous: config.allow_anonymous,
             client_certificate: asks.then_some(config.client_certificate),
             layers: Layers {
-                tls: files.map(Tls::open),
+                tls: config.tls().open(format!("mqtt.listener[{at}]")),
                 websocket: config.websocket,
             },
             identity: config.client_identity,
@@ -109,10 +103,7 @@ impl ClientDoor {
         };
         peer.is_local &= !opened.is_for_others;
         if let Some(certificate) = opened.certificate {
-            peer.identity = match self.identity {
-                ClientIdentity::CommonName => common_name(&certificate),
-                ClientIdentity::AlternativeName => alternative_name(&certificate),
-            };
+            peer.identity = self.identity.name_in(&certificate);
             if peer.identity.is_none() {
                 return Some(Err(Refused::new(NAMELESS)));
             }

@@ -6,12 +6,13 @@
 //!                        └─▶ limits: arrivals, places, penalties, takeovers, what was said lately
 //!  login ─▶ accounts: who it is (passwords) ─▶ rights: what it may do
 //! ```
-//! Used by the MQTT door, the admin doors and the way to central. It knows no protocol, no
-//! configuration and no other package of ours.
+//! Used by every door and the way to central. It knows no protocol, and of our other packages only
+//! `settings`, for the names of values.
 
 mod access;
 pub mod accounts;
 mod address;
+mod admission;
 mod certificate;
 mod files;
 mod guests;
@@ -35,7 +36,8 @@ mod within;
 
 pub use access::{check_filter, fits, may, may_subscribe};
 pub use address::{parse_address, resolve};
-pub use certificate::{alternative_name, common_name, host_names, not_after};
+pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
+pub use certificate::{common_name, host_names, not_after};
 pub use files::{Stamp, certificates, private_key, read_secret};
 pub use guests::{Guests, Seat};
 pub use layers::{Layers, Opened, Refused};
@@ -45,7 +47,7 @@ pub use places::{Place, Places};
 pub use random::random;
 pub use signal::Signal;
 pub use stream::{Duplex, Stream, linger};
-pub use tls::{Tls, TlsFiles};
+pub use tls::Tls;
 pub use trie::{Trie, filter_matches, filters_overlap};
 pub use unix::bind_unix;
 pub use within::within;

@@ -39,8 +39,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bridge::{Anonymous, Bridge, BridgeStats};
+use bridge::{Bridge, BridgeStats};
 use cloud_sync::{CentralConfig, CloudSync, FileProblem};
+use door::Anonymous;
 use door::Stream;
 use edge_site::Site;
 use smol::Async;

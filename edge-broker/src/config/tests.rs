@@ -511,3 +511,15 @@ fn routes_that_disagree_are_told_at_the_later_one() {
     );
     assert!(text.starts_with("gateway.toml:6: routes"), "{text}");
 }
+
+#[test]
+fn a_kafka_listener_has_the_rules_of_an_mqtt_listener() {
+    for (line, what) in [
+        ("key_file = \"a.key\"", "key_file goes together"),
+        ("client_identity = \"san\"", "client_identity has no effect"),
+        ("advertised = \":9092\"", "advertised needs a host"),
+    ] {
+        let text = problem(&format!("[[kafka.listener]]\n{line}\n"));
+        assert!(text.contains(&format!("listener[0].{what}")), "{text}");
+    }
+}

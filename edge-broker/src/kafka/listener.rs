@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bridge::{Anonymous, ClientCertificate, ClientIdentity};
-use door::{Layers, Stream, Tls, TlsFiles, alternative_name, common_name, parse_address};
+use door::{Layers, Stream, Tls, parse_address};
 use smol::Async;
 use smol::future::{FutureExt, or};
 
@@ -41,7 +40,10 @@ pub(super) fn open(door: &Arc<Door>, central: &[String]) -> (Vec<Open>, Vec<Fail
                 continue;
             }
         };
-        let layers = layers(at, config);
+        let layers = Layers {
+            tls: config.tls().open(format!("kafka.listener[{at}]")),
+            websocket: false,
+        };
         for (address, socket) in sockets {
             let listener = Arc::new(Listener {
                 address,
@@ -78,20 +80,6 @@ fn is_same(listener: &str, server: &str) -> bool {
         is_local.then_some(port)
     };
     local_port(listener).is_some_and(|port| local_port(server) == Some(port))
-}
-
-fn layers(at: usize, config: &KafkaListener) -> Layers {
-    let files = (!config.cert_file.is_empty()).then(|| TlsFiles {
-        section: format!("kafka.listener[{at}]"),
-        cert_file: config.cert_file.clone(),
-        key_file: config.key_file.clone(),
-        client_ca_file: config.client_ca_file.clone(),
-        client_required: config.client_certificate == ClientCertificate::Required,
-    });
-    Layers {
-        tls: files.map(Tls::open),
-        websocket: false,
-    }
 }
 
 async fn accept(door: Arc<Door>, listener: Arc<Listener>, socket: Async<TcpListener>) {
@@ -160,10 +148,7 @@ async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Clos
     let opened = opened.map_err(|refused| Closed::For(refused.what, refused.detail))?;
     if let Some(certificate) = opened.certificate {
         let identity = listener.config.client_identity;
-        let name = match identity {
-            ClientIdentity::CommonName => common_name(&certificate),
-            ClientIdentity::AlternativeName => alternative_name(&certificate),
-        };
+        let name = identity.name_in(&certificate);
         let what = "its certificate has no user name, kafka.listener.client_identity";
         client.certificate = Some(name.ok_or_else(|| Closed::For(what, identity.to_string()))?);
     }
@@ -178,11 +163,8 @@ impl Listener {
 
     /// Whether a client at this address may come in without a name.
     pub(super) fn takes_anonymous(&self, peer: SocketAddr) -> bool {
-        match self.config.allow_anonymous {
-            Anonymous::Yes => true,
-            Anonymous::Loopback => peer.ip().to_canonical().is_loopback(),
-            Anonymous::No => false,
-        }
+        let is_local = peer.ip().to_canonical().is_loopback();
+        self.config.allow_anonymous.takes(is_local)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Settings of the Kafka door: `[kafka]` and `[[kafka.listener]]`.
 
-use bridge::{Anonymous, ClientCertificate, ClientIdentity};
-use door::parse_address;
+use door::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys, parse_address};
 
 const KIB: i64 = 1 << 10;
 const MIB: i64 = 1 << 20;
@@ -59,21 +58,23 @@ settings::settings! {
 }
 
 impl KafkaListener {
+    /// Its keys about TLS.
+    pub(super) fn tls(&self) -> TlsKeys<'_> {
+        TlsKeys {
+            cert_file: &self.cert_file,
+            key_file: &self.key_file,
+            client_ca_file: &self.client_ca_file,
+            client_certificate: self.client_certificate,
+            client_identity: self.client_identity,
+        }
+    }
+
     /// Keys that contradict others, each with the remedy.
     pub fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let [has_cert, has_key] = [!self.cert_file.is_empty(), !self.key_file.is_empty()];
         let advertised = parse_address(&self.advertised).ok();
         let is_vague = advertised.is_some_and(|(host, port)| host.is_empty() || port == 0);
-        let asks = !self.client_ca_file.is_empty();
-        let both = "goes together with cert_file: set both or neither";
-        let needs_tls = "needs TLS, which alone shows certificates: set cert_file and key_file";
         let whole = "needs a host and a port, as in gateway.example.com:9092";
-        let rules = [
-            (has_cert != has_key, "key_file", both),
-            (asks && !has_cert, "client_ca_file", needs_tls),
-            (is_vague, "advertised", whole),
-        ];
-        let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-        broken.map(|(_, key, remedy)| (key, remedy))
+        let of_tls = self.tls().contradictions().into_iter();
+        of_tls.chain(is_vague.then_some(("advertised", whole)))
     }
 }

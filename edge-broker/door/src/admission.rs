@@ -1,0 +1,123 @@
+//! Who may come in at a listener: the keys that `[[mqtt.listener]]` and `[[kafka.listener]]` share.
+//!
+//! Each door has the rows of its section. Their meaning is here, so that it is the same at both.
+
+use std::sync::Arc;
+
+use crate::certificate::{alternative_name, common_name};
+use crate::tls::{Tls, TlsFiles};
+
+const BOTH: &str = "goes together with cert_file: set both or neither";
+const NEEDS_TLS: &str = "needs TLS, which alone shows certificates: set cert_file and key_file";
+const NOBODY_ASKED: &str = "has no effect without client_ca_file: set that, too, or leave it out";
+
+/// Clients that may connect without an account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Anonymous {
+    /// Programs on this machine.
+    Loopback,
+    /// Everybody who can reach the listener.
+    Yes,
+    /// Nobody.
+    No,
+}
+
+settings::names!(Anonymous {
+    Loopback = "loopback",
+    Yes = "yes",
+    No = "no",
+});
+
+impl Anonymous {
+    /// Whether a client without a name may come in.
+    pub fn takes(self, is_local: bool) -> bool {
+        match self {
+            Anonymous::Loopback => is_local,
+            Anonymous::Yes => true,
+            Anonymous::No => false,
+        }
+    }
+}
+
+/// Whether a client needs a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientCertificate {
+    /// Without one the handshake fails.
+    Required,
+    /// Without one a client is as any other.
+    Optional,
+}
+
+settings::names!(ClientCertificate {
+    Required = "required",
+    Optional = "optional",
+});
+
+/// The name in a certificate that a client is known by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientIdentity {
+    /// The common name of the subject.
+    CommonName,
+    /// The first of the subject alternative names.
+    AlternativeName,
+}
+
+settings::names!(ClientIdentity {
+    CommonName = "cn",
+    AlternativeName = "san",
+});
+
+impl ClientIdentity {
+    /// That name in a certificate (DER); none if it has no such name.
+    pub fn name_in(self, certificate: &[u8]) -> Option<String> {
+        match self {
+            ClientIdentity::CommonName => common_name(certificate),
+            ClientIdentity::AlternativeName => alternative_name(certificate),
+        }
+    }
+}
+
+/// The keys of a listener that are about TLS. An empty path is a key that is not set.
+#[derive(Clone, Copy, Debug)]
+pub struct TlsKeys<'a> {
+    /// The certificate of the gateway.
+    pub cert_file: &'a str,
+    /// Its private key.
+    pub key_file: &'a str,
+    /// The authorities whose certificates let clients in.
+    pub client_ca_file: &'a str,
+    /// Whether clients need such a certificate.
+    pub client_certificate: ClientCertificate,
+    /// Where it has their name.
+    pub client_identity: ClientIdentity,
+}
+
+impl TlsKeys<'_> {
+    /// Keys that contradict others, each with the remedy.
+    pub fn contradictions(self) -> Vec<(&'static str, &'static str)> {
+        let [has_cert, has_key, asks] =
+            [self.cert_file, self.key_file, self.client_ca_file].map(|path| !path.is_empty());
+        let is_optional = self.client_certificate != ClientCertificate::Required;
+        let is_renamed = self.client_identity != ClientIdentity::CommonName;
+        let rules = [
+            (has_cert != has_key, "key_file", BOTH),
+            (asks && !has_cert, "client_ca_file", NEEDS_TLS),
+            (!asks && is_optional, "client_certificate", NOBODY_ASKED),
+            (!asks && is_renamed, "client_identity", NOBODY_ASKED),
+        ];
+        let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+        broken.map(|(_, key, remedy)| (key, remedy)).collect()
+    }
+
+    /// Reads the files, if there is a certificate. Errors name `section`: `mqtt.listener[1]`.
+    pub fn open(self, section: String) -> Option<Arc<Tls>> {
+        let files = TlsFiles {
+            section,
+            cert_file: self.cert_file.to_owned(),
+            key_file: self.key_file.to_owned(),
+            client_ca_file: self.client_ca_file.to_owned(),
+            client_required: self.client_certificate == ClientCertificate::Required,
+        };
+        (!self.cert_file.is_empty()).then(|| Tls::open(files))
+    }
+}
