@@ -27,6 +27,7 @@ mod disk;
 mod electing;
 mod figures;
 mod forming;
+mod gathering;
 mod handed;
 mod handing;
 mod hellos;
@@ -67,6 +68,7 @@ use self::copying::Copying;
 use self::disk::Disk;
 use self::electing::Elections;
 pub use self::figures::Counters;
+use self::gathering::Gathering;
 use self::handed::Handed;
 use self::hellos::Hellos;
 pub use self::hellos::{AWAY_MS, Heard, Hello, Room};
@@ -122,6 +124,7 @@ pub struct SiteCore<T> {
     /// Appends that ever came in.
     appends: u64,
     pending: Pending<T>,
+    gathering: Gathering,
     intake: Intake<T>,
     spooling: Spooling,
     hellos: Hellos,

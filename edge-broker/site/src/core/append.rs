@@ -28,8 +28,9 @@ impl<T> SiteCore<T> {
             ticket: Some(ticket),
             refused,
         };
-        if request.level == AckLevel::Memory {
-            self.answer_at_once(&mut sender);
+        match request.level {
+            AckLevel::Memory => self.answer_at_once(&mut sender),
+            _ => self.gathering.note_request(),
         }
         self.pending.push(Waiting {
             number: self.appends,
@@ -59,8 +60,7 @@ impl<T> SiteCore<T> {
             return None;
         }
         let room = !self.disk.no_room();
-        let (handed_bytes, handed_since_ms) = self.handed.waiting();
-        let bytes = self.pending.bytes + handed_bytes;
+        let bytes = self.pending.bytes + self.handed.waiting().0;
         if room && bytes >= self.config.site.commit_bytes_max {
             return Some(now.mono_ms);
         }
@@ -80,18 +80,27 @@ impl<T> SiteCore<T> {
         let relaxed = relaxed.map(|since| since + relaxed_ms);
         let notes = self.notes.since_ms;
         let notes = notes.map(|since| since + relaxed_ms.max(1000));
-        let interval_ms = site.commit_interval_ms_max;
-        let strict = self.pending.strict_since_ms.into_iter();
-        let strict = strict.chain(handed_since_ms).min().filter(|_| room);
-        let strict = strict.into_iter().chain(decided).min();
-        let strict = strict.map(|since| match self.leads {
-            true => self
-                .wear
-                .ready_at_ms(now.mono_ms, bytes)
-                .min(since + interval_ms),
-            false => since,
-        });
+        let strict = self.strict_at_ms(now, bytes);
         [relaxed, notes, strict].into_iter().flatten().min()
+    }
+
+    /// When requests go whose senders wait. The card's budget and senders that are expected back
+    /// hold them up to `commit_interval_ms_max`.
+    fn strict_at_ms(&mut self, now: Now, bytes: usize) -> Option<u64> {
+        let room = !self.disk.no_room();
+        let own = self.pending.strict_since_ms.filter(|_| room);
+        let handed = self.handed.waiting().1.filter(|_| room);
+        let others = handed.into_iter().chain(self.coordinating.since_ms).min();
+        let since = own.into_iter().chain(others).min()?;
+        let gathered = match others {
+            Some(_) => since,
+            None => self.gathering.ready_at_ms(since),
+        };
+        let ready = match self.leads {
+            true => self.wear.ready_at_ms(now.mono_ms, bytes).max(gathered),
+            false => gathered,
+        };
+        Some(ready.min(since + self.config.site.commit_interval_ms_max))
     }
 
     /// The leader has nothing to write before its spool is read.

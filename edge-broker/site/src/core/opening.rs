@@ -18,6 +18,7 @@ use super::coordinating::Coordinating;
 use super::copying::Copying;
 use super::disk::Disk;
 use super::electing::Elections;
+use super::gathering::Gathering;
 use super::handed::Handed;
 use super::hellos::Hellos;
 use super::intake::Intake;
@@ -90,6 +91,7 @@ impl<T> SiteCore<T> {
             frame_seen_ms: now.mono_ms,
             appends: 0,
             pending: Pending::default(),
+            gathering: Gathering::default(),
             controls: VecDeque::new(),
             creating: BTreeMap::new(),
             deleting: Vec::new(),

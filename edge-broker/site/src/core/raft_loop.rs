@@ -220,6 +220,8 @@ impl<T> SiteCore<T> {
         if let Some(last) = flying.job.entries.last() {
             self.durable_index = last.index;
             self.counters.commits += 1;
+            let took_ms = now.mono_ms.saturating_sub(self.persisting.flying_since_ms);
+            self.gathering.note_write(took_ms);
             self.disk.bytes_since_report += written.max(flying.bytes as u64);
             self.wear.spend(now.mono_ms, flying.bytes, written);
             self.want_report();

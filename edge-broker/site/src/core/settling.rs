@@ -77,6 +77,7 @@ impl<T> SiteCore<T> {
             let outcome = outcome(request, left, sender.refused, &mut offsets);
             match sender.ticket {
                 Some(ticket) => {
+                    self.gathering.note_answer(now.mono_ms);
                     let outcome = outcome.map(|appended| Appended { level, ..appended });
                     self.out.push_back(Output::Spent { ticket, outcome });
                 }

@@ -18,6 +18,7 @@ use crate::topics::{Topic, TopicConfig};
 
 mod calls;
 mod figures;
+mod gathering;
 mod holes;
 mod read_only;
 mod refusing;
