@@ -29,7 +29,7 @@ fn a_window_of_five_goes_into_each_slow_sync() {
 
 #[test]
 fn a_sender_that_stays_away_costs_half_a_sync_and_five_ms_at_most() {
-    for (write_ms, wait_ms) in [(5, 2), (8, 4), (500, 5)] {
+    for (write_ms, wait_ms) in [(5, 2), (8, 4), (40, 5)] {
         let mut driver = one_answered_and_four_wait(config(), write_ms);
         let due = driver.core.deadline_ms(driver.now);
         assert_eq!(due, Some(driver.now.mono_ms + wait_ms));
