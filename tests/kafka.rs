@@ -11,6 +11,8 @@ mod support;
 mod broker;
 #[path = "kafka/clients.rs"]
 mod clients;
+#[path = "kafka/consumer_protocol.rs"]
+mod consumer_protocol;
 #[path = "kafka/failover.rs"]
 mod failover;
 #[allow(dead_code)]

@@ -3,6 +3,8 @@
 //! A raw client asks the real program. The rules of frames and versions are here, the others in
 //! the files below.
 
+#[path = "kafka_rules/consumers.rs"]
+mod consumers;
 #[path = "kafka_rules/groups.rs"]
 mod groups;
 #[path = "kafka_rules/records.rs"]

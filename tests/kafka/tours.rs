@@ -78,6 +78,13 @@ fn confluent_kafka_for_python_makes_the_tour() {
 }
 
 #[test]
+fn confluent_kafka_for_python_makes_the_tour_with_the_consumer_protocol() {
+    let mut client = python("confluent_tour.py");
+    client.env("GROUP_PROTOCOL", "consumer");
+    whole_tour("confluent-kafka, group.protocol=consumer", client, "PLAIN");
+}
+
+#[test]
 fn kafka_python_makes_the_tour() {
     let client = python("kafka_python_tour.py");
     whole_tour("kafka-python", client, "SCRAM-SHA-256");

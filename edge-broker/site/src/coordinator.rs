@@ -10,11 +10,13 @@
 //! committed: `core/coordinating.rs`. So the next leader knows everything that a client was told.
 //!
 //! Heartbeats and unfinished rebalances are only here. After a change of the lead each member has
-//! its whole session timeout again, and an unfinished rebalance begins anew.
+//! its whole session timeout again, and an unfinished rebalance begins anew. That is the classic
+//! protocol of groups, in `group`; `consumers` has the newer one.
 //!
 //! Times are milliseconds that the site has run: no wall clock expires anything.
 
 mod call;
+mod consumers;
 mod group;
 mod groups;
 mod offsets;
@@ -27,8 +29,8 @@ use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 
 pub use self::call::{
-    Assigned, Call, Description, Fetched, GroupCall, GroupPhase, Join, Joined, Listed, Outcome,
-    Reply, Sync, TransactionCall, Who,
+    Assigned, Beat, Call, Description, Fetched, GroupCall, GroupPhase, Join, Joined, Listed,
+    Outcome, Reply, Share, Sync, TransactionCall, Who,
 };
 use self::group::Group;
 pub use self::transactions::TIMEOUT_MS_MAX;
@@ -42,6 +44,9 @@ const BYTES_MAX: usize = 8 << 20;
 
 /// Memory of a group or a transactional id beside its rows, about.
 const ENTRY_BYTES: usize = 1024;
+
+/// A group has no more members.
+const MEMBERS_MAX: usize = 1000;
 
 /// Ids of groups, members and transactions are not longer.
 pub const ID_BYTES_MAX: usize = 1024;
@@ -77,6 +82,7 @@ pub struct Coordinator {
     decided: Coordinated,
     /// Groups with members, and others that were called for in this term.
     live: BTreeMap<String, Group>,
+    deadlines: consumers::Deadlines,
     now_ms: u64,
     begun_ms: u64,
     look_at_ms: u64,
@@ -96,6 +102,7 @@ impl Coordinator {
         let live = live.map(|(id, group)| (id.clone(), Group::of(&group.generation, now_ms)));
         let mut coordinator = Coordinator {
             live: live.collect(),
+            deadlines: consumers::deadlines(&decided, now_ms),
             decided,
             now_ms,
             begun_ms: now_ms,
@@ -131,6 +138,7 @@ impl Coordinator {
         }
         self.look_at_ms = now_ms + LOOK_MS;
         self.expire_groups();
+        self.expire_consumers();
         self.expire_transactions();
         self.aborted = partitions.aborted_count();
         if !std::mem::replace(&mut self.is_counted, true) {
@@ -183,7 +191,7 @@ impl Coordinator {
     fn count_bytes(&self) -> usize {
         let stored = self.decided.groups.iter().map(|(id, group)| {
             let offsets = group.offsets.values().map(Committed::bytes);
-            ENTRY_BYTES + id.len() + offsets.sum::<usize>()
+            ENTRY_BYTES + id.len() + offsets.sum::<usize>() + group.consumers.bytes()
         });
         let live = self.live.iter().map(|(id, group)| {
             let members = group.generation().members.values().map(GroupMember::bytes);

@@ -48,7 +48,7 @@ impl Figures {
             let offsets = group.offsets.iter();
             let rows = offsets.filter_map(|(tp, committed)| row(*tp, committed.offset));
             figures.offsets.extend(rows);
-            let members = group.generation.members.len();
+            let members = group.generation.members.len() + group.consumers.members.len();
             figures.groups.push((id.clone(), members));
         }
         figures

@@ -14,6 +14,7 @@ mod connection;
 mod figures;
 mod listener;
 mod login;
+mod pattern;
 mod requests;
 mod rights;
 mod room;

@@ -7,6 +7,8 @@ mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;
 mod api_versions;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
 mod delete_groups;
@@ -40,12 +42,14 @@ mod sasl;
 mod sync_group;
 mod txn_offset_commit;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use edge_site::TopicId;
 use edge_site::coordinator::Who;
+use edge_site::state::Partitions;
 use kafka_wire::protocol::{ApiKey, ErrorCode, KafkaString, parse_request_header};
 
 pub(super) use self::fetch::Consumer;
@@ -88,7 +92,7 @@ macro_rules! api {
 use api;
 
 /// All of them, by their keys.
-static APIS: [Api; 40] = [
+static APIS: [Api; 42] = [
     produce::API,
     fetch::API,
     list_offsets::API,
@@ -129,6 +133,8 @@ static APIS: [Api; 40] = [
     describe_producers::API,
     describe_transactions::API,
     list_transactions::API,
+    consumer_group_heartbeat::API,
+    consumer_group_describe::API,
 ];
 
 /// Requests that a client may make before its login.
@@ -186,6 +192,16 @@ fn each_once<T, K: Ord>(parts: Vec<T>, name: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let is_new = |part: &T| seen.insert(name(part));
     parts.into_iter().filter(is_new).collect()
+}
+
+/// Each topic of some partitions, with their numbers.
+fn by_topic(partitions: &Partitions) -> impl Iterator<Item = (TopicId, Vec<i32>)> + use<> {
+    let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
+    for tp in partitions {
+        let numbers = topics.entry(tp.topic).or_default();
+        numbers.push(tp.partition.cast_signed());
+    }
+    topics.into_iter()
 }
 
 /// The member that a request speaks for.

@@ -14,6 +14,9 @@ settings::settings! {
             "a connection that has to log in must be done with TLS and SASL within this time";
         idle_s_max: u64 = 600, Int(1, 86_400),
             "a connection without a request for so long is closed";
+        member_timeout_s: u32 = 45, Int(6, 1800),
+            "a consumer with group.protocol=consumer loses its partitions after so long without a \
+             heartbeat; classic ones bring their own session.timeout.ms";
         #[serde(with = "settings::size")]
         request_bytes_max: usize = 8 << 20, Bytes(64 * KIB, 100 * MIB),
             "largest request; a topic has its own limit for each batch, max.message.bytes";

@@ -7,7 +7,7 @@ use kafka_wire::{Bytes, Compression};
 
 use super::MOMENT;
 use super::target::Target;
-use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of};
+use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
 use crate::support::raw_kafka::topics::*;
 use crate::support::raw_kafka::{Client, End, PATIENCE, frame_of, text};
 
@@ -176,6 +176,26 @@ fn a_flood_of_groups_and_members_is_bounded() {
     let pending = |number| joining(&name(number), &["a"], &Bytes::new());
     flood(&target, 10_000, |number| frame_of(5, &pending(number)));
     target.survived("floods of groups and members");
+}
+
+#[test]
+fn a_flood_of_members_that_the_gateway_assigns_is_bounded() {
+    let target = Target::start();
+    target.client().create("wide", 1000, &[]);
+    flood(&target, 2000, |number| {
+        let joins = subscribing("crowd", &number.to_string(), &["wide"]);
+        frame_of(
+            1,
+            &joins.with_subscribed_topic_regex(Some(text("(.?){400}x"))),
+        )
+    });
+    flood(&target, 10_000, |number| {
+        frame_of(
+            1,
+            &subscribing(&number.to_string(), "m", &["wide", &name(number)]),
+        )
+    });
+    target.survived("floods of members with 1,000 partitions and costly patterns");
 }
 
 #[test]

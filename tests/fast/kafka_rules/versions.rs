@@ -10,7 +10,7 @@ use kafka_wire::protocol::*;
 
 use super::Door;
 use crate::support::proved;
-use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of};
+use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
 use crate::support::raw_kafka::text;
 use crate::support::raw_kafka::topics::*;
 
@@ -192,6 +192,8 @@ impl Tour {
                 _ => request.with_members(vec![with!(MemberIdentity { member_id: id })]),
             }
         });
+        self.each(|_| subscribing("new", "m", &["t"]));
+        self.each(|_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![text("new")]));
     }
 
     fn offsets(&mut self) {

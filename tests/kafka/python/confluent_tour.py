@@ -1,5 +1,9 @@
-"""The tour of `tours.rs` with confluent-kafka. Arguments: address, mechanism, user, password."""
+"""The tour of `tours.rs` with confluent-kafka. Arguments: address, mechanism, user, password.
 
+With GROUP_PROTOCOL=consumer the gateway assigns the partitions, and the topic is named by a pattern.
+"""
+
+import os
 import sys
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -14,6 +18,10 @@ LOGIN = {
     "sasl.password": password,
 }
 TIME_MS = 1_700_000_000_000
+if os.environ.get("GROUP_PROTOCOL") == "consumer":
+    GROUP, TOPICS = {"group.protocol": "consumer"}, ["^to.r"]
+else:
+    GROUP, TOPICS = {"partition.assignment.strategy": "cooperative-sticky"}, ["tour"]
 
 
 def results(futures):
@@ -34,8 +42,7 @@ def produce(numbers):
 
 def consumer(group):
     return Consumer({**LOGIN, "group.id": group, "auto.offset.reset": "earliest",
-                     "enable.auto.commit": False,
-                     "partition.assignment.strategy": "cooperative-sticky"})
+                     "enable.auto.commit": False, **GROUP})
 
 
 def read(member, count):
@@ -53,7 +60,7 @@ for name, entry in results(admin.describe_configs([ConfigResource("topic", "tour
 
 produce(range(30))
 member = consumer("tourists")
-member.subscribe(["tour"])
+member.subscribe(TOPICS)
 for m in read(member, 30):
     print("read", m.partition(), m.offset(), m.key().decode(), m.value().decode(),
           dict(m.headers())["n"].decode(), m.timestamp()[1])
@@ -62,7 +69,7 @@ member.close()
 
 produce(range(30, 33))
 member = consumer("tourists")
-member.subscribe(["tour"])
+member.subscribe(TOPICS)
 for m in read(member, 3):
     print("resumed", m.value().decode())
 

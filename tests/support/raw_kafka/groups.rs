@@ -47,6 +47,16 @@ pub fn joining(group: &str, protocols: &[&str], metadata: &Bytes) -> JoinGroupRe
         .with_protocols(protocols.iter().map(protocol).collect())
 }
 
+/// The first heartbeat of a member whose partitions the coordinator assigns.
+pub fn subscribing(group: &str, member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(group))
+        .with_member_id(text(member))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(topics.iter().copied().map(text).collect()))
+        .with_topic_partitions(Some(Vec::new()))
+}
+
 pub fn offsets_of(group: &str, topic: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic::default()
         .with_name(text(topic))

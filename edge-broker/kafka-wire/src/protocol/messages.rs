@@ -282,6 +282,16 @@ apis! {
     ListTransactions 0..=2:
         list_transactions_request::ListTransactionsRequestData as ListTransactionsRequest,
         list_transactions_response::ListTransactionsResponseData as ListTransactionsResponse;
+    ConsumerGroupHeartbeat 0..=1:
+        consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestData
+            as ConsumerGroupHeartbeatRequest,
+        consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponseData
+            as ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe 0..=1:
+        consumer_group_describe_request::ConsumerGroupDescribeRequestData
+            as ConsumerGroupDescribeRequest,
+        consumer_group_describe_response::ConsumerGroupDescribeResponseData
+            as ConsumerGroupDescribeResponse;
 }
 
 pub use wire::add_partitions_to_txn_request::{

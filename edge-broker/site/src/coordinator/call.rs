@@ -2,12 +2,17 @@
 //!
 //! Plain data. They travel between gateways, so variants and fields are append-only.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::state::{Generation, GroupMember, Offsets, ProducerEpoch};
+use crate::state::{
+    Assignor, Consumers, Generation, GroupMember, Offsets, Partitions, ProducerEpoch, Subscription,
+    Topics,
+};
 
 /// The end of a call. `COORDINATOR_NOT_AVAILABLE` says that nobody knows whether it was done.
 pub type Outcome = Result<Reply, ErrorCode>;
@@ -46,6 +51,10 @@ pub enum GroupCall {
     Describe,
     /// DeleteGroups.
     Delete,
+    /// ConsumerGroupHeartbeat; replied by [`Reply::Share`].
+    Beat(Box<Beat>),
+    /// ConsumerGroupDescribe; replied by [`Reply::Consumers`].
+    DescribeConsumers,
 }
 
 /// A call about one transactional id.
@@ -77,7 +86,7 @@ pub struct Who {
     pub member: String,
     /// `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// The generation that it knows; -1 = none.
+    /// The generation that it knows, or its epoch; -1 = none.
     pub generation: i32,
 }
 
@@ -109,6 +118,42 @@ pub struct Sync {
     pub protocol: Option<String>,
     /// Of the leader: the assignment of each member.
     pub assignments: Vec<(String, Bytes)>,
+}
+
+/// The heartbeat of a member whose partitions the coordinator assigns. None = as before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Beat {
+    /// The member, with its epoch: 0 joins, -1 leaves, -2 leaves for a restart.
+    pub who: Who,
+    /// Name that the client gives itself.
+    pub client_id: String,
+    /// Address of the client, for people.
+    pub host: String,
+    /// It is out after this time without a heartbeat.
+    pub session_ms: u32,
+    /// It is out if it takes longer to give up a partition.
+    pub rebalance_ms: Option<u32>,
+    /// The assignor that it asks for.
+    pub assignor: Option<Assignor>,
+    /// The topics that it asks for by name.
+    pub names: Option<BTreeSet<String>>,
+    /// Those that it asks for by a regular expression.
+    pub pattern: Option<String>,
+    /// Its whole subscription as its gateway knows it, and the topics that this means there.
+    pub found: (Subscription, Topics),
+    /// The partitions that it has.
+    pub owned: Option<Partitions>,
+}
+
+/// The reply to a [`Beat`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// The member's epoch.
+    pub epoch: i32,
+    /// The partitions that it may read; none = as it was told.
+    pub assigned: Option<Partitions>,
+    /// False = more is to come soon.
+    pub is_settled: bool,
 }
 
 /// The reply to a [`Join`].
@@ -166,6 +211,8 @@ pub struct Listed {
     pub protocol_type: String,
     /// How far its rebalance is.
     pub phase: GroupPhase,
+    /// Its members join and sync, and one of them assigns.
+    pub is_classic: bool,
 }
 
 /// The phase of a group.
@@ -179,6 +226,8 @@ pub enum GroupPhase {
     Completing,
     /// Each member has its assignment.
     Stable,
+    /// Members give up and take partitions, each at its own pace.
+    Reconciling,
 }
 
 settings::names!(GroupPhase {
@@ -186,6 +235,7 @@ settings::names!(GroupPhase {
     Preparing = "PreparingRebalance",
     Completing = "CompletingRebalance",
     Stable = "Stable",
+    Reconciling = "Reconciling",
 });
 
 /// Makes [`Reply`], and the way from it to the content of each kind.
@@ -227,6 +277,10 @@ replies! {
     Groups(Vec<Listed>),
     /// The producer that has a transactional id now.
     Producer(ProducerEpoch),
+    /// The partitions of a member.
+    Share(Share),
+    /// One group whose partitions the coordinator assigns.
+    Consumers(Consumers),
 }
 
 impl Call {
@@ -240,9 +294,10 @@ impl Call {
 
     /// Whether it may need a disk that takes writes.
     pub fn writes(&self) -> bool {
+        use GroupCall::{Describe, DescribeConsumers, Fetch};
         let reads = matches!(
             self,
-            Call::ListGroups | Call::Group(_, GroupCall::Fetch | GroupCall::Describe)
+            Call::ListGroups | Call::Group(_, Fetch | Describe | DescribeConsumers)
         );
         !reads && !self.is_passing()
     }

@@ -3,11 +3,12 @@
 use kafka_wire::protocol::ErrorCode;
 
 use super::group::Group;
+use super::subscription::CONSUMER;
 use super::{
     Coordinator, Description, ENTRY_BYTES, GroupCall, GroupPhase, ID_BYTES_MAX, IDLE_MS_MAX, Join,
     Listed, Outcome, Reply, Sync, Who,
 };
-use crate::state::{Decision, Generation, GroupChange};
+use crate::state::{Consumers, Decision, Generation, GroupChange};
 
 /// A new leader forgets no group before this time: clients that commit the same offsets again and
 /// again leave no trace in the log, and have to find it first.
@@ -31,6 +32,11 @@ impl Coordinator {
             GroupCall::Forget(partitions) => Some(self.forget(id, partitions).map(Reply::Each)),
             GroupCall::Describe => Some(self.describe(id).map(Reply::Group)),
             GroupCall::Delete => Some(self.delete(id).map(Reply::Done)),
+            GroupCall::Beat(beat) => Some(self.beat(id, &beat).map(Reply::Share)),
+            GroupCall::DescribeConsumers => {
+                let group = self.as_consumers(id).cloned().map(Reply::Consumers);
+                Some(group.ok_or(ErrorCode::GROUP_ID_NOT_FOUND))
+            }
         };
         self.collect(id);
         outcome
@@ -76,6 +82,9 @@ impl Coordinator {
         if id.is_empty() {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
+        if self.has_consumers(id) {
+            return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+        }
         let members = self.look_at(id).ok().map(|(_, group)| &group.members);
         let known = members.and_then(|members| members.get(&join.member_id));
         let known_bytes = known.map(|member| member.bytes());
@@ -100,19 +109,25 @@ impl Coordinator {
 
     fn leave(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
         let now_ms = self.now_ms;
-        let leave = |who| self.joined(id).and_then(|group| group.leave(now_ms, who));
+        let leave = |who| match self.has_consumers(id) {
+            true => self.expel(id, who),
+            false => self.joined(id)?.leave(now_ms, who),
+        };
         let left = members.iter().map(leave);
         left.map(|left| left.err().unwrap_or_default()).collect()
     }
 
     fn describe(&self, id: &str) -> Result<Description, ErrorCode> {
+        if self.as_consumers(id).is_some() {
+            return Err(ErrorCode::GROUP_ID_NOT_FOUND);
+        }
         let (phase, generation) = self.look_at(id)?;
         let generation = generation.clone();
         Ok(Description { phase, generation })
     }
 
     fn delete(&mut self, id: &str) -> Result<(), ErrorCode> {
-        if self.look_at(id)?.0 != GroupPhase::Empty {
+        if self.look_at(id)?.0 != GroupPhase::Empty || self.has_consumers(id) {
             return Err(ErrorCode::NON_EMPTY_GROUP);
         }
         self.live.remove(id);
@@ -125,10 +140,13 @@ impl Coordinator {
         let stored = stored.filter(|id| !self.live.contains_key(*id));
         let listed = |id: &String| {
             let (phase, generation) = self.look_at(id).ok()?;
+            let consumers = self.as_consumers(id);
+            let protocol_type = consumers.map_or(&*generation.protocol_type, |_| CONSUMER);
             Some(Listed {
                 id: id.clone(),
-                protocol_type: generation.protocol_type.clone(),
-                phase,
+                protocol_type: protocol_type.to_owned(),
+                phase: consumers.map_or(phase, Consumers::phase),
+                is_classic: consumers.is_none(),
             })
         };
         self.live.keys().chain(stored).filter_map(listed).collect()
@@ -169,7 +187,8 @@ impl Coordinator {
     fn forget_idle_groups(&mut self) {
         let groups = self.decided.groups.iter();
         let idle = groups.filter(|(id, group)| {
-            self.now_ms >= group.at_ms + IDLE_MS_MAX && !self.live.contains_key(*id)
+            let is_used = self.live.contains_key(*id) || self.has_consumers(id);
+            self.now_ms >= group.at_ms + IDLE_MS_MAX && !is_used
         });
         let idle: Vec<String> = idle.map(|(id, _)| id.clone()).collect();
         for id in idle {

@@ -16,7 +16,9 @@ impl Coordinator {
         mut offsets: Offsets,
     ) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
-        if who.generation >= 0 || self.group(id)?.phase() != GroupPhase::Empty {
+        if self.has_consumers(id) {
+            self.consumers(id).check_commit(who, &offsets)?;
+        } else if who.generation >= 0 || self.group(id)?.phase() != GroupPhase::Empty {
             let group = self.joined(id)?;
             group.hear(now_ms, who)?;
             if group.phase() == GroupPhase::Completing {
@@ -70,7 +72,10 @@ impl Coordinator {
         let (mut codes, mut gone) = (Vec::new(), Vec::new());
         for (tp, name) in partitions {
             let mut subscribed = subscribed.iter().map(Option::as_ref);
-            if subscribed.any(|topics| topics.is_none_or(|all| all.contains(name.as_bytes()))) {
+            let mut consumers = self.consumers(id).members.values();
+            if subscribed.any(|topics| topics.is_none_or(|all| all.contains(name.as_bytes())))
+                || consumers.any(|member| member.topics.contains_key(&tp.topic))
+            {
                 codes.push(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
             } else {
                 codes.push(ErrorCode::NONE);

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use super::*;
 use crate::state::{Offsets, TransactionPhase};
 
+mod consumers;
+
 const SESSION_MS: u64 = 10_000;
 const REBALANCE_MS: u64 = 30_000;
 

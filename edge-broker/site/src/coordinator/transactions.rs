@@ -148,13 +148,24 @@ impl Coordinator {
             return Err(ErrorCode::INVALID_TXN_STATE);
         }
         if who.generation >= 0 || !who.member.is_empty() {
-            let now_ms = self.now_ms;
-            self.joined(&group)?.hear(now_ms, who)?;
+            self.check_stager(&group, who, &offsets)?;
         }
         self.take_room(offsets.values().map(Committed::bytes).sum(), false)?;
         let change = TransactionChange::Added(Vec::new(), Some((group, offsets)));
         self.decide(Decision::Transaction(id.to_owned(), change));
         Ok(())
+    }
+
+    /// Producers know no code for the epoch of a member: they hear that of a generation.
+    fn check_stager(&mut self, id: &str, who: &Who, offsets: &Offsets) -> Result<(), ErrorCode> {
+        let now_ms = self.now_ms;
+        if !self.has_consumers(id) {
+            return self.joined(id)?.hear(now_ms, who);
+        }
+        match self.consumers(id).check_commit(who, offsets) {
+            Err(ErrorCode::STALE_MEMBER_EPOCH) => Err(ErrorCode::ILLEGAL_GENERATION),
+            checked => checked,
+        }
     }
 
     fn end(&mut self, id: &str, producer: ProducerEpoch, commits: bool) -> Result<(), ErrorCode> {

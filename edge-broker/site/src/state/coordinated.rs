@@ -7,6 +7,7 @@
 //! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
 //! under way: see [`crate::coordinator`].
 
+mod consumers;
 mod group;
 mod transaction;
 
@@ -15,6 +16,10 @@ use std::collections::BTreeMap;
 use edge_log::TopicPartition;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::consumers::PLACE_BYTES;
+pub use self::consumers::{
+    Assignor, Consumer, Consumers, ConsumersChange, Partitions, Subscription, Topics,
+};
 pub use self::group::{Committed, Generation, GroupChange, GroupMember, GroupState, Offsets};
 pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};
 

@@ -37,6 +37,8 @@ pub struct World {
     output: TopicPartition,
     /// Producers write no more, and nobody fails any more.
     is_calm: bool,
+    /// The protocol of both groups. Otherwise the coordinator assigns their partitions.
+    is_classic: bool,
 }
 
 /// A client that runs.
@@ -185,6 +187,7 @@ impl World {
             site,
             book: Book::default(),
             is_calm: false,
+            is_classic: !seed.is_multiple_of(3),
         }
     }
 }

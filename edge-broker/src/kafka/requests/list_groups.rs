@@ -9,8 +9,13 @@ use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(ListGroupsRequest, 0..=5, answer, "");
 
-/// The type of groups whose members join and sync.
-const CLASSIC: &str = "classic";
+/// The type of a group, as `group.protocol` names it.
+fn kind(group: &Listed) -> &'static str {
+    match group.is_classic {
+        true => "classic",
+        false => "consumer",
+    }
+}
 
 async fn answer(client: &Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
     let all: Vec<Listed> = match client.site().call(Call::ListGroups).await {
@@ -25,14 +30,14 @@ async fn answer(client: &Client, _: i16, request: ListGroupsRequest) -> ListGrou
     };
     let shown = all.into_iter().filter(|group| {
         passes(&request.states_filter, group.phase.as_str())
-            && passes(&request.types_filter, CLASSIC)
+            && passes(&request.types_filter, kind(group))
             && client.may(Resource::Group(&group.id))
     });
     let groups = shown.map(|group| ListedGroup {
+        group_type: text(kind(&group)),
         group_id: group.id.into(),
         protocol_type: group.protocol_type.into(),
         group_state: text(group.phase.as_str()),
-        group_type: text(CLASSIC),
         ..Default::default()
     });
     ListGroupsResponse::default().with_groups(groups.collect())

@@ -187,6 +187,9 @@ agreement! {
     describe_producers: DescribeProducersRequest, DescribeProducersResponse;
     describe_transactions: DescribeTransactionsRequest, DescribeTransactionsResponse;
     list_transactions: ListTransactionsRequest, ListTransactionsResponse;
+    consumer_group_heartbeat:
+        ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    consumer_group_describe: ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
 }
 
 #[test]

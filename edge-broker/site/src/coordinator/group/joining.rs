@@ -7,14 +7,11 @@ use kafka_wire::protocol::ErrorCode;
 
 use super::Group;
 use crate::coordinator::subscription::{CONSUMER, topics};
-use crate::coordinator::{GroupPhase, Join, Joined, Reply};
+use crate::coordinator::{GroupPhase, Join, Joined, MEMBERS_MAX, Reply};
 use crate::state::GroupMember;
 
 /// Session timeouts that a member may ask for, as in Kafka.
 const SESSION_MS: RangeInclusive<u32> = 6_000..=1_800_000;
-
-/// Members of one group.
-const MEMBERS_MAX: usize = 1000;
 
 /// Protocols of one member. Clients have two or three.
 const PROTOCOLS_MAX: usize = 16;
@@ -103,7 +100,7 @@ impl Group {
         let stands = match self.phase {
             GroupPhase::Completing => is_same,
             GroupPhase::Stable => is_same && id != self.generation.leader,
-            GroupPhase::Empty | GroupPhase::Preparing => false,
+            _ => false,
         };
         if !stands {
             return self.enter(now_ms, call, id, join);

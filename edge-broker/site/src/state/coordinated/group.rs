@@ -6,7 +6,7 @@ use bytes::Bytes;
 use edge_log::TopicPartition;
 use serde::{Deserialize, Serialize};
 
-use super::Coordinated;
+use super::{Consumers, ConsumersChange, Coordinated};
 
 /// Memory of a row in a table beside its texts, about.
 const ROW_BYTES: usize = 96;
@@ -19,6 +19,8 @@ pub type Offsets = BTreeMap<TopicPartition, Committed>;
 pub struct GroupState {
     /// The last generation whose members all have their assignments.
     pub generation: Generation,
+    /// Its members instead, if the coordinator assigns their partitions.
+    pub consumers: Consumers,
     /// How far it has read.
     pub offsets: Offsets,
     /// Time of its last change, in milliseconds that the site has run.
@@ -81,6 +83,8 @@ pub enum GroupChange {
     Forgotten(Vec<TopicPartition>),
     /// The group is gone, with its offsets.
     Deleted,
+    /// Members whose partitions the coordinator assigns have changed.
+    Consumers(ConsumersChange),
 }
 
 impl GroupMember {
@@ -120,7 +124,13 @@ impl Coordinated {
         let group = self.groups.entry(id).or_default();
         group.at_ms = self.at_ms;
         match change {
-            GroupChange::Generation(generation) => group.generation = generation,
+            GroupChange::Generation(generation) => {
+                if !generation.members.is_empty() {
+                    group.consumers = Consumers::default();
+                }
+                group.generation = generation;
+            }
+            GroupChange::Consumers(change) => group.consumers.apply(change),
             GroupChange::Committed(offsets) => group.offsets.extend(offsets),
             GroupChange::Forgotten(partitions) => {
                 for tp in partitions {

@@ -1,11 +1,13 @@
 //! Members of groups: readers commit what they have seen, copiers do so within transactions.
+//!
+//! They speak the classic protocol, or in a third of the seeds the consumer protocol.
 
 use bytes::Bytes;
 use edge_site::TopicPartition;
 use edge_site::coordinator::{
-    Assigned, Call, Fetched, GroupCall, Join, Joined, Sync, TransactionCall, Who,
+    Assigned, Beat, Call, Fetched, GroupCall, Join, Joined, Share, Sync, TransactionCall, Who,
 };
-use edge_site::state::{Committed, GroupMember, Offsets};
+use edge_site::state::{Committed, GroupMember, Offsets, Partitions};
 use kafka_wire::protocol::ErrorCode;
 
 use super::client::Client;
@@ -23,6 +25,8 @@ struct Member {
     who: Who,
     /// Its partitions, each with the next offset to read.
     places: Vec<(TopicPartition, i64)>,
+    /// Those that a heartbeat gave it. It reads one once its offset is known.
+    assigned: Partitions,
 }
 
 impl Member {
@@ -41,6 +45,7 @@ impl Member {
             group,
             who,
             places,
+            assigned: Partitions::new(),
         }
     }
 
@@ -56,7 +61,9 @@ impl Member {
         loop {
             match self.enter().await {
                 Ok(()) => return true,
-                Err(ErrorCode::FENCED_INSTANCE_ID) => return false,
+                Err(ErrorCode::FENCED_INSTANCE_ID | ErrorCode::UNRELEASED_INSTANCE_ID) => {
+                    return false;
+                }
                 Err(ErrorCode::UNKNOWN_MEMBER_ID) => self.who.member.clear(),
                 Err(ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION) => {}
                 Err(ErrorCode::MEMBER_ID_REQUIRED) => {}
@@ -66,6 +73,14 @@ impl Member {
     }
 
     async fn enter(&mut self) -> Result<(), ErrorCode> {
+        if !self.client.world().is_classic {
+            if self.who.member.is_empty() {
+                self.who.member = self.client.rng.u64(..).to_string();
+            }
+            (self.who.generation, self.assigned) = (0, Partitions::new());
+            self.places.clear();
+            return self.reconcile().await;
+        }
         let join = self.join();
         let joined: Joined = self.call(GroupCall::Join(join)).await?;
         self.who.member.clone_from(&joined.member_id);
@@ -91,6 +106,53 @@ impl Member {
             .map(|at| (inputs[usize::from(*at)], 0))
             .collect();
         self.go_to_committed().await
+    }
+
+    /// A heartbeat of the consumer protocol: it drops partitions at once, and begins with new ones
+    /// when no transaction holds their offsets.
+    async fn reconcile(&mut self) -> Result<(), ErrorCode> {
+        let beat = Box::new(self.beat());
+        let share: Share = self.call(GroupCall::Beat(beat)).await?;
+        self.client.world().site.seen.rebalances += u64::from(share.epoch != self.who.generation);
+        self.who.generation = share.epoch;
+        if let Some(assigned) = share.assigned {
+            self.places.retain(|(tp, _)| assigned.contains(tp));
+            self.assigned = assigned;
+        }
+        if self.places.len() < self.assigned.len() {
+            let fetched: Fetched = self.call(GroupCall::Fetch).await?;
+            for tp in self
+                .assigned
+                .iter()
+                .filter(|tp| !fetched.unstable.contains(tp))
+            {
+                let next = fetched.offsets.get(tp).map_or(0, |known| known.offset);
+                if self.places.iter().all(|(known, _)| known != tp) {
+                    self.places.push((*tp, next));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn beat(&mut self) -> Beat {
+        let inputs = self.client.world().inputs.clone();
+        let says_all = self.who.generation == 0 || self.client.rng.bool();
+        Beat {
+            who: self.who.clone(),
+            client_id: String::new(),
+            host: String::new(),
+            session_ms: SESSION_MS,
+            rebalance_ms: says_all.then_some(REBALANCE_MS),
+            assignor: None,
+            names: None,
+            pattern: None,
+            found: (
+                Default::default(),
+                [(inputs[0].topic, inputs.len() as u32)].into(),
+            ),
+            owned: says_all.then(|| self.assigned.clone()),
+        }
     }
 
     fn join(&mut self) -> Join {
@@ -130,6 +192,9 @@ impl Member {
 
     async fn pause(&mut self) -> Result<(), ErrorCode> {
         self.client.sleep(500).await;
+        if !self.client.world().is_classic {
+            return self.reconcile().await;
+        }
         self.call(GroupCall::Heartbeat(self.who.clone())).await
     }
 

@@ -1,0 +1,190 @@
+//! The members of a group whose partitions the coordinator assigns: `group.protocol=consumer`.
+//!
+//! ```text
+//! group in epoch 8    target    holds              its epoch
+//!   member a          0 1       0 1, gives up 2    7
+//!   member b          2 3       3                  8            2 follows once a has let go
+//! ```
+//! `coordinator::consumers` decides all of it (KIP-848).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use edge_log::{TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+/// Memory of a partition or a topic in a table, about.
+pub(crate) const PLACE_BYTES: usize = 64;
+
+/// Memory of a member beside its texts and tables, about.
+const MEMBER_BYTES: usize = 4096;
+
+/// Partitions of any topics.
+pub type Partitions = BTreeSet<TopicPartition>;
+
+/// Topics, each with the number of its partitions.
+pub type Topics = BTreeMap<TopicId, u32>;
+
+/// All such members of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consumers {
+    /// Grows whenever the targets are computed anew; 0 = the group is a classic one.
+    pub epoch: i32,
+    /// By member id.
+    pub members: BTreeMap<String, Consumer>,
+    /// The partitions that each member is to have in this epoch.
+    pub targets: BTreeMap<String, Partitions>,
+}
+
+/// One member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consumer {
+    /// `group.instance.id` of a static member.
+    pub instance: Option<String>,
+    /// Name that the client gives itself.
+    pub client_id: String,
+    /// Address of the client, for people.
+    pub host: String,
+    /// It is out after this time without a heartbeat.
+    pub session_ms: u32,
+    /// It is out if it takes longer to give up a partition.
+    pub rebalance_ms: u32,
+    /// The assignor that it asks for.
+    pub assignor: Option<Assignor>,
+    /// The topics that it asks for.
+    pub subscription: Subscription,
+    /// Those of them that exist, as its gateway saw them last.
+    pub topics: Topics,
+    /// The epoch of the group that it has reached; [`Consumer::AWAY`] while it restarts.
+    pub epoch: i32,
+    /// The one before: the answer with the newer one may have been lost.
+    pub previous_epoch: i32,
+    /// Its partitions, each with the epoch in which it got it.
+    pub held: BTreeMap<TopicPartition, i32>,
+    /// Those of them that it was told to give up.
+    pub revoking: Partitions,
+}
+
+/// The topics that a member asks for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    /// By name.
+    pub names: BTreeSet<String>,
+    /// By a regular expression; "" = none.
+    pub pattern: String,
+}
+
+/// The rule by which partitions are shared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Assignor {
+    /// All members have about as many, and few partitions move.
+    Uniform,
+    /// Each topic is cut into runs, so partition 3 of all topics is with one member.
+    Range,
+}
+
+settings::names!(Assignor {
+    Uniform = "uniform",
+    Range = "range",
+});
+
+/// A step of the group: members that changed, and the targets that follow from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsumersChange {
+    /// The epoch of the group afterwards.
+    pub epoch: i32,
+    /// None = it is gone, with its target.
+    pub members: Vec<(String, Option<Consumer>)>,
+    /// Only those that differ.
+    pub targets: Vec<(String, Partitions)>,
+}
+
+impl Consumers {
+    pub(super) fn apply(&mut self, change: ConsumersChange) {
+        self.epoch = change.epoch;
+        self.targets.extend(change.targets);
+        for (id, member) in change.members {
+            match member {
+                Some(member) => drop(self.members.insert(id, member)),
+                None => drop((self.members.remove(&id), self.targets.remove(&id))),
+            }
+        }
+    }
+
+    /// The partitions that a member is to have.
+    pub fn target(&self, id: &str) -> &Partitions {
+        const NONE: &Partitions = &Partitions::new();
+        self.targets.get(id).unwrap_or(NONE)
+    }
+
+    /// The id of the static member with this instance.
+    pub fn member_of(&self, instance: &str) -> Option<&String> {
+        let mut members = self.members.iter();
+        let found = members.find(|(_, member)| member.instance.as_deref() == Some(instance));
+        found.map(|(id, _)| id)
+    }
+
+    /// The assignor that most members ask for.
+    pub fn assignor(&self) -> Assignor {
+        Assignor::chosen_by(self.members.values())
+    }
+
+    /// Whether a member has its target, and nothing else.
+    pub fn is_settled(&self, id: &str) -> bool {
+        self.members.get(id).is_some_and(|member| {
+            let has_it = member.epoch == self.epoch && member.held.keys().eq(self.target(id));
+            has_it || member.epoch == Consumer::AWAY
+        })
+    }
+
+    /// Memory that it takes once all have their targets, about.
+    pub fn bytes(&self) -> usize {
+        let members = self.members.iter().map(|(id, one)| one.bytes(id));
+        let targets = self.targets.values().map(|one| 2 * PLACE_BYTES * one.len());
+        members.chain(targets).sum()
+    }
+}
+
+impl Consumer {
+    /// The epoch of a static member that has said it will be back.
+    pub const AWAY: i32 = -2;
+
+    /// The partitions that it may read.
+    pub fn assigned(&self) -> Partitions {
+        let held = self.held.keys().copied();
+        held.filter(|tp| !self.revoking.contains(tp)).collect()
+    }
+
+    /// Memory that it takes beside its partitions, about.
+    pub(crate) fn bytes(&self, id: &str) -> usize {
+        let names = self.subscription.names.iter();
+        let names: usize = names.map(|name| PLACE_BYTES + name.len()).sum();
+        let instance = self.instance.as_ref().map_or(0, String::len);
+        let texts = 3 * id.len() + instance + self.subscription.pattern.len();
+        MEMBER_BYTES + texts + names + PLACE_BYTES * self.topics.len()
+    }
+}
+
+impl Subscription {
+    /// The same after a heartbeat, which names only the parts that changed.
+    pub fn with(self, names: Option<&BTreeSet<String>>, pattern: Option<&String>) -> Subscription {
+        Subscription {
+            names: names.cloned().unwrap_or(self.names),
+            pattern: pattern.cloned().unwrap_or(self.pattern),
+        }
+    }
+}
+
+impl Assignor {
+    /// The one that most of these ask for; `uniform` if they are as many.
+    pub(crate) fn chosen_by<'m>(members: impl Iterator<Item = &'m Consumer>) -> Assignor {
+        let vote = |member: &Consumer| match member.assignor {
+            Some(Assignor::Range) => 1,
+            Some(Assignor::Uniform) => -1,
+            None => 0,
+        };
+        match members.map(vote).sum::<i32>() {
+            1.. => Assignor::Range,
+            _ => Assignor::Uniform,
+        }
+    }
+}

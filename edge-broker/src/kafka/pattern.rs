@@ -1,0 +1,71 @@
+//! The topics that the regular expression of a consumer matches. The one place of regex-lite.
+//!
+//! The syntax is RE2's, as in Kafka, and the whole name has to match. Matching never backtracks,
+//! but a long pattern takes its time over thousands of topics. So one at a time is matched, on
+//! another thread than the one that serves clients.
+
+use std::sync::Arc;
+
+use edge_site::Topic;
+use kafka_wire::protocol::ErrorCode;
+use regex_lite::{Regex, RegexBuilder};
+use smol::lock::Semaphore;
+
+use super::trouble::Trouble;
+
+/// The most for a pattern, as text and when it is compiled.
+const TEXT_BYTES_MAX: usize = 4096;
+const COMPILED_BYTES_MAX: usize = 128 << 10;
+
+static TURN: Semaphore = Semaphore::new(1);
+
+/// Those of the topics whose names match. A pattern that cannot be used is refused with the reason.
+pub(super) async fn matching(
+    pattern: &str,
+    mut topics: Vec<Arc<Topic>>,
+) -> Result<Vec<Arc<Topic>>, Trouble> {
+    let (pattern, turn) = (pattern.to_owned(), TURN.acquire().await);
+    let matched = smol::unblock(move || {
+        let (regex, _turn) = (compile(&pattern), turn);
+        let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
+        topics.retain(|topic| regex.is_match(&topic.name));
+        Ok(topics)
+    });
+    let refused = |why: String| Trouble::new(ErrorCode::INVALID_REGULAR_EXPRESSION, why);
+    matched.await.map_err(refused)
+}
+
+fn compile(pattern: &str) -> Result<Regex, String> {
+    if pattern.len() > TEXT_BYTES_MAX {
+        return Err(format!("it has more than {TEXT_BYTES_MAX} bytes"));
+    }
+    let build = |text: &str| {
+        let built = RegexBuilder::new(text)
+            .size_limit(COMPILED_BYTES_MAX)
+            .build();
+        built.map_err(|error| error.to_string())
+    };
+    // By itself first: `a)|(b` would be a good one between the brackets.
+    build(pattern)?;
+    build(&format!("^(?:{pattern})$"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::compile;
+
+    #[test]
+    fn the_whole_name_matches_and_hostile_patterns_are_refused() {
+        let matches = |pattern, name| compile(pattern).is_ok_and(|regex| regex.is_match(name));
+        assert!(matches(r"plant\..*|mqtt", "plant.oven"));
+        assert!(!matches(r"plant\..*|mqtt", "mqtt2"));
+        assert!(
+            matches("(^a.*)|(^b.*)", "boiler"),
+            "as librdkafka joins them"
+        );
+        let (deep, long) = ("(".repeat(2000) + &")".repeat(2000), "a".repeat(5000));
+        for pattern in ["a)|(b", "[", "((a{99}){99}){99}", &deep, &long] {
+            assert!(compile(pattern).is_err(), "{pattern}");
+        }
+    }
+}
