@@ -1,4 +1,4 @@
-//! Who may come in at a listener: the keys that `[[mqtt.listener]]` and `[[kafka.listener]]` share.
+//! Admission at a listener: the keys that `[[mqtt.listener]]` and `[[kafka.listener]]` share.
 //!
 //! Each door has the rows of its section. Their meaning is here, so that it is the same at both.
 
@@ -88,7 +88,7 @@ pub struct TlsKeys<'a> {
     pub client_ca_file: &'a str,
     /// Whether clients need such a certificate.
     pub client_certificate: ClientCertificate,
-    /// Where it has their name.
+    /// The place of their name in it.
     pub client_identity: ClientIdentity,
 }
 
