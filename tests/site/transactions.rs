@@ -81,8 +81,14 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
     let aborted = aborted.iter().map(|it| (it.producer_id, it.first_offset));
     assert_eq!(Vec::from_iter(aborted), [(producer.id, 0)]);
     assert_eq!(fetched.last_stable_offset, 4);
-    let offset = client.committed(&offsets_of("readers", "t"));
-    assert_eq!(offset.committed_offset, 3);
-    assert_eq!(client.end(&producer, true), ErrorCode::NONE);
+    // A gateway that has just joined may not know who leads.
+    let offset = eventually("the offset", AGREED, || {
+        let mut answer = client.ask(7, &offsets_of("readers", "t"));
+        Some(answer.topics.pop()?.partitions[0].committed_offset)
+    });
+    assert_eq!(offset, 3);
+    eventually("the commit", AGREED, || {
+        (client.end(&producer, true) == ErrorCode::NONE).then_some(())
+    });
     assert_eq!(values_up_to(&second, "open"), ["committed", "open"]);
 }

@@ -83,6 +83,8 @@ pub struct Coordinator {
     /// Groups with members, and others that were called for in this term.
     live: BTreeMap<String, Group>,
     deadlines: consumers::Deadlines,
+    /// Memory of changes to such members that are in no frame yet.
+    unwritten_bytes: usize,
     now_ms: u64,
     begun_ms: u64,
     look_at_ms: u64,
@@ -103,6 +105,7 @@ impl Coordinator {
         let mut coordinator = Coordinator {
             live: live.collect(),
             deadlines: consumers::deadlines(&decided, now_ms),
+            unwritten_bytes: 0,
             decided,
             now_ms,
             begun_ms: now_ms,
@@ -144,6 +147,19 @@ impl Coordinator {
         if !std::mem::replace(&mut self.is_counted, true) {
             self.bytes = self.count_bytes();
         }
+    }
+
+    /// The disk takes nothing, so heartbeats that may write are refused. Their members stay.
+    /// Called before [`handle_tick`](Coordinator::handle_tick).
+    pub fn handle_standstill(&mut self, now_ms: u64) {
+        if now_ms >= self.look_at_ms {
+            self.deadlines = consumers::deadlines(&self.decided, now_ms);
+        }
+    }
+
+    /// All that was polled is in frames now.
+    pub fn handle_proposed(&mut self) {
+        self.unwritten_bytes = 0;
     }
 
     /// Topics were deleted: their offsets go.

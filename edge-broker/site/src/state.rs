@@ -40,11 +40,10 @@ pub(crate) use self::clients::News;
 pub use self::clients::{
     ClientChange, ClientSession, Clients, RetainedBy, SessionMove, Subscribed,
 };
-pub(crate) use self::coordinated::PLACE_BYTES;
 pub use self::coordinated::{
     Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
-    GroupChange, GroupMember, GroupState, Offsets, Partitions, ProducerEpoch, Subscription, Topics,
-    Transaction, TransactionChange, TransactionPhase,
+    GroupChange, GroupMember, GroupState, Offsets, PLACE_BYTES, Partitions, ProducerEpoch,
+    Subscription, Topics, Transaction, TransactionChange, TransactionPhase,
 };
 pub use self::error::ApplyError;
 pub use self::losses::INCARNATION_JUMP;

@@ -2,9 +2,10 @@
 //!
 //! The syntax is RE2's, as in Kafka, and the whole name has to match. Matching never backtracks,
 //! but a long pattern takes its time over thousands of topics. So one at a time is matched, on
-//! another thread than the one that serves clients.
+//! another thread than the one that serves clients, and none for longer than a second.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use edge_site::Topic;
 use kafka_wire::protocol::ErrorCode;
@@ -17,19 +18,34 @@ use super::trouble::Trouble;
 const TEXT_BYTES_MAX: usize = 4096;
 const COMPILED_BYTES_MAX: usize = 128 << 10;
 
+/// Matching takes memory for each pair of brackets in each state: 8 MB at most with this limit.
+const BRACKETS_MAX: usize = 64;
+
+/// The longest wait for the turn, and the longest turn.
+const PATIENCE: Duration = Duration::from_secs(1);
+
 static TURN: Semaphore = Semaphore::new(1);
 
-/// Those of the topics whose names match. A pattern that cannot be used is refused with the reason.
+/// Those of the topics whose names match; none if that takes too long now. A pattern that cannot be
+/// used is refused with the reason.
 pub(super) async fn matching(
     pattern: &str,
-    mut topics: Vec<Arc<Topic>>,
-) -> Result<Vec<Arc<Topic>>, Trouble> {
-    let (pattern, turn) = (pattern.to_owned(), TURN.acquire().await);
+    topics: Vec<Arc<Topic>>,
+) -> Result<Option<Vec<Arc<Topic>>>, Trouble> {
+    let Some(turn) = door::within(PATIENCE, TURN.acquire()).await else {
+        return Ok(None);
+    };
+    let pattern = pattern.to_owned();
     let matched = smol::unblock(move || {
         let (regex, _turn) = (compile(&pattern), turn);
         let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
-        topics.retain(|topic| regex.is_match(&topic.name));
-        Ok(topics)
+        let until = Instant::now() + PATIENCE;
+        let in_time = topics
+            .into_iter()
+            .map(|one| (Instant::now() < until).then_some(one));
+        let stays =
+            |one: &Option<Arc<Topic>>| one.as_ref().is_none_or(|it| regex.is_match(&it.name));
+        Ok(in_time.filter(stays).collect())
     });
     let refused = |why: String| Trouble::new(ErrorCode::INVALID_REGULAR_EXPRESSION, why);
     matched.await.map_err(refused)
@@ -46,7 +62,11 @@ fn compile(pattern: &str) -> Result<Regex, String> {
         built.map_err(|error| error.to_string())
     };
     // By itself first: `a)|(b` would be a good one between the brackets.
-    build(pattern)?;
+    if build(pattern)?.captures_len() > 1 + BRACKETS_MAX {
+        return Err(format!(
+            "it has more than {BRACKETS_MAX} groups: write (?:…) for (…)"
+        ));
+    }
     build(&format!("^(?:{pattern})$"))
 }
 
@@ -64,7 +84,14 @@ mod tests {
             "as librdkafka joins them"
         );
         let (deep, long) = ("(".repeat(2000) + &")".repeat(2000), "a".repeat(5000));
-        for pattern in ["a)|(b", "[", "((a{99}){99}){99}", &deep, &long] {
+        for pattern in [
+            "a)|(b",
+            "[",
+            "((a{99}){99}){99}",
+            &deep,
+            &long,
+            &"()".repeat(1000),
+        ] {
             assert!(compile(pattern).is_err(), "{pattern}");
         }
     }

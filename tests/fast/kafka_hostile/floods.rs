@@ -198,6 +198,26 @@ fn a_flood_of_members_that_the_gateway_assigns_is_bounded() {
     target.survived("floods of members with 1,000 partitions and costly patterns");
 }
 
+/// Each of these short requests stands for a subscription of half a megabyte.
+#[test]
+fn heartbeats_and_descriptions_of_a_large_member_are_bounded() {
+    let target = Target::start();
+    let names: Vec<String> = (0..16).map(|number| name(2 * number + 1)).collect();
+    let joins = subscribing(
+        "large",
+        "m",
+        &Vec::from_iter(names.iter().map(String::as_str)),
+    );
+    let joins = joins.with_subscribed_topic_regex(Some(text("(.?){400}x")));
+    let epoch = target.client().ask(1, &joins).member_epoch;
+    assert_eq!(epoch, 1);
+    let beats = subscribing("large", "m", &[]).with_member_epoch(epoch);
+    let beats = frame_of(1, &beats.with_subscribed_topic_names(None));
+    let describes = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text("large")]);
+    let _deaf = deaf(&target, 400, &[beats, frame_of(1, &describes)].concat());
+    target.survived("400 clients that speak for one member with 500 KB of topics");
+}
+
 #[test]
 fn a_flood_of_offsets_is_bounded() {
     let target = Target::start();

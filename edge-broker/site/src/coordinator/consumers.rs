@@ -11,24 +11,23 @@
 //! A group has members of one protocol at a time. An empty one changes over with its offsets.
 
 mod assigning;
+mod changing;
 mod member;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_wire::protocol::ErrorCode;
 
 use super::{Beat, Coordinator, ENTRY_BYTES, GroupPhase, MEMBERS_MAX, Share, Who};
-use crate::state::{
-    Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange, PLACE_BYTES,
-    Partitions,
-};
+use crate::state::{Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange};
 
 /// The epochs by which a heartbeat says that its member joins, and that it leaves for good.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
-/// So many members are taken out at one look: each costs the site a new assignment.
-const EXPIRED_MAX: usize = 32;
+/// With so much memory in changes that are in no frame yet, members have to ask again. A heartbeat
+/// of thirty bytes can move all partitions of its group.
+const UNWRITTEN_BYTES_MAX: usize = 2 << 20;
 
 /// A group that is not there yet.
 static NOBODY: Consumers = Consumers {
@@ -76,62 +75,6 @@ impl Consumers {
             false => GroupPhase::Reconciling,
         }
     }
-
-    /// The change in which a member takes the place of another, or its own; with new targets, if
-    /// they may differ now. Either may be none: one only comes, or only goes.
-    fn replacing(&self, old: Option<&str>, new: Option<(&str, Consumer)>) -> ConsumersChange {
-        let mut change = ConsumersChange {
-            epoch: self.epoch,
-            ..ConsumersChange::default()
-        };
-        let inherited = old.map_or(NOBODY.target(""), |id| self.target(id));
-        let (before, after) = (old.and_then(|id| self.members.get(id)), new.as_ref());
-        let is_alike = |(old, (_, new)): (&Consumer, &(&str, Consumer))| {
-            (&old.topics, old.assignor) == (&new.topics, new.assignor)
-        };
-        if !before.zip(after).is_some_and(is_alike) {
-            let after = after.map(|(id, member)| (*id, member, inherited));
-            (change.epoch, change.targets) = (self.epoch + 1, self.new_targets(old, after));
-        } else if let Some((id, _)) = after.filter(|(id, _)| Some(*id) != old) {
-            change.targets.push(((*id).to_owned(), inherited.clone()));
-        }
-        let gone = old.filter(|old| after.is_none_or(|(id, _)| id != old));
-        change.members.extend(gone.map(|id| (id.to_owned(), None)));
-        let new = new.map(|(id, member)| (id.to_owned(), Some(member)));
-        change.members.extend(new);
-        change
-    }
-
-    /// The targets that differ without one member and with another.
-    fn new_targets(
-        &self,
-        without: Option<&str>,
-        with: Option<assigning::Member<'_>>,
-    ) -> Vec<(String, Partitions)> {
-        let others = self.members.iter().map(|(id, one)| (id.as_str(), one));
-        let others = others.filter(|(id, _)| Some(*id) != without);
-        let others = others.map(|(id, member)| (id, member, self.target(id)));
-        let members: Vec<_> = others.chain(with).collect();
-        let targets = members.iter().zip(assigning::assign(&members));
-        let targets = targets.filter(|((id, ..), target)| target != self.target(id));
-        let targets = targets.map(|((id, ..), target)| ((*id).to_owned(), target));
-        targets.collect()
-    }
-
-    /// Memory that a change takes beyond what it replaces.
-    fn growth(&self, change: &ConsumersChange) -> usize {
-        let (mut more, mut less) = (0, 0);
-        for (id, member) in &change.members {
-            more += member.as_ref().map_or(0, |member| member.bytes(id));
-            less += self.members.get(id).map_or(0, |member| member.bytes(id));
-            less += usize::from(member.is_none()) * 2 * PLACE_BYTES * self.target(id).len();
-        }
-        for (id, target) in &change.targets {
-            more += 2 * PLACE_BYTES * target.len();
-            less += 2 * PLACE_BYTES * self.target(id).len();
-        }
-        more.saturating_sub(less)
-    }
 }
 
 impl Coordinator {
@@ -161,6 +104,13 @@ impl Coordinator {
         if self.has_classic_members(id) {
             return Err(ErrorCode::GROUP_ID_NOT_FOUND);
         }
+        if self.unwritten_bytes > UNWRITTEN_BYTES_MAX {
+            let key = (id.to_owned(), beat.who.member.clone());
+            if let Some(deadline) = self.deadlines.get_mut(&key) {
+                deadline.silent_ms = self.now_ms + u64::from(beat.session_ms);
+            }
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
         match beat.who.generation {
             LEAVES | Consumer::AWAY => return self.depart(id, &beat.who),
             JOINS => self.enter(id, beat)?,
@@ -169,7 +119,7 @@ impl Coordinator {
                 let before = group.sender(beat)?;
                 let member = before.clone().told(beat);
                 if member != *before {
-                    self.grow(id, group.replacing(Some(name), Some((name, member))), false)?;
+                    self.grow(id, group.replacing(Some(name), name, member), false)?;
                 }
             }
         }
@@ -195,7 +145,7 @@ impl Coordinator {
             instance,
             ..Consumer::default()
         };
-        let change = group.replacing(old, Some((name, member.told(beat))));
+        let change = group.replacing(old, name, member.told(beat));
         self.grow(id, change, old.is_none())
     }
 
@@ -215,7 +165,7 @@ impl Coordinator {
             deadline.revoking_ms = self.deadlines.get(&key).and_then(|it| it.revoking_ms);
         }
         if member != *before {
-            self.change(id, group.replacing(Some(name), Some((name, member))));
+            self.change(id, group.replacing(Some(name), name, member));
         }
         self.deadlines.insert(key, deadline);
         let is_settled = self.consumers(id).is_settled(name);
@@ -230,13 +180,13 @@ impl Coordinator {
     fn depart(&mut self, id: &str, who: &Who) -> Result<Share, ErrorCode> {
         let (group, name) = (self.consumers(id), who.member.as_str());
         let mut member = group.named(who)?.clone();
-        let is_back_soon = who.generation == Consumer::AWAY && member.instance.is_some();
-        (member.epoch, member.held, member.revoking) = (Consumer::AWAY, [].into(), [].into());
-        let deadline = Deadline::of(&member, self.now_ms);
-        let stays = is_back_soon.then_some((name, member));
-        self.change(id, group.replacing(Some(name), stays));
-        if is_back_soon {
+        if who.generation == Consumer::AWAY && member.instance.is_some() {
+            (member.epoch, member.held, member.revoking) = (Consumer::AWAY, [].into(), [].into());
+            let deadline = Deadline::of(&member, self.now_ms);
+            self.change(id, group.replacing(Some(name), name, member));
             self.deadlines.insert((id.into(), name.into()), deadline);
+        } else {
+            self.change(id, group.without([name.to_owned()].into()));
         }
         Ok(Share {
             epoch: who.generation,
@@ -245,15 +195,23 @@ impl Coordinator {
         })
     }
 
-    /// A tool takes a member out. It names a static one by its instance alone.
-    pub(super) fn expel(&mut self, id: &str, who: &Who) -> Result<(), ErrorCode> {
-        let mut who = who.clone();
-        if let Some(instance) = who.instance.as_deref().filter(|_| who.member.is_empty()) {
-            let holder = self.consumers(id).member_of(instance);
-            who.member = holder.cloned().unwrap_or_default();
+    /// A tool takes members out. It names a static one by its instance alone.
+    pub(super) fn expel(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
+        let (group, mut gone) = (self.consumers(id), BTreeSet::new());
+        let find = |who: &Who| {
+            let instance = who.instance.as_deref().filter(|_| who.member.is_empty());
+            let found = match instance.and_then(|one| group.member_of(one)) {
+                Some(name) => Ok(name),
+                None => group.named(who).map(|_| &who.member),
+            };
+            gone.extend(found.ok().cloned());
+            found.err().unwrap_or_default()
+        };
+        let codes = members.iter().map(find).collect();
+        if !gone.is_empty() {
+            self.change(id, group.without(gone));
         }
-        who.generation = LEAVES;
-        self.depart(id, &who).map(drop)
+        codes
     }
 
     /// Members go that are silent, or that do not give up their partitions.
@@ -262,9 +220,12 @@ impl Coordinator {
         let is_out = |_: &_, at: &mut Deadline| {
             now_ms >= at.silent_ms || at.revoking_ms.is_some_and(|at| now_ms >= at)
         };
-        let out = self.deadlines.extract_if(.., is_out).take(EXPIRED_MAX);
-        for ((id, name), _) in Vec::from_iter(out) {
-            self.change(&id, self.consumers(&id).replacing(Some(&name), None));
+        let mut out = BTreeMap::<String, BTreeSet<String>>::new();
+        for ((id, name), _) in self.deadlines.extract_if(.., is_out) {
+            out.entry(id).or_default().insert(name);
+        }
+        for (id, gone) in out {
+            self.change(&id, self.consumers(&id).without(gone));
         }
     }
 
@@ -280,6 +241,7 @@ impl Coordinator {
         for (name, _) in change.members.iter().filter(|(_, now)| now.is_none()) {
             self.deadlines.remove(&(id.to_owned(), name.clone()));
         }
+        self.unwritten_bytes += change.bytes();
         let change = GroupChange::Consumers(change);
         self.decide(Decision::Group(id.to_owned(), change));
     }

@@ -109,10 +109,10 @@ impl Coordinator {
 
     fn leave(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
         let now_ms = self.now_ms;
-        let leave = |who| match self.has_consumers(id) {
-            true => self.expel(id, who),
-            false => self.joined(id)?.leave(now_ms, who),
-        };
+        if self.has_consumers(id) {
+            return self.expel(id, members);
+        }
+        let leave = |who| self.joined(id).and_then(|group| group.leave(now_ms, who));
         let left = members.iter().map(leave);
         left.map(|left| left.err().unwrap_or_default()).collect()
     }

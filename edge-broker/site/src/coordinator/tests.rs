@@ -91,6 +91,7 @@ impl Desk {
 
     fn collect(&mut self) {
         let outputs = self.coordinator.poll_outputs();
+        self.coordinator.handle_proposed();
         self.written.extend(outputs.decided);
         for (number, outcome) in outputs.replies {
             assert!(self.replies.insert(number, outcome).is_none());

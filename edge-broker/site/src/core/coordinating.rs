@@ -101,7 +101,7 @@ impl<T> SiteCore<T> {
         if !self.leads || self.state.level < Level::SIXTH {
             return;
         }
-        let (state, moment) = (&self.state, self.moment(now));
+        let (state, moment, is_broken) = (&self.state, self.moment(now), self.is_broken());
         self.coordinating.coordinator.get_or_insert_with(|| {
             let ran_ms = state.ages.ran_ms(moment).max(state.coordinated.at_ms);
             let decided = state.coordinated.clone();
@@ -109,16 +109,23 @@ impl<T> SiteCore<T> {
             (coordinator, ran_ms, now.mono_ms)
         });
         if let Some((coordinator, now_ms)) = self.coordinating.at(now) {
+            if is_broken {
+                coordinator.handle_standstill(now_ms);
+            }
             coordinator.handle_tick(now_ms, &state.transactions);
         }
         self.collect_decided(now);
     }
 
+    /// The disk takes no writes.
+    fn is_broken(&self) -> bool {
+        self.disk.read_only || self.persisting.failures >= 2
+    }
+
     /// Hands a call to the coordinator, if it is here and can do it.
     pub(super) fn carry_out_call(&mut self, now: Now, caller: Caller<T>, call: Call) {
         self.coordinate(now);
-        let is_broken = self.disk.read_only || self.persisting.failures >= 2;
-        let refuses = self.stopping || is_broken && call.writes();
+        let refuses = self.stopping || self.is_broken() && call.writes();
         let coordinating = &mut self.coordinating;
         let is_full = coordinating.callers.len() >= CALLS_MAX;
         if coordinating.coordinator.is_none() || refuses || is_full {
@@ -192,6 +199,9 @@ impl<T> SiteCore<T> {
         }
         let coordinating = &mut self.coordinating;
         coordinating.since_ms = None;
+        if let Some((coordinator, _)) = coordinating.at(now) {
+            coordinator.handle_proposed();
+        }
         for (index, ..) in &mut coordinating.held {
             index.get_or_insert(coordinating.index);
         }

@@ -16,9 +16,8 @@ use std::collections::BTreeMap;
 use edge_log::TopicPartition;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::consumers::PLACE_BYTES;
 pub use self::consumers::{
-    Assignor, Consumer, Consumers, ConsumersChange, Partitions, Subscription, Topics,
+    Assignor, Consumer, Consumers, ConsumersChange, PLACE_BYTES, Partitions, Subscription, Topics,
 };
 pub use self::group::{Committed, Generation, GroupChange, GroupMember, GroupState, Offsets};
 pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};

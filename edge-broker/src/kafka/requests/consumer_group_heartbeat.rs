@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use edge_site::coordinator::{Beat, GroupCall, ID_BYTES_MAX, Share, Who};
-use edge_site::state::{Assignor, Partitions, State, Subscription, Topics};
+use edge_site::coordinator::{Beat, GroupCall, ID_BYTES_MAX, Share};
+use edge_site::state::{Assignor, Consumer, PLACE_BYTES, Partitions, State, Subscription, Topics};
 use edge_site::{Topic, TopicId, TopicPartition, check_topic_name};
 use kafka_wire::protocol::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_wire::protocol::{
@@ -18,6 +18,7 @@ use kafka_wire::protocol::{
 use super::{Api, Client, api, by_topic, text, who};
 use crate::kafka::pattern;
 use crate::kafka::rights::{Action, Resource};
+use crate::kafka::room::Need;
 use crate::kafka::trouble::Trouble;
 
 pub(super) const API: Api = api!(
@@ -31,7 +32,10 @@ pub(super) const API: Api = api!(
 const INTERVAL_MS: i32 = 3000;
 const HURRY_MS: i32 = 250;
 
-async fn answer(client: &Client, version: i16, mut request: Request) -> Response {
+/// A heartbeat that needs no more memory does not wait behind records.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+async fn answer(client: &mut Client, version: i16, mut request: Request) -> Response {
     if version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = TopicId::new_v4().to_string().into();
     }
@@ -43,15 +47,24 @@ async fn answer(client: &Client, version: i16, mut request: Request) -> Response
     }
 }
 
-async fn share(client: &Client, request: &Request) -> Result<Share, Trouble> {
+async fn share(client: &mut Client, request: &Request) -> Result<Share, Trouble> {
     client.check(Resource::Group(request.group_id.as_str()))?;
     check(request)?;
+    take_room(client, request).await;
     let mut beat = beat(client, request)?;
     if request.member_epoch >= 0 {
-        let known = subscription_of(client, &request.group_id, &beat.who).await;
+        let known = known(client, request, |member| member.subscription.clone()).await;
+        let is_known = beat
+            .pattern
+            .as_ref()
+            .is_none_or(|new| *new == known.pattern);
         let subscription = known.with(beat.names.as_ref(), beat.pattern.as_ref());
-        let topics = topics(client, &subscription).await?;
-        beat.found = (subscription, topics);
+        match topics(client, &subscription).await? {
+            Some(topics) => beat.found = (subscription, topics),
+            // The member keeps its topics, and its place in the group.
+            None if is_known => {}
+            None => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
+        }
     }
     let call = GroupCall::Beat(Box::new(beat));
     let share = client.call_group(&request.group_id, call).await;
@@ -114,28 +127,49 @@ fn owned(request: &Request) -> Option<Partitions> {
     Some(all.collect())
 }
 
-/// The subscription so far, as this gateway's log has it. A member that joins has none.
-async fn subscription_of(client: &Client, group: &KafkaString, who: &Who) -> Subscription {
-    let (group, who) = (group.to_string(), who.clone());
+/// A heartbeat of a few bytes stands for its member's whole subscription, and may get all topics.
+async fn take_room(client: &mut Client, request: &Request) {
+    let known = known(client, request, |member| member.bytes("")).await;
+    let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+    let places = 2 * named + client.site().topics().len();
+    let bytes = known + places * PLACE_BYTES;
+    let need = match bytes <= SMALL_BYTES_MAX {
+        true => Need::Small,
+        false => Need::Usual,
+    };
+    client.answer = client.door.answers.take(need, bytes).await;
+}
+
+/// Something about the member, as this gateway's log has it. One that joins is not known.
+async fn known<T: Default + Send + 'static>(
+    client: &Client,
+    request: &Request,
+    look: fn(&Consumer) -> T,
+) -> T {
+    let (group, id) = (request.group_id.to_string(), request.member_id.to_string());
+    let has_joined = request.member_epoch != 0;
     let look = move |state: &State| {
         let members = &state.coordinated.groups.get(&group)?.consumers.members;
-        let member = members.get(&who.member).filter(|_| who.generation != 0)?;
-        Some(member.subscription.clone())
+        members.get(&id).filter(|_| has_joined).map(look)
     };
     let known = client.site().ask(look).await;
     known.ok().flatten().unwrap_or_default()
 }
 
-/// The topics that a subscription means. A pattern finds only those that the client may know of.
-async fn topics(client: &Client, subscription: &Subscription) -> Result<Topics, Trouble> {
+/// The topics that a subscription means; none if its pattern cannot be matched now. A pattern finds
+/// only topics that the client may know of.
+async fn topics(client: &Client, subscription: &Subscription) -> Result<Option<Topics>, Trouble> {
     let mut found = named(client, &subscription.names)?;
     if !subscription.pattern.is_empty() {
         let mut all = client.topics();
         all.retain(|topic| !topic.is_internal());
-        found.extend(pattern::matching(&subscription.pattern, all).await?);
+        match pattern::matching(&subscription.pattern, all).await? {
+            Some(matched) => found.extend(matched),
+            None => return Ok(None),
+        }
     }
     let found = found.iter().map(|topic| (topic.id, topic.partitions));
-    Ok(found.collect())
+    Ok(Some(found.collect()))
 }
 
 fn named(client: &Client, names: &BTreeSet<String>) -> Result<Vec<Arc<Topic>>, ErrorCode> {

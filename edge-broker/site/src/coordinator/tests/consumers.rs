@@ -188,6 +188,45 @@ fn a_group_that_only_sends_heartbeats_is_not_forgotten() {
 }
 
 #[test]
+fn members_stay_while_the_disk_takes_nothing() {
+    let mut desk = Desk::in_a_rebalance();
+    desk.coordinator.handle_standstill(2 * REBALANCE_MS);
+    desk.pass(2 * REBALANCE_MS);
+    assert_eq!(desk.told(of_four("a", 1, &[0, 1])), Ok((2, vec![0, 1])));
+}
+
+#[test]
+fn partitions_that_a_member_does_not_let_go_take_room() {
+    let (mut desk, none) = (Desk::new(), Partitions::new());
+    desk.share(beat("a", 0, &[(1, 1000)], &none)).unwrap();
+    let before = desk.consumers().bytes();
+    let mut keeps = beat("a", 1, &[], &none);
+    keeps.owned = None;
+    desk.share(keeps).unwrap();
+    assert!(desk.consumers().bytes() > before * 9 / 10);
+}
+
+#[test]
+fn a_crowd_comes_no_faster_than_it_is_written_and_goes_in_one_change() {
+    let mut desk = Desk::new();
+    for number in 0..100 {
+        let mut joins = beat(&number.to_string(), 0, &[(1, 1000)], &Partitions::new());
+        joins.assignor = Some(Assignor::Range);
+        let call = Call::Group("g".into(), GroupCall::Beat(Box::new(joins)));
+        desk.coordinator.handle_call(0, 1000 + number, call);
+    }
+    desk.collect();
+    let refused = Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    assert_eq!(desk.replies[&1099], refused);
+    let members = desk.consumers().members.into_keys();
+    let members: Vec<Who> = members.map(|id| who(&id, -1)).collect();
+    desk.written.clear();
+    let left = vec![ErrorCode::NONE; members.len()];
+    assert_eq!(desk.group(GroupCall::Leave(members)), Ok(left));
+    assert_eq!(desk.written.len(), 1);
+}
+
+#[test]
 fn range_keeps_partitions_of_one_number_together() {
     let mut desk = Desk::new();
     for member in ["b", "a"] {

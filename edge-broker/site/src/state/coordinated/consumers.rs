@@ -13,7 +13,7 @@ use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 /// Memory of a partition or a topic in a table, about.
-pub(crate) const PLACE_BYTES: usize = 64;
+pub const PLACE_BYTES: usize = 64;
 
 /// Memory of a member beside its texts and tables, about.
 const MEMBER_BYTES: usize = 4096;
@@ -138,9 +138,11 @@ impl Consumers {
 
     /// Memory that it takes once all have their targets, about.
     pub fn bytes(&self) -> usize {
-        let members = self.members.iter().map(|(id, one)| one.bytes(id));
-        let targets = self.targets.values().map(|one| 2 * PLACE_BYTES * one.len());
-        members.chain(targets).sum()
+        let bytes = |(id, member): (&String, &Consumer)| {
+            let (target, held) = (self.target(id).len(), member.held.len());
+            member.bytes(id) + PLACE_BYTES * (target + target.saturating_sub(held))
+        };
+        self.members.iter().map(bytes).sum()
     }
 }
 
@@ -154,13 +156,14 @@ impl Consumer {
         held.filter(|tp| !self.revoking.contains(tp)).collect()
     }
 
-    /// Memory that it takes beside its partitions, about.
-    pub(crate) fn bytes(&self, id: &str) -> usize {
+    /// Memory that it takes without its target, about.
+    pub fn bytes(&self, id: &str) -> usize {
         let names = self.subscription.names.iter();
         let names: usize = names.map(|name| PLACE_BYTES + name.len()).sum();
         let instance = self.instance.as_ref().map_or(0, String::len);
         let texts = 3 * id.len() + instance + self.subscription.pattern.len();
-        MEMBER_BYTES + texts + names + PLACE_BYTES * self.topics.len()
+        let places = self.topics.len() + self.held.len() + self.revoking.len();
+        MEMBER_BYTES + texts + names + PLACE_BYTES * places
     }
 }
 
