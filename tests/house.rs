@@ -338,12 +338,12 @@ fn pages_name_files_that_are_there() {
     let mut missing = Vec::new();
     let pages = [
         "README.md",
-        "ARCHITECTURE.md",
-        "bridge/CONFORMANCE.md",
-        "edge-broker/src/kafka/README.md",
-        "configs/two-gateways.md",
-        "tests/bench/README.md",
-        "tests/kafka/README.md",
+        "docs/architecture.md",
+        "docs/conformance.md",
+        "docs/kafka-clients.md",
+        "docs/replication.md",
+        "docs/benchmarks.md",
+        "CONTRIBUTING.md",
     ];
     for page in pages {
         let text = fs::read_to_string(root().join(page)).unwrap();
@@ -370,7 +370,7 @@ fn pages_name_files_that_are_there() {
 
 #[test]
 fn twins_of_conformance_tests_are_there() {
-    let page = fs::read_to_string(root().join("bridge/CONFORMANCE.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/conformance.md")).unwrap();
     let twins = page.lines().filter_map(|line| {
         let cell = line.strip_prefix('|')?.split('|').nth(1)?.trim();
         cell.strip_prefix('`')?.strip_suffix('`')
@@ -388,7 +388,7 @@ fn twins_of_conformance_tests_are_there() {
         .map(str::to_owned)
         .collect();
     none(
-        "bridge/CONFORMANCE.md names a test that is not there",
+        "docs/conformance.md names a test that is not there",
         &lost,
     );
 }

@@ -310,7 +310,7 @@ impl Line {
     }
 }
 
-/// Full and poisoned are for now, too large and not permitted are for ever (README of the door).
+/// Full and poisoned are temporary; too large and not permitted are permanent.
 fn answer_of(refused: &Refused) -> Answer {
     match refused {
         Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => Answer::Later,

@@ -285,15 +285,17 @@ mod tests {
 
     /// People look up there what the log names.
     #[test]
-    fn every_alarm_has_its_row_in_readme() {
-        let readme = include_str!("../../../README.md");
+    fn every_alarm_has_its_row_in_the_manual() {
+        let page = include_str!("../../../docs/operations.md");
+        let mut sections = page.split("\n## ");
+        let table = sections.find(|section| section.starts_with("Alarms\n"));
+        let table = table.unwrap_or_default();
         for code in CODES {
             assert!(
-                readme.contains(&format!("| `{code}` |")),
+                table.contains(&format!("| `{code}` |")),
                 "no row for {code}"
             );
         }
-        let table = readme.split("## Alarms").last().unwrap_or_default();
         let rows = table.lines().filter(|line| line.starts_with("| `"));
         assert_eq!(rows.count(), CODES.len(), "an alarm lacks its metric");
     }

@@ -6,8 +6,8 @@
 //!                                             └─ groups, transactions ─▶ Site::call ─▶ the leader
 //! ```
 //! Each gateway shows itself as the only broker: it leads every partition and coordinates every
-//! group. The site does the rest, so no client hears of elections. `README.md` beside this file is
-//! the page for users.
+//! group. The site does the rest, so no client hears of elections. The page for users is
+//! `docs/kafka-clients.md`.
 
 mod client;
 mod connection;

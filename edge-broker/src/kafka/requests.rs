@@ -1,6 +1,6 @@
 //! The table of requests: one file for each, with its versions and its handler.
 //!
-//! The answer to ApiVersions and the list in `README.md` are made from this table.
+//! The answer to ApiVersions and the list in `docs/kafka-clients.md` are made from this table.
 
 mod acls;
 mod add_offsets_to_txn;
@@ -227,7 +227,7 @@ mod tests {
             )
         });
         let table = format!("|---|---|---|---|\n{}\n", rows.collect::<String>());
-        let page = include_str!("README.md");
-        assert!(page.contains(&table), "README.md must have:\n{table}");
+        let page = include_str!("../../../docs/kafka-clients.md");
+        assert!(page.contains(&table), "the page must have:\n{table}");
     }
 }
