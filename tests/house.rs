@@ -387,10 +387,7 @@ fn twins_of_conformance_tests_are_there() {
         .filter(is_lost)
         .map(str::to_owned)
         .collect();
-    none(
-        "docs/conformance.md names a test that is not there",
-        &lost,
-    );
+    none("docs/conformance.md names a test that is not there", &lost);
 }
 
 #[test]
