@@ -189,7 +189,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Message {
             publish, client_id, ..
         } = &*mail.message;
-        self.hub.topics.lost_one(cause, publish, client_id);
+        self.hub.topics.dropped_one(cause, publish, client_id);
     }
 
     pub(super) fn poll_catch_up(&mut self, cx: &mut Context) -> bool {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use edge_site::{LossCause, Refused, TopicPartition};
 
 use super::Topics;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, QoS};
 use crate::lock::lock;
 use crate::message::Message;
 use door::filters_overlap;
@@ -30,8 +30,13 @@ pub(crate) fn cause_of(refused: &Refused) -> LossCause {
 }
 
 impl Topics {
-    /// Counts messages that are gone for any cause.
+    /// Counts messages that are gone and were never acknowledged, such as those at QoS 0.
     pub(crate) fn lost(&self, cause: LossCause, partition: Option<TopicPartition>, count: u64) {
+        self.count_locally(cause, count);
+        *lock(&self.shed).entry((cause, partition)).or_default() += count;
+    }
+
+    fn count_locally(&self, cause: LossCause, count: u64) {
         let counters = &self.notes.counters;
         match cause {
             LossCause::TooLarge => counters.too_large.add(count),
@@ -39,15 +44,34 @@ impl Topics {
             LossCause::SubscriberGap => {}
             _ => counters.shed.add(count),
         }
-        *lock(&self.shed).entry((cause, partition)).or_default() += count;
+    }
+
+    /// Counts acknowledged messages that a subscriber does not get, or that are not kept.
+    pub(crate) fn dropped(&self, cause: LossCause, partition: Option<TopicPartition>, count: u64) {
+        self.count_locally(cause, count);
+        let topic = partition.map(|partition| partition.topic);
+        self.site.count_dropped(cause, topic, count);
     }
 
     /// Counts one message; the routes say of which topic it was.
     pub(crate) fn lost_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
+        self.lost(cause, self.partition_of(publish, client_id), 1);
+    }
+
+    /// Counts one message that was taken from its sender, who had an acknowledgement unless it was
+    /// published at QoS 0.
+    pub(crate) fn dropped_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
+        let partition = self.partition_of(publish, client_id);
+        match publish.qos {
+            QoS::AtMostOnce => self.lost(cause, partition, 1),
+            _ => self.dropped(cause, partition, 1),
+        }
+    }
+
+    fn partition_of(&self, publish: &Publish, client_id: &Bytes) -> Option<TopicPartition> {
         let (decision, _) = self.routes.decide(&publish.topic, client_id);
         let table = self.site.topics();
-        let partition = table.get(&decision.topic).map(|topic| topic.partition(0));
-        self.lost(cause, partition, 1);
+        table.get(&decision.topic).map(|topic| topic.partition(0))
     }
 
     /// A QoS 0 message that found no room in the mailbox of a subscriber.

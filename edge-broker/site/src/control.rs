@@ -46,8 +46,10 @@ impl Level {
     pub const FIFTH: Level = Level(5);
     /// Kafka clients: groups, transactions, and all settings of topics.
     pub const SIXTH: Level = Level(6);
+    /// More causes in the ledger, and which drops were of acknowledged messages.
+    pub const SEVENTH: Level = Level(7);
     /// The level of this program.
-    pub const NEWEST: Level = Level::SIXTH;
+    pub const NEWEST: Level = Level::SEVENTH;
 }
 
 impl Default for Level {
@@ -237,6 +239,15 @@ pub enum Control {
         /// The decision.
         decision: Decision,
     },
+    /// Messages were dropped whose senders had an acknowledgement.
+    Dropped {
+        /// Why.
+        cause: LossCause,
+        /// Of which topic, where one is concerned.
+        topic: Option<TopicId>,
+        /// How many; a message counts once for each reader that misses it.
+        count: u64,
+    },
 }
 
 impl Control {
@@ -245,7 +256,8 @@ impl Control {
         match self {
             Control::TopicCreated { .. } | Control::TopicAltered { .. } => Level::FIRST,
             Control::TopicDeleted { .. } | Control::StartsMoved { .. } => Level::FIRST,
-            Control::Forwarded { .. } | Control::Shed { .. } | Control::Lost { .. } => Level::FIRST,
+            Control::Forwarded { .. } | Control::Lost { .. } => Level::FIRST,
+            Control::Shed { cause, .. } => cause.level(),
             Control::Incarnation { .. } | Control::Clock { .. } => Level::FIRST,
             Control::Link { .. } => Level::FIRST,
             Control::Level { .. } | Control::Numbered { .. } => Level::SECOND,
@@ -261,6 +273,29 @@ impl Control {
             Control::Line { .. } => Level::FOURTH,
             Control::Reached { .. } => Level::FIFTH,
             Control::TopicSettings { .. } | Control::Decided { .. } => Level::SIXTH,
+            Control::Dropped { .. } => Level::SEVENTH,
+        }
+    }
+
+    /// The entry in a form that a site of this level reads, if it counts a loss: the count is
+    /// kept under the nearest cause that all gateways know. Other entries stay as they are.
+    pub(crate) fn counted_at(self, level: Level) -> Control {
+        match self {
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            }
+            | Control::Dropped {
+                cause,
+                topic,
+                count,
+            } if level < Level::SEVENTH => Control::Shed {
+                cause: cause.at_first_level(),
+                topic,
+                count,
+            },
+            other => other,
         }
     }
 
@@ -287,6 +322,18 @@ impl Control {
                     count,
                 },
                 Control::Shed {
+                    cause: of,
+                    topic: from,
+                    count: more,
+                },
+            )
+            | (
+                Control::Dropped {
+                    cause,
+                    topic,
+                    count,
+                },
+                Control::Dropped {
                     cause: of,
                     topic: from,
                     count: more,

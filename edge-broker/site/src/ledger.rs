@@ -1,9 +1,12 @@
 //! The loss ledger: what was shed, counted by cause, topic and time range. Part of the state.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use edge_log::TopicId;
 use serde::{Deserialize, Serialize};
+
+use crate::control::Level;
 
 /// Why records went without having been delivered. The order is the stored form: append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -16,7 +19,7 @@ pub enum LossCause {
     QosZeroOverload,
     /// A limit of a queue, of a session, of the number of topics.
     QueueLimit,
-    /// Message expiry. Nothing expires a message yet; its place in the stored form is taken.
+    /// Its message expiry interval passed before a subscriber got it.
     Expired,
     /// The disk lost it below the durable mark.
     DiskLoss,
@@ -31,6 +34,28 @@ pub enum LossCause {
     /// QoS 0 for a slow subscriber. The message itself is stored and forwarded all the same, and
     /// counts once for each subscriber that did not get it.
     SlowSubscriber,
+    /// A publish or a will that its sender has no right to, and that was dropped without a refusal.
+    NotPermitted,
+    /// It was meant for a subscriber whose rights do not let it read the message.
+    ReadDenied,
+    /// It waited for a session when another user connected with the same client id.
+    SessionTaken,
+    /// It waited for a session whose client came back with a clean start.
+    CleanStart,
+    /// It waited for a session that expired, or that ended with its connection.
+    SessionExpired,
+    /// It waited for a session that the operator deleted.
+    SessionDeleted,
+    /// It waited for a subscription that its last subscriber ended.
+    Unsubscribed,
+    /// Its topic has control characters, so MQTT subscribers do not get it. It is stored.
+    ControlCharacters,
+    /// It was not kept as a retained message, because the index of those was full.
+    RetainedFull,
+    /// Retention, compaction or a deletion removed it while a session or a group awaited it.
+    RemovedUnread,
+    /// The full store dropped it while a session awaited it.
+    OverwrittenUnread,
 }
 
 impl LossCause {
@@ -48,6 +73,17 @@ impl LossCause {
             LossCause::TooLarge => "too_large",
             LossCause::SubscriberGap => "subscriber_gap",
             LossCause::SlowSubscriber => "slow_subscriber",
+            LossCause::NotPermitted => "not_permitted",
+            LossCause::ReadDenied => "read_denied",
+            LossCause::SessionTaken => "session_taken",
+            LossCause::CleanStart => "clean_start",
+            LossCause::SessionExpired => "session_expired",
+            LossCause::SessionDeleted => "session_deleted",
+            LossCause::Unsubscribed => "unsubscribed",
+            LossCause::ControlCharacters => "control_characters",
+            LossCause::RetainedFull => "retained_full",
+            LossCause::RemovedUnread => "removed_unread",
+            LossCause::OverwrittenUnread => "overwritten_unread",
         }
     }
 
@@ -65,6 +101,25 @@ impl LossCause {
             LossCause::TooLarge => "too large",
             LossCause::SubscriberGap => "gaps, retention passed a slow subscriber",
             LossCause::SlowSubscriber => "QoS 0, not delivered to a slow subscriber",
+            LossCause::NotPermitted => "not published, their sender has no right to",
+            LossCause::ReadDenied => "withheld from a subscriber that may not read them",
+            LossCause::SessionTaken => "waited for a session whose client id another user took",
+            LossCause::CleanStart => {
+                "waited for a session that its client discarded by a clean start"
+            }
+            LossCause::SessionExpired => "waited for a session that expired",
+            LossCause::SessionDeleted => "waited for a session that was deleted",
+            LossCause::Unsubscribed => "waited for a subscription that was ended",
+            LossCause::ControlCharacters => {
+                "withheld from MQTT subscribers, their topic has control characters"
+            }
+            LossCause::RetainedFull => "not kept as retained messages, the index was full",
+            LossCause::RemovedUnread => {
+                "removed by retention, compaction or deletion before a reader had them"
+            }
+            LossCause::OverwrittenUnread => {
+                "dropped from a full store before a subscriber had them"
+            }
         }
     }
 
@@ -72,6 +127,41 @@ impl LossCause {
     /// is damaged.
     pub fn is_on_purpose(self) -> bool {
         !matches!(self, LossCause::DiskLoss | LossCause::Undecodable)
+    }
+
+    /// Whether the operator chose such drops: by retention, expiry, a deletion or rights. After
+    /// any other drop of an acknowledged message the gateway is degraded for 15 minutes.
+    pub fn is_chosen(self) -> bool {
+        matches!(
+            self,
+            LossCause::Retention
+                | LossCause::Expired
+                | LossCause::TopicDeleted
+                | LossCause::NotPermitted
+                | LossCause::ReadDenied
+                | LossCause::SessionExpired
+                | LossCause::SessionDeleted
+                | LossCause::Unsubscribed
+                | LossCause::RemovedUnread
+        )
+    }
+
+    /// The level that a program needs to read this cause.
+    pub(crate) fn level(self) -> Level {
+        match self <= LossCause::SlowSubscriber {
+            true => Level::FIRST,
+            false => Level::SEVENTH,
+        }
+    }
+
+    /// The nearest cause that every version knows. It is chosen if this one is.
+    pub(crate) fn at_first_level(self) -> LossCause {
+        match self {
+            known if known.level() == Level::FIRST => known,
+            LossCause::OverwrittenUnread => LossCause::StorageFull,
+            chosen if chosen.is_chosen() => LossCause::Expired,
+            _ => LossCause::QueueLimit,
+        }
     }
 }
 
@@ -102,7 +192,22 @@ pub struct LossEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     entries: Vec<LossEntry>,
+    /// The latest drops of acknowledged messages that nobody chose; kept from level 7 on.
+    #[serde(skip)]
+    pub(crate) recent: BTreeMap<LossCause, RecentDrops>,
 }
+
+/// Drops of one cause that followed each other within [`DEGRADED_MS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecentDrops {
+    pub(crate) count: u64,
+    /// Site time of the first and of the last one.
+    pub(crate) first_ms: i64,
+    pub(crate) last_ms: i64,
+}
+
+/// How long a gateway is degraded after it dropped an acknowledged message that nobody chose to.
+pub(crate) const DEGRADED_MS: i64 = 15 * 60_000;
 
 /// Losses closer together than this are one line.
 const JOIN_MS: i64 = 3_600_000;
@@ -148,6 +253,21 @@ impl Ledger {
             first_ms: now_ms,
             last_ms: now_ms,
         });
+    }
+
+    /// Notes that the messages of a loss had been acknowledged.
+    pub(crate) fn note_acknowledged(&mut self, cause: LossCause, count: u64, now_ms: i64) {
+        if count == 0 || cause.is_chosen() {
+            return;
+        }
+        let before = self.recent.get(&cause);
+        let before = before.filter(|before| now_ms - before.last_ms < DEGRADED_MS);
+        let drops = RecentDrops {
+            count: count + before.map_or(0, |before| before.count),
+            first_ms: before.map_or(now_ms, |before| before.first_ms),
+            last_ms: now_ms,
+        };
+        self.recent.insert(cause, drops);
     }
 
     /// Joins the two oldest lines that are alike; with different topics the line names none.

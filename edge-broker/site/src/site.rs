@@ -405,6 +405,18 @@ impl Site {
         });
     }
 
+    /// Counts dropped messages whose senders had an acknowledgement, durably with one of the next
+    /// frames. Unless [`LossCause::is_chosen`], this raises the alarm `messages.dropped`.
+    pub fn count_dropped(&self, cause: LossCause, topic: Option<edge_log::TopicId>, count: u64) {
+        if count > 0 {
+            self.note(Control::Dropped {
+                cause,
+                topic,
+                count,
+            });
+        }
+    }
+
     /// Notes that all frames before one were looked at for sessions, and which clients, in order,
     /// have something waiting. Rides with one of the next frames.
     pub fn note_looked(&self, to: u64, waiting: Vec<String>) {

@@ -321,6 +321,11 @@ impl State {
                 let (name, now_ms) = (self.topic_name(topic), self.site_time_ms);
                 self.ledger.add(cause, topic, &name, count, now_ms);
             }
+            Control::Dropped {
+                cause,
+                topic,
+                count,
+            } => self.count_dropped(cause, topic, &self.topic_name(topic), count),
             Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),
             Control::Link { used } => self.link.add(used),
             Control::Lost { lost } => self.lose(&lost, applied),

@@ -40,6 +40,8 @@ impl<T> SiteCore<T> {
     }
 
     pub(super) fn take_notes(&mut self) -> Vec<Control> {
-        std::mem::take(&mut self.notes).entries
+        let entries = std::mem::take(&mut self.notes).entries.into_iter();
+        let level = self.state.level;
+        entries.map(|entry| entry.counted_at(level)).collect()
     }
 }

@@ -1,8 +1,9 @@
 //! Records that the disk lost, and the jump of all next offsets behind them.
 
-use edge_log::TopicPartition;
+use edge_log::{TopicId, TopicPartition};
 
 use super::{Applied, State};
+use crate::control::Level;
 use crate::holes::{LostOffsets, Span};
 use crate::ledger::LossCause;
 
@@ -10,6 +11,21 @@ use crate::ledger::LossCause;
 pub const INCARNATION_JUMP: i64 = 1 << 32;
 
 impl State {
+    /// Counts acknowledged messages that are gone.
+    pub(super) fn count_dropped(
+        &mut self,
+        cause: LossCause,
+        topic: Option<TopicId>,
+        topic_name: &str,
+        count: u64,
+    ) {
+        let now_ms = self.site_time_ms;
+        self.ledger.add(cause, topic, topic_name, count, now_ms);
+        if self.level >= Level::SEVENTH {
+            self.ledger.note_acknowledged(cause, count, now_ms);
+        }
+    }
+
     /// Records that the disk lost: each that there was counts once, however often it is told.
     pub(super) fn lose(&mut self, lost: &[Span], applied: &mut Applied) {
         for &(tp, from, to) in lost {
@@ -31,9 +47,7 @@ impl State {
             if count == 0 {
                 continue;
             }
-            let (cause, now_ms) = (LossCause::DiskLoss, self.site_time_ms);
-            self.ledger
-                .add(cause, Some(tp.topic), &lost.topic_name, count, now_ms);
+            self.count_dropped(LossCause::DiskLoss, Some(tp.topic), &lost.topic_name, count);
             self.holes.add(lost);
             applied.touched.push(tp);
         }

@@ -63,6 +63,9 @@ impl State {
             let parts = (given, &self.coordinated, &self.transactions);
             out = postcard::to_extend(&parts, out).unwrap_or_default();
         }
+        if self.level >= Level::SEVENTH {
+            out = postcard::to_extend(&self.ledger.recent, out).unwrap_or_default();
+        }
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
     }
@@ -93,6 +96,7 @@ impl State {
         state.members.reached = take_later(&mut rest)?;
         let given: Vec<BTreeMap<String, String>>;
         (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
+        state.ledger.recent = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }

@@ -98,8 +98,7 @@ impl State {
         if let Some(cause) = loss {
             let waiting = |p: &PartitionState| p.records_between(p.forwarded.max(p.start), p.end);
             let count = topic.partitions.iter().map(waiting).sum();
-            self.ledger
-                .add(cause, Some(id), &topic.name, count, self.site_time_ms);
+            self.count_dropped(cause, Some(id), &topic.name, count);
         }
         applied.mends_changed |= self.clocks.retain(|tp| tp.topic != id);
         self.holes.forget(id);
@@ -117,7 +116,6 @@ impl State {
         applied: &mut Applied,
     ) {
         let name = self.topic_name(Some(tp.topic));
-        let now_ms = self.site_time_ms;
         let Some(marks) = self.partition_mut(tp) else {
             return;
         };
@@ -132,7 +130,7 @@ impl State {
         self.transactions.move_start(tp, to);
         applied.mends_changed |= self.clocks.passed(tp, start);
         if let Some(cause) = loss {
-            self.ledger.add(cause, Some(tp.topic), &name, count, now_ms);
+            self.count_dropped(cause, Some(tp.topic), &name, count);
         }
         applied.touched.push(tp);
         applied.starts_changed = true;
