@@ -68,7 +68,26 @@ fn nodes_go_back_when_their_last_subscription_does() {
     for (id, filter) in ["a/b/c/d/#", "a/+/c", "#"].iter().enumerate() {
         trie.remove(filter.as_bytes(), id as u64).unwrap();
     }
-    assert_eq!(trie.nodes_in_use(), 1);
+    assert_eq!(trie.held_bytes(), Trie::<()>::default().held_bytes());
+}
+
+#[test]
+fn a_filter_costs_its_text_and_not_its_levels() {
+    let deep = |number| format!("{number}{}", "/".repeat(63));
+    let filters: Vec<String> = (0..1000).map(deep).collect();
+    let trie = trie(&filters.iter().map(String::as_str).collect::<Vec<_>>());
+    assert!(trie.held_bytes() < 1000 * 400, "{}", trie.held_bytes());
+    assert_eq!(found(&trie, &deep(7)), [7]);
+}
+
+/// The memory of a node and of all below it. No node but the root is there without a reason.
+fn counted(node: &Node<()>) -> usize {
+    let children = node.children().map(|(_, child)| {
+        let has_subscriptions = !child.here.is_empty() || !child.below.is_empty();
+        assert!(has_subscriptions || child.children().count() > 1);
+        counted(child)
+    });
+    node.bytes() + children.sum::<usize>()
 }
 
 /// Random filters and topics of a small alphabet, so that they meet often.
@@ -98,6 +117,13 @@ fn the_tree_finds_what_the_definition_finds() {
             assert!(trie.remove(filter.as_bytes(), id).is_some());
         }
         assert_eq!(trie.len(), all.len());
+        assert_eq!(trie.held_bytes(), counted(&trie.root));
+        for (filter, id) in &all {
+            let is_it = |text: &[u8], list: &[(u64, ())]| {
+                text == filter.as_bytes() && list.contains(&(*id, ()))
+            };
+            assert!(trie.any(is_it), "{filter:?} in {all:?}");
+        }
         for _ in 0..40 {
             let topic = words(&mut random, &topic_levels);
             let mut expected: Vec<u64> = all
