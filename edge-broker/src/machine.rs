@@ -4,6 +4,7 @@
 
 mod kernel_clock;
 mod medium;
+mod memory;
 mod names;
 
 use std::fs;
@@ -15,6 +16,7 @@ use edge_site::ClockTrust;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use medium::{Medium, medium};
+pub use memory::{MemoryLimit, memory_limit};
 pub use names::{own_addresses, own_names};
 
 /// The day of this release, set with each: no clock that is right shows less.

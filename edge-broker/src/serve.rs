@@ -58,6 +58,7 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     let store = folder.site.clone();
     let admin = Admin::open(&config.storage.dir, &config.admin)?;
     let wear_budget = folder.wear_budget.clone();
+    let memory_budget = folder.memory_budget.clone();
     let opened = folder.open().inspect_err(|_| admin.close());
     let (site, opened, room) = opened?;
     signals.stop_in_order();
@@ -66,7 +67,8 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     say_log(&opened, &smol::block_on(site.status()));
     say(&room);
     say(&format!("wear            {wear_budget}"));
-    let facts = facts(&config, node, wear_budget);
+    say(&format!("memory          {memory_budget}"));
+    let facts = facts(&config, &store, node, wear_budget);
     smol::block_on(async {
         let running = Running::start(&config, (site, store), admin, facts).await?;
         running.say(&config, args.common.json).await;
@@ -137,6 +139,7 @@ struct Folder {
     room: String,
     /// Bytes that commits may write a day, in words.
     wear_budget: String,
+    memory_budget: String,
 }
 
 impl Folder {
@@ -146,6 +149,7 @@ impl Folder {
         let medium = machine::medium(dir);
         let wear_budget = wear_budget(&config.storage, &medium).words;
         let mut site = site_config(config, &Disk { bytes, medium });
+        let memory_budget = config.fit_memory(&mut site, machine::memory_limit());
         site.level.0 -= u8::from(std::env::var_os(ONE_LEVEL_LESS).is_some());
         let room = room(config, &site.store, bytes);
         let disk = SledDisk::open(dir, &site.store);
@@ -156,6 +160,7 @@ impl Folder {
             site,
             room,
             wear_budget,
+            memory_budget,
         })
     }
 
@@ -204,7 +209,7 @@ fn open_failure(dir: &Path, error: &OpenError) -> Failure {
 }
 
 /// Facts that do not change while it runs; the MQTT door is added when it is open.
-fn facts(config: &Config, node: String, wear_budget: String) -> Facts {
+fn facts(config: &Config, site: &SiteConfig, node: String, wear_budget: String) -> Facts {
     let mut routes = config.bridge.routes.iter();
     let wants_site = routes.find(|route| route.ack == edge_site::AckLevel::Site);
     Facts {
@@ -212,7 +217,7 @@ fn facts(config: &Config, node: String, wear_budget: String) -> Facts {
         data: config.storage.dir.clone(),
         config: config.source.to_string(),
         node,
-        memory_bytes_max: config.memory.bytes_max,
+        memory_bytes_max: site.memory_bytes_max as u64,
         central: config.central.clone(),
         wear_budget,
         doors: admin::report::Doors::default(),

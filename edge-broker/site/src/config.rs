@@ -115,10 +115,40 @@ settings::settings! {
 settings::settings! {
     /// `[memory]`.
     pub struct MemorySettings {
-        #[serde(with = "settings::size")]
-        bytes_max: u64 = 100 << 20, Bytes(32 * MIB, TIB),
-            "for all buffers together; at 80 % QoS 0 messages are dropped and counted, at 90 % new \
-             clients are refused, at 97 % the client that holds the most is closed";
+        #[serde(with = "size_or_auto")]
+        bytes_max: u64 = MemorySettings::AUTO, BytesAuto(32 * MIB, TIB),
+            "for all buffers, connections, sessions, subscriptions and retained topics together; \
+             near its end publishers wait and new things are refused, with an alarm; auto = half \
+             of the least of the machine's memory, the control group's and ulimit -d";
+    }
+}
+
+impl MemorySettings {
+    /// The value of `bytes_max` where the file says "auto", which the program decides.
+    pub const AUTO: u64 = 0;
+    /// The budget for "auto" where nothing is known about the machine.
+    pub const FALLBACK_BYTES: u64 = 100 << 20;
+
+    /// The budget, unless it is "auto".
+    pub fn given(&self) -> Option<u64> {
+        Some(self.bytes_max).filter(|bytes| *bytes != MemorySettings::AUTO)
+    }
+}
+
+/// A size, or "auto" for [`MemorySettings::AUTO`].
+mod size_or_auto {
+    use serde::{Deserializer, Serializer};
+
+    use super::MemorySettings;
+
+    pub fn serialize<S: Serializer>(bytes: &u64, to: S) -> Result<S::Ok, S::Error> {
+        let bytes_max = *bytes;
+        settings::size::serialize(&MemorySettings { bytes_max }.given(), to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        let given: Option<u64> = settings::size::deserialize(from)?;
+        Ok(given.unwrap_or(MemorySettings::AUTO))
     }
 }
 
@@ -145,8 +175,8 @@ pub struct SiteConfig {
     pub queue_count_max: usize,
     /// Entries that raft keeps in memory.
     pub raft_memory_bytes_max: usize,
-    /// All big buffers together: those above, and what they leave for recent frames, the
-    /// forwarder and the doors.
+    /// The budget for memory: the buffers above, and what they leave for recent frames, the
+    /// forwarder and the clients of the doors.
     pub memory_bytes_max: usize,
     /// A record that is not in the site's log by then goes to this gateway's spool.
     pub spool_after_ms: u64,
@@ -198,6 +228,7 @@ impl SiteConfig {
         memory: &MemorySettings,
     ) -> SiteConfig {
         let store = StoreConfig::default();
+        let memory_bytes = memory.given().unwrap_or(MemorySettings::FALLBACK_BYTES);
         SiteConfig {
             name: String::new(),
             store: StoreConfig {
@@ -217,7 +248,7 @@ impl SiteConfig {
             queue_bytes_max: storage.queue_bytes_max,
             queue_count_max: 100_000,
             raft_memory_bytes_max: storage.raft_memory_bytes_max,
-            memory_bytes_max: memory.bytes_max as usize,
+            memory_bytes_max: usize::try_from(memory_bytes).unwrap_or(usize::MAX),
             spool_after_ms: 1000,
             copy_keep_bytes_max: 256 << 20,
             referee: false,

@@ -84,6 +84,17 @@ impl Items {
         self.records.is_empty()
     }
 
+    /// The memory that they take, with the room for more.
+    pub fn held_bytes(&self) -> usize {
+        self.records.capacity() * size_of::<Item>() + self.parts.capacity()
+    }
+
+    /// Gives back the room for more records.
+    pub fn shrink_to_fit(&mut self) {
+        self.records.shrink_to_fit();
+        self.parts.shrink_to_fit();
+    }
+
     /// Size of all records, each as if alone in a batch.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes

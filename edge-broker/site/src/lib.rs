@@ -25,6 +25,7 @@ mod damage;
 mod error;
 mod fetch_session;
 mod frames;
+pub mod heap;
 mod holes;
 mod inbox;
 mod items;
@@ -71,7 +72,9 @@ pub use kafka_wire::{
 };
 pub use ledger::{LossCause, LossEntry};
 pub use link::{LinkMonth, LinkUse};
-pub use memory::{Gauge, Held, Memory, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT};
+pub use memory::{
+    Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
+};
 pub use site::{CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site};
 pub use state::{Aborted, Member, Members, Role};
 pub use status::{

@@ -1,29 +1,34 @@
-//! One sum for all big buffers: what each part may hold, and what is shed when it nears its end.
+//! One budget for all memory that grows with what clients do, and what gives way near its end.
 //!
 //! ```text
 //! memory.bytes_max = open slices + queue + raft's window    their own keys say how much
 //!                  + recent frames + forwarder + doors       share what is left
+//!
+//! doors = kept           sessions, subscriptions, wills, retained topics, Kafka groups
+//!       + connections    the fixed cost of each client that is connected
+//!       + buffers        messages on their way in and out; they get what the other two leave
 //! ```
 //! Every part bounds itself by its share, so the sum is kept by construction. `check-config`
-//! refuses a sum that is too small for its parts. The parts tell here what they hold, and the doors
-//! ask for the pressure before they take more:
+//! refuses a sum that is too small for its parts.
 //!
 //! | held | gives way |
 //! |---|---|
+//! | kept and connections: 75 % of the doors' share | nothing new is kept |
+//! | the same: 85 % | new clients: refused for now |
+//! | buffers: 50 % of their room | sockets are read in small pieces, so publishers wait |
 //! | 80 % | QoS 0 without the retain flag: neither delivered nor stored, counted in the ledger |
-//! | 85 % of the doors' share | mailboxes: slow subscribers fall behind and read the log |
+//! | 85 % | mailboxes: slow subscribers fall behind and read the log |
 //! | 90 % | new clients: refused for now |
 //! | 97 % | the client that holds the most: closed, one every 20 ms |
 //!
-//! The other percentages are of the sum, or of the doors' share where that is fuller. Publishes at
-//! QoS 1 never give way: a full queue makes their sockets wait.
-//!
-//! The sum bounds buffers, not the process. Only buffers grow with what others send; connections
-//! and topics are bounded by their number. Nothing is allocated here and nobody waits.
+//! Nothing that is kept is ever dropped for lack of memory. If a start finds more than the share
+//! allows, connections and buffers still get their part, so that clients can come and fetch their
+//! messages. Every refusal is noted here, and raises the alarm `memory.pressure`.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 /// Left for recent frames, forwarder and doors at least.
 const REST_BYTES_MIN: usize = 8 << 20;
@@ -31,7 +36,12 @@ const REST_BYTES_MIN: usize = 8 << 20;
 const RECENT_BYTES_MAX: usize = 8 << 20;
 const FORWARDER_BYTES_MAX: usize = 8 << 20;
 
-/// QoS 0 is shed from here on: in percent of the sum, or of the doors' share if that is fuller.
+/// Nothing new is kept once kept things and connections take this much of the doors' share.
+const KEPT_PERCENT: usize = 75;
+/// No new connection is taken once they take this much.
+const CONNECTED_PERCENT: usize = 85;
+
+/// QoS 0 is shed from here on, in percent of the room for buffers.
 pub const SHED_AT_PERCENT: usize = 80;
 /// New clients are refused from here on.
 const REFUSE_AT_PERCENT: usize = 90;
@@ -51,7 +61,7 @@ pub struct MemoryShares {
     pub recent: usize,
     /// Batches on their way to central.
     pub forwarder: usize,
-    /// Received messages, and those that wait for clients.
+    /// Clients: what is kept for them, their connections, and their messages on the way.
     pub doors: usize,
 }
 
@@ -101,6 +111,11 @@ impl MemoryShares {
             doors: rest - recent - forwarder,
         })
     }
+
+    /// The most that clients can make the gateway keep.
+    pub fn kept_bytes_max(&self) -> usize {
+        self.doors / 100 * KEPT_PERCENT
+    }
 }
 
 /// Bytes that one part holds, beside its share.
@@ -108,6 +123,8 @@ impl MemoryShares {
 pub struct Gauge {
     bytes: AtomicUsize,
     bytes_max: usize,
+    /// The others in the same share, if this is the gauge of the doors' buffers.
+    beside: Option<Arc<Residents>>,
 }
 
 impl Gauge {
@@ -116,6 +133,7 @@ impl Gauge {
         Gauge {
             bytes: AtomicUsize::new(0),
             bytes_max,
+            beside: None,
         }
     }
 
@@ -139,13 +157,26 @@ impl Gauge {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The share.
+    /// The share. That of the doors' buffers shrinks while more clients are connected or kept.
     pub fn bytes_max(&self) -> usize {
-        self.bytes_max
+        let beside = self.beside.as_deref().map_or(0, Residents::charged_bytes);
+        self.bytes_max.saturating_sub(beside)
+    }
+
+    /// Whether half of the share is used: time to slow down whatever can wait.
+    pub fn is_half_full(&self) -> bool {
+        self.bytes() >= self.bytes_max() / 2
+    }
+
+    /// Like [`Memory::note_refusal`], for those who only know the gauge of the doors' buffers.
+    pub fn note_refusal(&self, what: &'static str) {
+        if let Some(residents) = &self.beside {
+            residents.note_refusal(what);
+        }
     }
 
     fn percent(&self) -> usize {
-        percent(self.bytes(), self.bytes_max)
+        percent(self.bytes(), self.bytes_max())
     }
 }
 
@@ -170,8 +201,12 @@ impl Held {
 
     /// It holds so much from now on.
     pub fn set(&mut self, bytes: usize) {
-        self.gauge.add(bytes);
-        self.gauge.sub(std::mem::replace(&mut self.bytes, bytes));
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes > before {
+            self.gauge.add(bytes - before);
+        } else if bytes < before {
+            self.gauge.sub(before - bytes);
+        }
     }
 }
 
@@ -182,10 +217,45 @@ impl Drop for Held {
 }
 
 fn percent(bytes: usize, of: usize) -> usize {
-    bytes.saturating_mul(100) / of.max(1)
+    // A hundred times 43 MB does not fit into 32 bits.
+    let percent = (bytes as u64).saturating_mul(100) / of.max(1) as u64;
+    usize::try_from(percent).unwrap_or(usize::MAX)
 }
 
-/// How near the end the sum is; each step includes those before it.
+/// The last time that something was refused or dropped for lack of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryRefusal {
+    /// The thing that found no room, such as "a subscription".
+    pub what: &'static str,
+    /// The time since then.
+    pub age: Duration,
+    /// Refusals of all kinds since the start.
+    pub count: u64,
+}
+
+/// The long-lived parts of the doors' share.
+#[derive(Debug)]
+struct Residents {
+    kept: Arc<Gauge>,
+    connections: Arc<Gauge>,
+    refusal: Mutex<Option<(&'static str, Instant, u64)>>,
+}
+
+impl Residents {
+    /// Their part of the share. Kept things beyond their limit take nothing from the others.
+    fn charged_bytes(&self) -> usize {
+        self.kept.bytes().min(self.kept.bytes_max) + self.connections.bytes()
+    }
+
+    fn note_refusal(&self, what: &'static str) {
+        let mut last = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = last.map_or(0, |(_, _, count)| count);
+        *last = Some((what, Instant::now(), count + 1));
+    }
+}
+
+/// How near their end the buffers of the doors are; each step includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     /// There is room.
@@ -208,10 +278,22 @@ pub struct Memory {
     pub(crate) recent: Gauge,
     forwarder: Arc<Gauge>,
     doors: Arc<Gauge>,
+    residents: Arc<Residents>,
+    /// The part of the kept things that is in the state of the site.
+    state_bytes: AtomicUsize,
 }
 
 impl Memory {
     pub(crate) fn new(bytes_max: usize, shares: &MemoryShares) -> Memory {
+        let residents = Arc::new(Residents {
+            kept: Arc::new(Gauge::new(shares.kept_bytes_max())),
+            connections: Arc::new(Gauge::new(shares.doors / 100 * CONNECTED_PERCENT)),
+            refusal: Mutex::default(),
+        });
+        let doors = Gauge {
+            beside: Some(residents.clone()),
+            ..Gauge::new(shares.doors)
+        };
         Memory {
             bytes_max,
             caches: shares.caches,
@@ -219,8 +301,15 @@ impl Memory {
             window: Gauge::new(shares.window),
             recent: Gauge::new(shares.recent),
             forwarder: Arc::new(Gauge::new(shares.forwarder)),
-            doors: Arc::new(Gauge::new(shares.doors)),
+            doors: Arc::new(doors),
+            residents,
+            state_bytes: AtomicUsize::new(0),
         }
+    }
+
+    /// The whole budget.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
     }
 
     /// The forwarder tells here how much it holds.
@@ -228,21 +317,83 @@ impl Memory {
         &self.forwarder
     }
 
-    /// The doors tell here how much they hold.
+    /// The doors tell here how much their buffers hold.
     pub fn doors(&self) -> &Arc<Gauge> {
         &self.doors
+    }
+
+    /// The gauge of all that clients make the gateway keep, also while they are away.
+    pub fn kept(&self) -> &Arc<Gauge> {
+        &self.residents.kept
+    }
+
+    /// The gauge of what connections cost by themselves.
+    pub fn connections(&self) -> &Arc<Gauge> {
+        &self.residents.connections
+    }
+
+    /// The state of the site takes so much for its clients from now on.
+    pub(crate) fn set_state_bytes(&self, bytes: usize) {
+        let before = self.state_bytes.swap(bytes, Ordering::Relaxed);
+        if bytes != before {
+            self.kept().add(bytes);
+            self.kept().sub(before);
+        }
+    }
+
+    /// Bytes that may still be kept.
+    pub fn kept_room(&self) -> usize {
+        let used = self.kept().bytes() + self.connections().bytes();
+        self.kept().bytes_max().saturating_sub(used)
+    }
+
+    /// Whether something new of this size may be kept. If not, that is noted as a refusal.
+    ///
+    /// Ask before keeping something for a client, and not for what a start finds stored.
+    pub fn admit(&self, bytes: usize, what: &'static str) -> bool {
+        let fits = bytes <= self.kept_room();
+        if !fits {
+            self.note_refusal(what);
+        }
+        fits
+    }
+
+    /// Charges a new connection that costs so much; `None` if it is refused, which is noted.
+    pub fn admit_connection(&self, bytes: usize) -> Option<Held> {
+        let fits = self.residents.charged_bytes() + bytes <= self.connections().bytes_max();
+        if !fits || self.pressure() >= Pressure::RefuseClients {
+            self.note_refusal("a connection");
+            return None;
+        }
+        let mut held = Held::of(self.connections());
+        held.set(bytes);
+        Some(held)
+    }
+
+    /// Notes that something, such as "a subscription", was refused or dropped for lack of memory.
+    pub fn note_refusal(&self, what: &'static str) {
+        self.residents.note_refusal(what);
+    }
+
+    /// The last refusal, if there was one.
+    pub fn last_refusal(&self) -> Option<MemoryRefusal> {
+        let last = self.residents.refusal.lock();
+        let (what, at, count) = (*last.unwrap_or_else(PoisonError::into_inner))?;
+        let age = at.elapsed();
+        Some(MemoryRefusal { what, age, count })
     }
 
     /// Bytes that all parts hold.
     pub fn bytes(&self) -> usize {
         let site = self.queue.bytes() + self.window.bytes() + self.recent.bytes();
-        self.caches + site + self.forwarder.bytes() + self.doors.bytes()
+        let clients = self.kept().bytes() + self.connections().bytes() + self.doors.bytes();
+        self.caches + site + self.forwarder.bytes() + clients
     }
 
-    /// The step that the doors should take.
+    /// The step that the doors should take. The other parts bound themselves, and closing a client
+    /// would free nothing of theirs.
     pub fn pressure(&self) -> Pressure {
-        let sum = percent(self.bytes(), self.bytes_max);
-        match sum.max(self.doors.percent()) {
+        match self.doors.percent() {
             CLOSE_AT_PERCENT.. => Pressure::CloseSlow,
             REFUSE_AT_PERCENT.. => Pressure::RefuseClients,
             SHED_AT_PERCENT.. => Pressure::ShedQos0,

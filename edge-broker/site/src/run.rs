@@ -254,6 +254,7 @@ impl SiteLoop {
         wakers.extend(self.shared.watchers.ring(&readable));
         let memory = &self.shared.memory;
         memory.window.set(self.core.window_bytes());
+        memory.set_state_bytes(self.core.state().clients.held_bytes());
         if committed {
             memory.recent.set(self.shared.recent().bytes());
         }

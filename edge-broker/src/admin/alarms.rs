@@ -3,8 +3,10 @@
 //! Names are the contract: the same in status, log, the metric `edge_alarm{code}` and the
 //! documentation. Pure.
 
+use std::time::Duration;
+
 use cloud_sync::{CentralStatus, FileProblem, TopicState};
-use edge_site::{SHED_AT_PERCENT, SiteStatus};
+use edge_site::{Memory, Pressure, SiteStatus};
 
 use super::report::{Alarm, Clock, Report};
 use crate::config::units::{show_bytes, show_count, show_day, show_time};
@@ -47,7 +49,6 @@ pub fn gather(site: &SiteStatus, central: &CentralStatus, report: &Report) -> Ve
     alarms.extend(of_central(central, report.time_ms));
     alarms.extend(of_parked(central, report.time_ms));
     alarms.extend(of_link(report));
-    alarms.extend(of_memory(report));
     alarms.extend(of_clock(report));
     alarms.extend(of_refused_clock(central, report.time_ms));
     alarms.extend(of_letters(report));
@@ -188,25 +189,40 @@ fn of_link(report: &Report) -> Option<Alarm> {
     ))
 }
 
-fn of_memory(report: &Report) -> Option<Alarm> {
-    let memory = &report.memory;
-    let is_over = |bytes: &u64| *bytes > memory.bytes_max;
-    let sheds = memory.buffers_bytes >= memory.bytes_max / 100 * SHED_AT_PERCENT as u64;
-    let what = match memory.resident_bytes.filter(is_over) {
-        Some(resident) => format!("the process uses {}", show_bytes(resident)),
-        None if sheds => format!("buffers hold {}", show_bytes(memory.buffers_bytes)),
+/// A refusal for lack of memory keeps the alarm raised so long.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(300);
+
+/// Memory is short now, or something was refused or dropped for that reason a moment ago.
+pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
+    let show = |bytes: usize| show_bytes(bytes as u64);
+    let refusal = memory
+        .last_refusal()
+        .filter(|last| last.age < REFUSAL_SHOWN);
+    let resident = report.memory.resident_bytes.unwrap_or(0);
+    let what = match refusal {
+        Some(last) => format!(
+            "there was no memory for {} (refused or dropped since the start: {})",
+            last.what,
+            show_count(last.count)
+        ),
+        None if memory.kept_room() == 0 => "there is no memory for new sessions".to_owned(),
+        None if memory.pressure() > Pressure::Low => "the buffers are nearly full".to_owned(),
+        None if resident > report.memory.bytes_max => {
+            format!("the process uses {}", show_bytes(resident))
+        }
         None => return None,
     };
-    Some(Alarm::new(
-        "memory.pressure",
-        report.time_ms,
-        format!(
-            "{what}, memory.bytes_max is {}",
-            show_bytes(memory.bytes_max)
-        ),
-        "raise memory.bytes_max, or connect fewer clients; else QoS 0 messages are dropped, \
-              then new clients refused",
-    ))
+    let message = format!(
+        "{what}; sessions and other kept things take {}, connections {} and their buffers {}; \
+         memory.bytes_max is {}",
+        show(memory.kept().bytes()),
+        show(memory.connections().bytes()),
+        show(memory.doors().bytes()),
+        show(memory.bytes_max())
+    );
+    let fix = "raise memory.bytes_max, connect fewer clients, or end sessions that nobody needs: \
+               edge-broker sessions, then edge-broker kick --forget";
+    Some(Alarm::new("memory.pressure", report.time_ms, message, fix))
 }
 
 fn of_clock(report: &Report) -> Option<Alarm> {

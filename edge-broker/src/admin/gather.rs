@@ -59,6 +59,8 @@ pub async fn report(app: &App) -> Report {
         ..Report::default()
     };
     report.alarms = alarms::gather(&site, &central, &report);
+    let of_memory = alarms::of_memory(&report, app.site.memory());
+    report.alarms.extend(of_memory);
     report
         .alarms
         .extend(members::alarms(&report, app.peering.fault()));

@@ -162,7 +162,7 @@ impl Config {
         // The kind of disk makes no difference to memory.
         let (bytes, medium) = (0, Medium::Unknown);
         let site = site_config(self, &Disk { bytes, medium });
-        if let Err(shortage) = site.memory_shares() {
+        if let (Some(_), Err(shortage)) = (self.memory.given(), site.memory_shares()) {
             problems.push(place.problem("memory.bytes_max", shortage.to_string()));
         }
         problems

@@ -2,10 +2,11 @@
 //!
 //! Pure: facts about the filesystem are an argument. Called by `serve`.
 
-use edge_site::{SiteConfig, StorageSettings};
+use edge_site::{MemorySettings, SiteConfig, StorageSettings};
 
 use super::Config;
-use crate::machine::Medium;
+use super::units::show_bytes;
+use crate::machine::{Medium, MemoryLimit};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -43,6 +44,31 @@ pub fn wear_budget(storage: &StorageSettings, medium: &Medium) -> WearBudget {
         false => format!("no budget ({why})"),
     };
     WearBudget { gb_per_day, words }
+}
+
+impl Config {
+    /// Decides `memory.bytes_max` where it says "auto"; gives back the budget and its reason.
+    ///
+    /// The other half of the limit is for the program itself, checkpoints, the Kafka door's
+    /// requests, the kernel's socket buffers and other programs.
+    pub fn fit_memory(&self, site: &mut SiteConfig, limit: Option<MemoryLimit>) -> String {
+        let why = match (self.memory.given(), limit) {
+            (Some(_), _) => "memory.bytes_max".to_owned(),
+            (None, None) => "the machine does not tell its size".to_owned(),
+            (None, Some(MemoryLimit { bytes, source })) => {
+                // On a very small machine half would hardly cover the buffers of the log.
+                let least = MemorySettings::FALLBACK_BYTES.min(bytes / 4 * 3);
+                // With 32 bits the address space is the tighter limit.
+                let most = usize::MAX as u64 / 4;
+                site.memory_bytes_max = (bytes / 2).clamp(least, most) as usize;
+                format!("{source} allows {}", show_bytes(bytes))
+            }
+        };
+        if let (None, Err(shortage)) = (self.memory.given(), site.memory_shares()) {
+            site.memory_bytes_max = shortage.bytes_min;
+        }
+        format!("{} ({why})", show_bytes(site.memory_bytes_max as u64))
+    }
 }
 
 /// The site's configuration, "auto" decided by the disk.

@@ -59,3 +59,29 @@ fn doors_that_filled_their_share_shed_although_others_hold_nothing() {
     memory.doors.sub(36 * MIB);
     assert_eq!(memory.pressure(), Pressure::Low);
 }
+
+#[test]
+fn kept_things_are_refused_before_connections_and_each_refusal_is_noted() {
+    let memory = memory();
+    memory.kept().add(26 * MIB);
+    assert!(memory.admit(MIB / 2, "a subscription"));
+    assert_eq!(memory.last_refusal(), None);
+    assert!(!memory.admit(2 * MIB, "a subscription"));
+    assert_eq!(memory.last_refusal().unwrap().what, "a subscription");
+    let first = memory.admit_connection(4 * MIB).unwrap();
+    assert!(memory.admit_connection(MIB).is_none());
+    assert_eq!(memory.last_refusal().unwrap().count, 2);
+    assert_eq!(memory.doors.bytes_max(), 6 * MIB);
+    drop(first);
+    assert!(memory.admit_connection(MIB).is_some());
+}
+
+#[test]
+fn more_stored_sessions_than_the_budget_leave_room_for_their_clients() {
+    let memory = memory();
+    memory.set_state_bytes(300 * MIB);
+    assert_eq!((memory.kept_room(), memory.pressure()), (0, Pressure::Low));
+    assert!(memory.admit_connection(MIB).is_some());
+    memory.set_state_bytes(0);
+    assert_eq!(memory.kept().bytes(), 0);
+}

@@ -16,12 +16,14 @@
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::moves::News;
 pub use self::moves::SessionMove;
 use crate::control::Level;
+use crate::heap::{block_bytes, tree_bytes};
 use crate::walk::LogPosition;
 
 /// A client that may be away.
@@ -150,6 +152,7 @@ impl ClientChange {
 
 /// Part of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredClients")]
 pub struct Clients {
     by_id: BTreeMap<String, ClientSession>,
     /// Sessions without a place of their own have everything before this frame…
@@ -157,10 +160,66 @@ pub struct Clients {
     /// …but for those of gateways that have a mark of their own.
     #[serde(skip)]
     marks: BTreeMap<u64, u64>,
+    /// Memory that the sessions and their ids point to.
+    #[serde(skip)]
+    session_bytes: usize,
+}
+
+/// The stored fields of [`Clients`], in their order.
+#[derive(Deserialize)]
+struct StoredClients {
+    by_id: BTreeMap<String, ClientSession>,
+    looked_to: u64,
+}
+
+impl From<StoredClients> for Clients {
+    fn from(StoredClients { by_id, looked_to }: StoredClients) -> Clients {
+        let sessions = by_id.iter();
+        let bytes = sessions.map(|(client, one)| block_bytes(client.len()) + one.held_bytes());
+        Clients {
+            session_bytes: bytes.sum(),
+            by_id,
+            looked_to,
+            marks: BTreeMap::new(),
+        }
+    }
 }
 
 impl ClientSession {
-    fn change(&mut self, change: ClientChange, index: u64) {
+    /// The memory that the session points to.
+    pub fn held_bytes(&self) -> usize {
+        let filters = self.subscriptions.keys();
+        self.node_bytes()
+            + filters
+                .map(|filter| block_bytes(filter.len()))
+                .sum::<usize>()
+    }
+
+    /// The same without the texts of its filters.
+    fn node_bytes(&self) -> usize {
+        tree_bytes::<(String, Subscribed)>(self.subscriptions.len())
+            + tree_bytes::<u16>(self.unreleased.len())
+            + tree_bytes::<LogPosition>(self.delivered.len())
+            + tree_bytes::<u16>(self.unfinished.len())
+    }
+
+    /// Makes a change, and adds its effect on memory to `bytes`.
+    fn change(&mut self, change: ClientChange, index: u64, bytes: &mut usize) {
+        *bytes -= self.node_bytes();
+        match &change {
+            ClientChange::Subscribed(filter, _) if !self.subscriptions.contains_key(filter) => {
+                *bytes += block_bytes(filter.len());
+            }
+            ClientChange::Unsubscribed(filter) if self.subscriptions.contains_key(filter) => {
+                *bytes -= block_bytes(filter.len());
+            }
+            _ => {}
+        }
+        self.apply(change, index);
+        *bytes += self.node_bytes();
+    }
+
+    fn apply(&mut self, change: ClientChange, index: u64) {
         match change {
             ClientChange::Kept(expiry_s) => (self.expiry_s, self.away_since) = (expiry_s, None),
             ClientChange::Subscribed(filter, subscribed) => {
@@ -194,7 +253,7 @@ impl ClientSession {
     }
 
     /// Forgets delivered messages that nobody will look at again. Retained ones have no frame.
-    fn forget_delivered(&mut self, looked_to: u64) {
+    fn forget_delivered(&mut self, looked_to: u64, bytes: &mut usize) {
         if self.delivered.is_empty() {
             return;
         }
@@ -205,11 +264,18 @@ impl ClientSession {
             0 => wants_retained,
             frame => frame >= first,
         };
+        *bytes -= self.node_bytes();
         self.delivered.retain(is_needed);
+        *bytes += self.node_bytes();
     }
 }
 
 impl Clients {
+    /// The memory that all sessions take, also those of other gateways.
+    pub fn held_bytes(&self) -> usize {
+        tree_bytes::<(String, ClientSession)>(self.by_id.len()) + self.session_bytes
+    }
+
     /// One session.
     pub fn get(&self, client: &str) -> Option<&ClientSession> {
         self.by_id.get(client)
@@ -227,18 +293,30 @@ impl Clients {
         all.map(|(client, session)| (client.as_str(), session))
     }
 
+    /// The sessions whose ids come behind this one, in their order; all of them without an id.
+    pub fn behind(&self, client: Option<&str>) -> impl Iterator<Item = (&str, &ClientSession)> {
+        let from = client.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.by_id.range::<str, _>((from, Bound::Unbounded));
+        rest.map(|(client, session)| (client.as_str(), session))
+    }
+
     /// Changes a session with the frame at this index, in order. The first change begins it.
     pub fn change(&mut self, client: &str, changes: Vec<ClientChange>, index: u64) {
         for change in changes {
             if change == ClientChange::Ended {
-                self.by_id.remove(client);
+                if let Some(ended) = self.by_id.remove(client) {
+                    self.session_bytes -= block_bytes(client.len()) + ended.held_bytes();
+                }
                 continue;
             }
             let session = match self.by_id.get_mut(client) {
                 Some(session) => session,
-                None => self.by_id.entry(client.to_owned()).or_default(),
+                None => {
+                    self.session_bytes += block_bytes(client.len());
+                    self.by_id.entry(client.to_owned()).or_default()
+                }
             };
-            session.change(change, index);
+            session.change(change, index, &mut self.session_bytes);
         }
     }
 
@@ -273,7 +351,7 @@ impl Clients {
         }
         let sessions = self.by_id.values_mut();
         let sessions = sessions.filter(|session| session.gateway == gateway);
-        sessions.for_each(|session| session.forget_delivered(mark));
+        sessions.for_each(|session| session.forget_delivered(mark, &mut self.session_bytes));
     }
 }
 
