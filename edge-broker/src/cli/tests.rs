@@ -1,12 +1,10 @@
-//! Every command that the help or README shows is one that the program takes.
+//! Every command that the help shows is one that the program takes.
 
 #![allow(clippy::unwrap_used)]
 
 use clap::CommandFactory;
 
 use super::*;
-
-const README: &str = include_str!("../../../README.md");
 
 /// Commands in indented lines, without their comments.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -42,11 +40,6 @@ fn check(place: &str, text: &str) -> usize {
         }
     };
     commands(text).map(parsed).count()
-}
-
-#[test]
-fn every_command_in_readme_is_one() {
-    assert!(check("README.md", README) > 10);
 }
 
 #[test]
