@@ -6,6 +6,8 @@ use std::fmt;
 use std::io::Write;
 use std::process::ExitCode;
 
+use door::escape;
+
 use crate::admin::api::Refusal;
 
 /// Exit codes, after sysexits.h where it has one. From 64 on, each has another remedy.
@@ -46,11 +48,11 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure without advice.
+    /// A failure without advice. The message is escaped, so it takes one line.
     pub fn new(code: u8, message: impl Into<String>) -> Failure {
         Failure {
             code,
-            message: message.into(),
+            message: escape(&message.into()).into_owned(),
             fixes: Vec::new(),
         }
     }
@@ -83,6 +85,6 @@ impl fmt::Display for Failure {
         writeln!(out, "error: {}", self.message)?;
         self.fixes
             .iter()
-            .try_for_each(|line| writeln!(out, "  {line}"))
+            .try_for_each(|line| writeln!(out, "  {}", escape(line)))
     }
 }

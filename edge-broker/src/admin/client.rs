@@ -173,9 +173,8 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
     };
     match refusal {
         Some(refusal) => Failure {
-            code: Exit::REFUSED,
-            message: refusal.error,
             fixes: refusal.fix,
+            ..Failure::new(Exit::REFUSED, refusal.error)
         },
         None => Failure::new(Exit::REFUSED, format!("the gateway refused: {status}")),
     }

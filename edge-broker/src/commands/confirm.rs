@@ -12,7 +12,7 @@ pub fn confirm(question: &str) -> Result<bool, Failure> {
     }
     let cannot = |error| Failure::new(Exit::IO, format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();
-    write!(terminal, "{question} [y/N] ").map_err(cannot)?;
+    write!(terminal, "{} [y/N] ", door::escape(question)).map_err(cannot)?;
     terminal.flush().map_err(cannot)?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).map_err(cannot)?;

@@ -47,23 +47,38 @@ impl Format {
 
     /// One record, as the bytes it is made of: a payload that is no UTF-8 goes out as it is.
     pub fn write(&self, line: &Line, out: &mut Vec<u8>) {
-        for piece in &self.0 {
-            match piece {
-                Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
-                Piece::Topic => out.extend_from_slice(line.topic.as_bytes()),
-                Piece::Partition => out.extend_from_slice(line.partition.to_string().as_bytes()),
-                Piece::Offset => out.extend_from_slice(line.offset.to_string().as_bytes()),
-                Piece::Key => out.extend(bytes(line.key.as_ref())),
-                Piece::Payload => out.extend(bytes(line.value.as_ref())),
-                Piece::PayloadLength => {
-                    out.extend_from_slice(length(line.value.as_ref()).as_bytes())
-                }
-                Piece::KeyLength => out.extend_from_slice(length(line.key.as_ref()).as_bytes()),
-                Piece::Timestamp => out.extend_from_slice(line.timestamp_ms.to_string().as_bytes()),
-                Piece::Headers => out.extend_from_slice(headers(line).as_bytes()),
-                Piece::MqttTopic => {
-                    out.extend_from_slice(line.header("mqtt.topic").unwrap_or("").as_bytes());
-                }
+        self.0.iter().for_each(|piece| piece.write(line, out));
+    }
+
+    /// One record for a terminal: only the format itself can begin a line or move the cursor.
+    pub fn escaped(&self, line: &Line) -> String {
+        let shown = |piece: &Piece| {
+            if let Piece::Text(text) = piece {
+                return text.clone();
+            }
+            let mut bytes = Vec::new();
+            piece.write(line, &mut bytes);
+            door::escape(&String::from_utf8_lossy(&bytes)).into_owned()
+        };
+        self.0.iter().map(shown).collect()
+    }
+}
+
+impl Piece {
+    fn write(&self, line: &Line, out: &mut Vec<u8>) {
+        match self {
+            Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
+            Piece::Topic => out.extend_from_slice(line.topic.as_bytes()),
+            Piece::Partition => out.extend_from_slice(line.partition.to_string().as_bytes()),
+            Piece::Offset => out.extend_from_slice(line.offset.to_string().as_bytes()),
+            Piece::Key => out.extend(bytes(line.key.as_ref())),
+            Piece::Payload => out.extend(bytes(line.value.as_ref())),
+            Piece::PayloadLength => out.extend_from_slice(length(line.value.as_ref()).as_bytes()),
+            Piece::KeyLength => out.extend_from_slice(length(line.key.as_ref()).as_bytes()),
+            Piece::Timestamp => out.extend_from_slice(line.timestamp_ms.to_string().as_bytes()),
+            Piece::Headers => out.extend_from_slice(headers(line).as_bytes()),
+            Piece::MqttTopic => {
+                out.extend_from_slice(line.header("mqtt.topic").unwrap_or("").as_bytes());
             }
         }
     }
@@ -170,6 +185,14 @@ mod tests {
         let mut out = Vec::new();
         Format::parse("%s").unwrap().write(&line, &mut out);
         assert_eq!(out, b"\x00\xff");
+    }
+
+    #[test]
+    fn on_a_terminal_only_the_format_begins_a_line() {
+        let mut line = line();
+        line.value = Some(Blob::Text("a\n\u{1b}[8m".into()));
+        let format = Format::parse("%o\\t%s\\n").unwrap();
+        assert_eq!(format.escaped(&line), "18211\ta\\n\\u{1b}[8m\n");
     }
 
     #[test]

@@ -41,12 +41,17 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
 
+use door::{Syntax, escape_as};
 use serde::Serialize;
 
 use crate::failure::{Exit, Failure};
 
 /// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
+///
+/// Everything but line feeds is escaped here. Text that a client or a file supplied goes through
+/// [`door::escape`] or a table first, so that it cannot begin a line of its own.
 fn print(text: &str) -> Result<ExitCode, Failure> {
+    let text = escape_as(text, Syntax::Page);
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(ExitCode::SUCCESS),
@@ -59,7 +64,7 @@ fn print(text: &str) -> Result<ExitCode, Failure> {
 fn print_json<T: Serialize>(answer: &T) -> Result<ExitCode, Failure> {
     let text = serde_json::to_string(answer)
         .map_err(|error| Failure::new(Exit::SOFTWARE, error.to_string()))?;
-    print(&format!("{text}\n"))
+    print(&format!("{}\n", escape_as(&text, Syntax::Json)))
 }
 
 /// `KEY=VALUE` arguments.

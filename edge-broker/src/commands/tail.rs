@@ -1,8 +1,9 @@
 //! `tail`: the messages of a topic, one per line, and on as they come.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
+use door::{Syntax, escape, escape_as};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::format::Format;
@@ -15,7 +16,6 @@ use crate::cli::TailArgs;
 use crate::config::units::{DURATION_FORM, parse_duration_ms, show_time};
 use crate::failure::{Exit, Failure};
 use crate::machine;
-use crate::view::one_line;
 
 /// Without a start, the newest so many are shown first.
 const NEWEST: u64 = 10;
@@ -24,8 +24,10 @@ const NEWEST: u64 = 10;
 enum Style {
     /// For people.
     Line,
-    /// As the user said.
+    /// As the user said, with the bytes as they are: for a pipe or a file.
     Format(Format),
+    /// As the user said, with the text of the record escaped: for a terminal.
+    EscapedFormat(Format),
     /// One object per line.
     Json,
 }
@@ -119,7 +121,10 @@ fn style(args: &TailArgs) -> Result<Style, Failure> {
     match &args.format {
         _ if args.common.json => Ok(Style::Json),
         Some(text) => Format::parse(text)
-            .map(Style::Format)
+            .map(match std::io::stdout().is_terminal() {
+                true => Style::EscapedFormat,
+                false => Style::Format,
+            })
             .map_err(|what| Failure::new(Exit::USAGE, what)),
         None => Ok(Style::Line),
     }
@@ -130,7 +135,7 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
     let record = match serde_json::from_slice::<Streamed>(line) {
         Ok(Streamed::Record(record)) => record,
         Ok(Streamed::Note { note, failed }) => {
-            return writeln!(std::io::stderr(), "tail: {note}").map(|()| !failed);
+            return writeln!(std::io::stderr(), "tail: {}", escape(&note)).map(|()| !failed);
         }
         Err(error) => {
             let told = writeln!(std::io::stderr(), "tail: answer is not understood: {error}");
@@ -139,9 +144,10 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
     };
     match style {
         Style::Json => {
-            out.write_all(line)?;
-            out.write_all(b"\n")?;
+            let json = String::from_utf8_lossy(line);
+            writeln!(out, "{}", escape_as(&json, Syntax::Json))?;
         }
+        Style::EscapedFormat(format) => out.write_all(format.escaped(&record).as_bytes())?,
         Style::Format(format) => {
             let mut bytes = Vec::new();
             format.write(&record, &mut bytes);
@@ -164,7 +170,7 @@ fn shown(line: &Line) -> String {
     match (line.header("mqtt.topic"), &line.key) {
         (Some(topic), _) => {
             let qos = line.header("mqtt.qos").unwrap_or("1");
-            text.push_str(&format!(" {} q{qos}", one_line(topic)));
+            text.push_str(&format!(" {} q{}", escape(topic), escape(qos)));
         }
         (None, Some(key)) => text.push_str(&format!(" {}", shown_bytes(key))),
         (None, None) => {}
@@ -180,7 +186,7 @@ fn shown(line: &Line) -> String {
 fn shown_bytes(bytes: &Blob) -> String {
     match bytes {
         Blob::Text(text) if text.contains('\0') => format!("0x{}", hex(text.as_bytes())),
-        Blob::Text(text) => one_line(text),
+        Blob::Text(text) => escape(text).into_owned(),
         Blob::Hex { hex } => format!("0x{hex}"),
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use door::escape;
 use serde::{Deserialize, Serialize};
 use settings::Key;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
@@ -67,7 +68,7 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}: {}", self.place, self.message)?;
+        write!(out, "{}: {}", escape(&self.place), escape(&self.message))?;
         if let Some(nearest) = &self.nearest {
             write!(out, "\n  did you mean {nearest}?")?;
         }

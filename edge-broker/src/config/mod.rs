@@ -92,7 +92,12 @@ impl From<Refused> for Failure {
             true => Exit::USAGE,
             false => Exit::CONFIG,
         };
-        Failure::new(code, lines.join("\nerror: "))
+        // Each problem is escaped already, and keeps its own lines.
+        Failure {
+            code,
+            message: lines.join("\nerror: "),
+            fixes: Vec::new(),
+        }
     }
 }
 

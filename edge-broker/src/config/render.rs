@@ -4,6 +4,7 @@
 
 use std::fmt::Write;
 
+use door::toml_string;
 use settings::{Key, Kind};
 use toml::{Table, Value};
 
@@ -99,7 +100,19 @@ fn shown(key: &Key, value: &Value) -> String {
             super::units::show_count(*number as u64).replace(' ', "_")
         }
         (Kind::Number(..) | Kind::NumberAuto(..), Value::Float(number)) => number.to_string(),
-        (_, Value::Table(table)) => inline(table),
+        _ => on_one_line(value),
+    }
+}
+
+/// A value as TOML, with every string escaped.
+fn on_one_line(value: &Value) -> String {
+    match value {
+        Value::String(text) => toml_string(text),
+        Value::Array(items) => {
+            let items: Vec<String> = items.iter().map(on_one_line).collect();
+            format!("[{}]", items.join(", "))
+        }
+        Value::Table(table) => inline(table),
         _ => value.to_string(),
     }
 }
@@ -110,7 +123,7 @@ fn inline(table: &Table) -> String {
     }
     let pairs: Vec<String> = table
         .iter()
-        .map(|(key, value)| format!("{} = {value}", Value::from(key.as_str())))
+        .map(|(key, value)| format!("{} = {}", toml_string(key), on_one_line(value)))
         .collect();
     format!("{{ {} }}", pairs.join(", "))
 }

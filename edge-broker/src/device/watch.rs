@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 
+use door::escape;
 use smol::channel::{Receiver, Sender, bounded};
 
 use crate::config::units::show_time;
@@ -41,7 +42,7 @@ impl Watchers {
         list.retain(|(what, sender)| {
             if what == device || what == line {
                 // Full, the reader is too slow.
-                let _ = sender.try_send(format!("{time}  {device}  {text}"));
+                let _ = sender.try_send(format!("{time}  {}  {}", escape(device), escape(text)));
             }
             !sender.is_closed()
         });

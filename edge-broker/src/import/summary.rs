@@ -103,7 +103,7 @@ impl Summary {
         for one in &self.left_out {
             let counted = one.kind.counted(one.count);
             // Whole, but on one line: it may name a filter of the file.
-            let why = one.why.replace(char::is_control, "?");
+            let why = door::escape(&one.why);
             let example = cell(&one.example);
             text += &format!("left out: {counted} ({example}): {why}\n");
         }

@@ -13,6 +13,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use door::{Syntax, escape, escape_as};
 use log::{Level, LevelFilter, Metadata, Record};
 
 use crate::config::units;
@@ -273,15 +274,7 @@ impl Event<'_> {
 
     /// A message is one line whatever a client put into it.
     fn text(&self) -> String {
-        let message: String = self
-            .message
-            .chars()
-            .flat_map(|letter| {
-                let escaped = letter.is_control().then(|| letter.escape_default());
-                let plain = escaped.is_none().then_some(letter);
-                escaped.into_iter().flatten().chain(plain)
-            })
-            .collect();
+        let message = escape(self.message);
         let again = match self.repeated {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
@@ -299,7 +292,7 @@ impl Event<'_> {
         if self.repeated > 0 {
             object["left_out_before"] = self.repeated.into();
         }
-        format!("{object}\n")
+        format!("{}\n", escape_as(&object.to_string(), Syntax::Json))
     }
 }
 

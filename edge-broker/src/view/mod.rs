@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use door::escape;
+
 /// Letters of a text in a table.
 const CELL_LETTERS_MAX: usize = 48;
 
@@ -34,9 +36,10 @@ impl Table {
         }
     }
 
-    /// Adds a row; it has as many cells as there are columns.
+    /// Adds a row; it has as many cells as there are columns. Each cell is escaped.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.aligns.len(), "a row has one cell per column");
+        let cells = cells.map(|cell| escape(&cell).into_owned());
         self.rows.push(cells.into());
     }
 }
@@ -66,39 +69,27 @@ impl fmt::Display for Table {
     }
 }
 
-/// Breaks a text between words so that no line is longer than `width`.
+/// Breaks a text between words so that no line is longer than `width`. Each word is escaped.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
+    for word in text.split_whitespace().map(escape) {
         match lines.last_mut() {
             Some(line) if line.chars().count() + 1 + word.chars().count() <= width => {
                 line.push(' ');
-                line.push_str(word);
+                line.push_str(&word);
             }
-            _ => lines.push(word.to_owned()),
+            _ => lines.push(word.into_owned()),
         }
     }
     lines
 }
 
-/// A text on one line; none moves the cursor of the terminal.
-pub fn one_line(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter.is_control() {
-            true => shown.extend(letter.escape_default()),
-            false => shown.push(letter),
-        }
-    }
-    shown
-}
-
 /// A text of somebody else for a table: one line, and not a long one.
 pub fn cell(text: &str) -> String {
-    let line = one_line(text);
+    let line = escape(text);
     match line.char_indices().nth(CELL_LETTERS_MAX) {
         Some((end, _)) => format!("{}…", &line[..end]),
-        None => line,
+        None => line.into_owned(),
     }
 }
 
