@@ -24,6 +24,7 @@ mod logger;
 mod machine;
 mod outside;
 mod peers;
+mod private;
 mod progress;
 mod reload;
 mod restart;
@@ -45,6 +46,7 @@ use crate::failure::Failure;
 
 fn main() -> ExitCode {
     heap::keep_little();
+    private::set_umask();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => return cli::wrong_usage(&error),

@@ -55,6 +55,7 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     config.storage.dir = data_folder(&config.storage.dir)?;
     finish_joining(&config.storage.dir)?;
     let folder = Folder::lock(&config)?;
+    crate::private::close_data_folder(&config);
     let store = folder.site.clone();
     let admin = Admin::open(&config.storage.dir, &config.admin)?;
     let wear_budget = folder.wear_budget.clone();
@@ -395,7 +396,7 @@ fn bridge_failure(config: &Config, error: &bridge::StartError) -> Failure {
 /// One line of what `serve` says at its start.
 fn say(line: &str) {
     // A closed stderr leaves nobody to tell.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(std::io::stderr(), "{}", door::escape(line));
 }
 
 /// `--json`: the doors as one line on stdout, for programs that start a gateway.

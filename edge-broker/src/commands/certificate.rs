@@ -103,7 +103,8 @@ fn told_renewed(made: &Made) -> String {
 }
 
 fn told_server(made: &Made) -> String {
-    let [ca, cert, key] = [&made.ca_file, &made.cert_file, &made.key_file].map(|p| p.display());
+    let [ca, cert] = [&made.ca_file, &made.cert_file].map(|p| p.display());
+    let [cert_file, key_file] = [&made.cert_file, &made.key_file].map(|path| as_toml(path));
     format!(
         "made {cert}, until {until}\nfor {names}\n\n\
          Copy this file to each client: {ca}\n\n\
@@ -112,8 +113,8 @@ fn told_server(made: &Made) -> String {
          address = \"localhost:1883\"       # programs on this machine, as before\n\n\
          [[mqtt.listener]]\n\
          address = \":8883\"                # all others, with TLS\n\
-         cert_file = \"{cert}\"\n\
-         key_file = \"{key}\"\n\n\
+         cert_file = {cert_file}\n\
+         key_file = {key_file}\n\n\
          Add a user, which prints its password, and try it from another machine:\n  \
          edge-broker user add press-7\n  \
          mosquitto_pub -h {first} -p 8883 --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
@@ -132,10 +133,15 @@ fn told_client(made: &Made) -> String {
          {ca}\n\n\
          The gateway asks for certificates with this line in [[mqtt.listener]]. A client then has \
          the user name that its certificate says, here {name}:\n\n\
-         client_ca_file = \"{ca}\"\n",
+         client_ca_file = {ca_file}\n",
+        ca_file = as_toml(&made.ca_file),
         until = made.until,
         name = made.names.join(" "),
     )
+}
+
+fn as_toml(path: &Path) -> String {
+    door::toml_string(&path.to_string_lossy())
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::joining::Plan;
 
 /// Names of a store in its folder, the one first that goes first and comes last: where `identity`
 /// is, the store is whole. The lock stays: this process holds it by its name.
-const NAMES: [&str; 8] = [
+pub const STORE_NAMES: [&str; 8] = [
     "identity",
     "checkpoint",
     "slices",
@@ -95,10 +95,10 @@ fn try_finish(data: &Path) -> io::Result<bool> {
     };
     if phase != "in" {
         fs::create_dir_all(before(data))?;
-        move_all(data, &before(data), NAMES.iter())?;
+        move_all(data, &before(data), STORE_NAMES.iter())?;
         mark(data, "in")?;
     }
-    move_all(&joining(data), data, NAMES.iter().rev())?;
+    move_all(&joining(data), data, STORE_NAMES.iter().rev())?;
     remove(&joining(data))?;
     Plan::remove(data)?;
     fs::remove_file(marker(data))?;
@@ -201,7 +201,7 @@ mod tests {
     }
 
     fn check(data: &Path, stop: &str) {
-        for name in NAMES {
+        for name in STORE_NAMES {
             let has = |names: &[&str], text: &str| names.contains(&name).then(|| text.to_owned());
             assert_eq!(text(data, name), has(&NEW, "new"), "{name}, {stop}");
             assert_eq!(
@@ -237,7 +237,7 @@ mod tests {
             let folder = prepared();
             let data = folder.path();
             fs::create_dir(before(data)).unwrap();
-            move_all(data, &before(data), NAMES.iter()).unwrap();
+            move_all(data, &before(data), STORE_NAMES.iter()).unwrap();
             mark(data, "in").unwrap();
             for name in &NEW[..stop] {
                 fs::rename(joining(data).join(name), data.join(name)).unwrap();

@@ -18,6 +18,7 @@ mod slice;
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -51,7 +52,10 @@ impl SledDisk {
     fn open_with(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskError> {
         for folder in ["slices", "checkpoint"] {
             let path = dir.join(folder);
-            fs::create_dir_all(&path).map_err(io_error("create", &path))?;
+            private()
+                .recursive(true)
+                .create(&path)
+                .map_err(io_error("create", &path))?;
         }
         let lock = lock(dir)?;
         files::remove_leftovers(dir);
@@ -109,7 +113,7 @@ impl SledDisk {
     /// disk may have no room for it.
     fn make_quarantine(&self) -> Result<(), DiskError> {
         let path = self.dir.join(QUARANTINE);
-        match fs::create_dir(&path) {
+        match private().create(&path) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             made => {
                 made.map_err(io_error("create", &path))?;
@@ -117,6 +121,13 @@ impl SledDisk {
             }
         }
     }
+}
+
+/// Makes folders that only their owner can enter, whatever the umask or a default ACL would allow.
+fn private() -> fs::DirBuilder {
+    let mut builder = fs::DirBuilder::new();
+    builder.mode(0o700);
+    builder
 }
 
 /// Holds what was put aside.
