@@ -110,6 +110,10 @@ settings::settings! {
             "what a client may not do: refuse = it is told, in MQTT 3.1.1 by the end of its \
              connection | ignore = as Mosquitto: its messages are acknowledged and dropped, its \
              subscriptions are granted and bring nothing";
+        refuse_control_characters: bool = false, Bool,
+            "a message with control characters or noncharacters in its topic: false = it is stored \
+             and forwarded, but withheld from MQTT subscribers | true = it is refused, as by \
+             Mosquitto, also for such characters in its properties";
         ..
         /// The `[[mqtt.listener]]` sections.
         listener: Vec<ListenerConfig> = vec![ListenerConfig::default()];

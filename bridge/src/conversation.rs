@@ -180,6 +180,9 @@ impl Conversation {
         {
             return Step::Close(violation.into());
         }
+        if let Err(violation) = self.limits.check_characters(&publish) {
+            return Step::Close(violation.into());
+        }
         let levels_max = self.limits.topic_levels_max;
         if publish.topic.len() > levels_max && level_count(&publish.topic) > levels_max {
             return self.refuse_levels(publish);

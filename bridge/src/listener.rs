@@ -319,6 +319,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
 
     async fn check(&self, connect: &Connect, client_id: &Bytes) -> Result<Access, Violation> {
         admit(connect)?;
+        if let Some(will) = &connect.will {
+            Limits::of(&self.hub.config.mqtt).check_characters(&will.publish)?;
+        }
         let user = connect.user.as_deref().map(String::from_utf8_lossy);
         let login = Login {
             user: user.as_deref(),

@@ -12,6 +12,7 @@ use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket, TopicError, To
 use kafka_wire::partition_for_key;
 
 use crate::codec::packet::{Publish, QoS};
+use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::hub::Hub;
 use crate::message::AsRecord;
@@ -148,7 +149,8 @@ async fn way_of(
     key: Option<Bytes>,
 ) -> Result<Way, TopicError> {
     let is_deep = level_count(topic) > hub.config.mqtt.topic_levels_max;
-    if check_name(topic).is_err() || is_deep {
+    let is_refused = hub.config.mqtt.refuse_control_characters && !is_accepted(topic);
+    if check_name(topic).is_err() || is_deep || is_refused {
         let name = String::from_utf8_lossy(topic);
         return Err(TopicError::InvalidName(name.into_owned()));
     }

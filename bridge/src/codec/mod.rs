@@ -17,6 +17,7 @@ mod guard;
 pub(crate) mod packet;
 mod property;
 mod publishing;
+pub(crate) mod text;
 pub(crate) mod topic;
 mod walk;
 

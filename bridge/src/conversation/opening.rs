@@ -9,7 +9,9 @@ use super::delivering::Aliases;
 use super::refusals::Refusals;
 use super::{Conversation, TOPIC_ALIAS_MAX};
 use crate::codec::encode_for;
-use crate::codec::packet::{ConnAck, Connect, Granted, Reason, Reply, Version, Violation};
+use crate::codec::packet::{
+    ConnAck, Connect, Granted, Limit, Publish, Reason, Reply, Version, Violation,
+};
 use crate::config::MqttConfig;
 use crate::session::Session;
 
@@ -30,6 +32,7 @@ pub(crate) struct Limits {
     pub(crate) hold_ms_max: u64,
     pub(crate) keep_alive_s_max: u16,
     pub(crate) session_expiry_s_max: u32,
+    pub(crate) refuse_control_characters: bool,
 }
 
 impl Limits {
@@ -43,7 +46,17 @@ impl Limits {
             hold_ms_max: mqtt.hold_s_max * 1000,
             keep_alive_s_max: mqtt.keep_alive_s_max,
             session_expiry_s_max: mqtt.session_expiry_s_max,
+            refuse_control_characters: mqtt.refuse_control_characters,
         }
+    }
+
+    /// Refuses a message or a will with control characters, if the configuration says so.
+    pub(crate) fn check_characters(&self, publish: &Publish) -> Result<(), Violation> {
+        if !self.refuse_control_characters || publish.is_accepted() {
+            return Ok(());
+        }
+        let what = "the topic or a property of a message has a control character or a noncharacter";
+        Err(Violation::malformed(what).by(Limit::of("mqtt.refuse_control_characters")))
     }
 
     /// The numbers that an MQTT 5 client is told.

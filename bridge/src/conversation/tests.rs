@@ -17,6 +17,7 @@ const LIMITS: Limits = Limits {
     hold_ms_max: 60_000,
     keep_alive_s_max: u16::MAX,
     session_expiry_s_max: 3600,
+    refuse_control_characters: false,
 };
 
 fn connect(version: Version) -> Connect {
