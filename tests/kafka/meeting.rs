@@ -3,9 +3,10 @@
 use std::process::Command;
 
 use crate::broker::{Broker, create_topic};
-use crate::clients::{consume, kcat, produce};
+use crate::clients::{consume, kcat, node, produce, python};
 use crate::running::{Running, run};
 use crate::support::clock::wall_ms;
+use crate::support::mqtt::{Client, Hello, Packet};
 use crate::support::proved;
 
 fn mosquitto(program: &str, broker: &Broker, args: &str) -> Command {
@@ -43,6 +44,50 @@ fn a_kafka_consumer_gets_an_mqtt_publish_with_key_headers_and_time() {
     proved(
         "kafka",
         "kcat gets what mosquitto_pub sent, with key, headers and time",
+    );
+}
+
+/// A message as a machine sends it: JSON of about 235 bytes.
+fn reading(number: usize) -> String {
+    let (time_ms, celsius) = (1_700_000_000_000 + number, 60 + number % 17);
+    format!(
+        r#"{{{},"sequence":{number},"time":{time_ms},{}{celsius}.3}},{}"#,
+        r#""site":"plant-1","line":"line-4","machine":"press-1""#,
+        r#""temperature":{"unit":"degC","quality":"good","value":"#,
+        r#""pressure":{"unit":"bar","quality":"good","value":182.5},"state":"running"}"#
+    )
+}
+
+/// None of these clients reads lz4 without an extra package. The messages fill several answers.
+#[test]
+fn clients_without_extra_codecs_read_what_mqtt_clients_published() {
+    const COUNT: usize = 10_000;
+    let broker = Broker::start();
+    let sent: Vec<String> = (0..COUNT).map(reading).collect();
+    let mut device = Client::connect(broker.gateway.mqtt(), &Hello::v3("press-1"));
+    // The first one makes a batch by itself.
+    for window in [&sent[..1]].into_iter().chain(sent[1..].chunks(100)) {
+        for message in window {
+            device.publish("plant/press1/state", message.as_bytes(), 1, false);
+        }
+        for _ in window {
+            device.wait(|packet| matches!(packet, Packet::Puback { .. }));
+        }
+    }
+    let mut readers = [
+        node("kafkajs", "tests/kafka/js/reader.js"),
+        python("reader.py"),
+        python("reader.py"),
+    ];
+    readers[1].arg("kafka-python");
+    readers[2].arg("aiokafka");
+    for mut reader in readers {
+        let read = run(reader.args([&broker.address, &COUNT.to_string()]));
+        assert!(read == sent, "{reader:?} read {} messages", read.len());
+    }
+    proved(
+        "kafka",
+        "KafkaJS, kafka-python and aiokafka, as installed, read 10,000 MQTT messages",
     );
 }
 

@@ -42,6 +42,18 @@ impl RecordBatch {
             _ => assemble(header, &left).map(Some),
         }
     }
+
+    /// The same batch without compression, which every Kafka client can read.
+    ///
+    /// # Errors
+    /// When the records cannot be read, or have more than `decompressed_bytes_max` bytes.
+    pub fn uncompressed(&self, decompressed_bytes_max: usize) -> Result<RecordBatch, BatchError> {
+        if self.compression() == Compression::None {
+            return Ok(self.clone());
+        }
+        let plain = self.decompress(decompressed_bytes_max)?;
+        put_together(self.header(), Compression::None, plain.bytes())
+    }
 }
 
 /// The records that stay, as they lie in the batch.
@@ -77,26 +89,27 @@ impl Left {
 
 fn assemble(header: BatchHeader, left: &Left) -> Result<RecordBatch, BatchError> {
     let codec = header.compression()?;
+    let header = BatchHeader {
+        max_timestamp_ms: left.max_timestamp_ms.unwrap_or(header.max_timestamp_ms),
+        record_count: left.count,
+        ..header
+    };
     compression::compress(codec, &left.records, |compressed| match compressed {
-        Some(payload) => put_together(header, left, codec, payload),
-        None => put_together(header, left, Compression::None, &left.records),
+        Some(payload) => put_together(header, codec, payload),
+        None => put_together(header, Compression::None, &left.records),
     })
 }
 
 fn put_together(
     header: BatchHeader,
-    left: &Left,
     codec: Compression,
     payload: &[u8],
 ) -> Result<RecordBatch, BatchError> {
     let counted_bytes = BATCH_HEADER_BYTES - LENGTH_PREFIX_BYTES + payload.len();
     let batch_length = i32::try_from(counted_bytes).map_err(|_| BatchError::BatchLength(-1))?;
-    let max_timestamp_ms = left.max_timestamp_ms.unwrap_or(header.max_timestamp_ms);
     let header = BatchHeader {
         batch_length,
         attributes: header.attributes & !COMPRESSION_BITS | codec as i16,
-        max_timestamp_ms,
-        record_count: left.count,
         ..header
     };
     let mut head = [0; BATCH_HEADER_BYTES];

@@ -1,15 +1,23 @@
 //! One partition in the answer to a Fetch: its marks, its batches, the aborted ones among them.
+//!
+//! A producer's batch is served as it came. One that the gateway compressed itself is served
+//! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
+//! limits of the request count the batches as they are served.
 
 use bytes::{Bytes, BytesMut};
 use edge_site::{Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
-use kafka_wire::{Compression, RecordBatch};
+use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
 
 use crate::kafka::Door;
 use crate::kafka::trouble::unreadable;
 
 /// The first version whose clients read zstd.
 const ZSTD_VERSION: i16 = 10;
+
+/// The first read of a partition takes no more than this. It shows how much its batches grow, so
+/// that the next one reads only what the answer has room for.
+const FIRST_READ_BYTES_MAX: usize = 128 << 10;
 
 /// The way in which a consumer reads.
 pub(super) struct Reading {
@@ -22,6 +30,44 @@ pub(super) struct Reading {
 
 /// The bytes that a partition may have, and whether its first batch may be larger.
 type Room = (usize, bool);
+
+/// The batches of one partition, as they are served.
+#[derive(Default)]
+struct Served {
+    batches: Vec<RecordBatch>,
+    bytes: usize,
+    /// Their size in the log.
+    stored_bytes: usize,
+}
+
+impl Served {
+    /// Adds a stored batch. False if there is no room for it.
+    fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Room) -> bool {
+        let stored_bytes = stored.bytes().len();
+        let batch = match stored.is_of_client() {
+            true => stored,
+            // One that is damaged goes out as it is, and the consumer reports it.
+            false => stored
+                .uncompressed(DECOMPRESSED_BYTES_MAX)
+                .unwrap_or(stored),
+        };
+        let bytes = self.bytes + batch.bytes().len();
+        if bytes > bytes_max && !(may_exceed && self.batches.is_empty()) {
+            return false;
+        }
+        (self.bytes, self.stored_bytes) = (bytes, self.stored_bytes + stored_bytes);
+        self.batches.push(batch);
+        true
+    }
+
+    /// The offset and the stored bytes of the next read, if another batch is likely to fit.
+    fn next_read(&self, end: i64, bytes_max: usize) -> Option<(i64, usize)> {
+        let (last, left) = (self.batches.last()?, bytes_max.saturating_sub(self.bytes));
+        let stored_bytes = left as u64 * self.stored_bytes as u64 / self.bytes as u64;
+        let goes_on = last.next_offset() < end && left >= last.bytes().len();
+        goes_on.then_some((last.next_offset(), stored_bytes as usize))
+    }
+}
 
 impl Reading {
     /// Whether there is something to read at an offset.
@@ -84,18 +130,28 @@ impl Reading {
         door: &Door,
         tp: TopicPartition,
         (offset, end): (i64, i64),
-        (bytes_max, may_exceed): Room,
+        room: Room,
     ) -> Result<Vec<RecordBatch>, ErrorCode> {
-        let read = door.site.read_to_hole(tp, offset, bytes_max).await;
-        let mut batches = read.map_err(|error| unreadable(&error))?;
-        batches.retain(|batch| batch.base_offset() < end);
-        match batches.first() {
-            // These offsets have no records, as after a damaged disk. The consumer has to pass
-            // them.
-            None => batches.push(RecordBatch::empty(end - 1)),
-            Some(first) if first.bytes().len() > bytes_max && !may_exceed => batches.clear(),
-            Some(_) => {}
+        let mut served = Served::default();
+        let mut next = Some((offset, room.0.min(FIRST_READ_BYTES_MAX)));
+        while let Some((from, bytes)) = next {
+            let mut stored = match door.site.read_to_hole(tp, from, bytes).await {
+                Ok(stored) => stored,
+                Err(error) if served.batches.is_empty() => return Err(unreadable(&error)),
+                // The next request meets the error.
+                Err(_) => break,
+            };
+            stored.retain(|batch| batch.base_offset() < end);
+            if stored.is_empty() && served.batches.is_empty() {
+                // These offsets have no records, as after a damaged disk. The consumer has to pass
+                // them.
+                return Ok(vec![RecordBatch::empty(end - 1)]);
+            }
+            let has_more =
+                !stored.is_empty() && stored.into_iter().all(|one| served.add(one, room));
+            next = served.next_read(end, room.0).filter(|_| has_more);
         }
+        let batches = served.batches;
         let is_zstd = |batch: &RecordBatch| batch.compression() == Compression::Zstd;
         match self.version < ZSTD_VERSION && batches.iter().any(is_zstd) {
             true => Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),

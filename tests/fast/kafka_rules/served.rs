@@ -1,0 +1,131 @@
+//! The form in which batches are served: the gateway's own uncompressed, a producer's as they came.
+
+use std::process::Command;
+
+use kafka_wire::protocol::FetchRequest;
+use kafka_wire::{Compression, RecordBatch};
+
+use super::Door;
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::mqtt::{self, Hello, Packet};
+use crate::support::raw_kafka::Client;
+use crate::support::raw_kafka::topics::{batch_of, batches, fetching, record};
+use crate::support::scratch;
+
+/// A reading of a machine, of about 1 KB, that compresses well.
+fn reading(number: usize) -> String {
+    let channel = |at| format!(r#"{{"channel":{at},"unit":"degC","quality":"good","value":71.3}}"#);
+    let channels: Vec<String> = (0..18).map(channel).collect();
+    format!(
+        r#"{{"number":{number},"channels":[{}]}}"#,
+        channels.join(",")
+    )
+}
+
+fn publish(gateway: &Gateway, count: usize) {
+    let mut device = mqtt::Client::connect(gateway.mqtt(), &Hello::v3("press"));
+    for first in (0..count).step_by(20) {
+        for number in first..first + 20 {
+            device.publish("plant/press/state", reading(number).as_bytes(), 1, false);
+        }
+        for _ in 0..20 {
+            device.wait(|packet| matches!(packet, Packet::Puback { .. }));
+        }
+    }
+}
+
+/// The batches of each answer, up to the end of the partition.
+fn answers(gateway: &Gateway, version: i16, mut request: FetchRequest) -> Vec<Vec<RecordBatch>> {
+    let (mut client, mut answers) = (Client::connect(gateway.kafka_address()), Vec::new());
+    loop {
+        let answer = &client.ask(version, &request).responses[0].partitions[0];
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        let Some(last) = batches(answer).pop() else {
+            return answers;
+        };
+        request.topics[0].partitions[0].fetch_offset = last.next_offset();
+        answers.push(batches(answer));
+    }
+}
+
+/// The values in these answers, none of which may be compressed.
+fn plain_values(answers: &[Vec<RecordBatch>]) -> Vec<String> {
+    let records = answers.iter().flatten().flat_map(|batch| {
+        assert_eq!(batch.compression(), Compression::None);
+        batch.records(usize::MAX).unwrap()
+    });
+    let values = records.map(|record| record.unwrap().1.value.unwrap_or_default());
+    values
+        .map(|value| String::from_utf8_lossy(&value).into_owned())
+        .collect()
+}
+
+fn bytes_of(answer: &[RecordBatch]) -> usize {
+    answer.iter().map(|batch| batch.bytes().len()).sum()
+}
+
+#[test]
+fn mqtt_messages_are_served_uncompressed_within_the_limits_of_the_request() {
+    const COUNT: usize = 3000;
+    let sent: Vec<String> = (0..COUNT).map(reading).collect();
+    for codec in ["lz4", "zstd"] {
+        let dir = scratch();
+        let setup = Setup::on(dir.path()).config(&format!("[storage]\ncompression = '{codec}'"));
+        let gateway = setup.start();
+        publish(&gateway, COUNT);
+        // Version 4 is older than zstd.
+        assert!(plain_values(&answers(&gateway, 4, fetching("mqtt", 0))) == sent);
+        gateway.kill9();
+
+        let gateway = setup.start();
+        for (bytes_max, partition_bytes_max, limit) in [
+            (100_000, i32::MAX, 100_000),
+            (i32::MAX, 300_000, 300_000),
+            (i32::MAX, i32::MAX, 2 << 20),
+        ] {
+            let mut request = fetching("mqtt", 0).with_max_bytes(bytes_max);
+            request.topics[0].partitions[0].partition_max_bytes = partition_bytes_max;
+            let answers = answers(&gateway, 12, request);
+            assert!(plain_values(&answers) == sent);
+            assert!(answers.iter().all(|answer| bytes_of(answer) <= limit));
+            assert!(bytes_of(&answers[0]) > limit / 2, "answers are filled");
+        }
+        let answers = answers(&gateway, 12, fetching("mqtt", 0).with_max_bytes(1));
+        assert!(answers.iter().all(|answer| answer.len() == 1));
+        assert!(plain_values(&answers) == sent, "one batch always comes");
+    }
+}
+
+#[test]
+fn a_producers_batch_stays_as_it_came_among_those_of_the_gateway() {
+    let (door, mut client) = Door::open();
+    publish(&door.gateway, 20);
+    for codec in Compression::ALL {
+        let sent = batch_of(codec, &[record(reading(0))]);
+        let offset = client.produce("mqtt", &sent).unwrap();
+        let served = batches(&client.fetched(&fetching("mqtt", 0)));
+        let (first, last) = (&served[0], served.last().unwrap());
+        assert_eq!(first.compression(), Compression::None);
+        assert_eq!((last.base_offset(), last.compression()), (offset, codec));
+        let records = kafka_wire::BATCH_HEADER_BYTES..;
+        assert_eq!(last.bytes()[records.clone()], sent.bytes()[records]);
+    }
+}
+
+#[test]
+fn what_version_0_1_stored_is_served_uncompressed() {
+    let dir = scratch();
+    let archive = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/fixtures/data-0.1.tar.xz"
+    );
+    let mut tar = Command::new("tar");
+    let unpacked = tar.args(["-xJf", archive, "-C"]).arg(dir.path()).status();
+    assert!(unpacked.unwrap().success());
+    let gateway = Gateway::start(&dir.path().join("d"));
+    for topic in ["mqtt", "states"] {
+        let stored = gateway.log(topic);
+        let served = plain_values(&answers(&gateway, 12, fetching(topic, stored[0].offset)));
+        assert_eq!(served.len(), stored.len(), "{topic}");
+    }
+}
