@@ -7,8 +7,12 @@
 mod consumers;
 #[path = "kafka_rules/groups.rs"]
 mod groups;
+#[path = "kafka_rules/metrics.rs"]
+mod metrics;
 #[path = "kafka_rules/records.rs"]
 mod records;
+#[path = "kafka_rules/served.rs"]
+mod served;
 #[path = "kafka_rules/topics.rs"]
 mod topics;
 #[path = "kafka_rules/transactions.rs"]

@@ -4,15 +4,22 @@
 
 use std::sync::atomic::AtomicU64;
 
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use smol::stream::{self, StreamExt};
 
 use super::alarms::CODES;
+use super::http::{Body, full};
 use super::report::{Member, Report};
 use crate::kafka::Figures;
+
+/// With less text than this about the Kafka door, the answer is sent whole, with its length.
+const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 type Labels = Vec<(&'static str, String)>;
 type Table = Family<Labels, Gauge<f64, AtomicU64>>;
@@ -208,10 +215,26 @@ fn seconds(us: Option<u64>) -> Option<f64> {
     us.map(|us| us as f64 / 1e6)
 }
 
-/// The whole text.
-pub fn text(report: &Report, kafka: &Figures) -> String {
+/// The body of an answer: the metrics of the Kafka door, then those of the report. A long one is
+/// made while it is sent.
+pub async fn body(report: &Report, mut kafka: Figures) -> Body {
+    let (mut first, last) = (String::new(), text(report));
+    while first.len() < WHOLE_BYTES_MAX {
+        match kafka.next_page().await {
+            Some(page) => first.push_str(&page),
+            None => return full(first + &last),
+        }
+    }
+    let pages = stream::unfold(kafka, |mut kafka| async {
+        Some((kafka.next_page().await?, kafka))
+    });
+    let texts = stream::once(first).chain(pages).chain(stream::once(last));
+    StreamBody::new(texts.map(|text| Ok(Frame::data(text.into())))).boxed_unsync()
+}
+
+/// The metrics of the report, and the line that ends an answer.
+fn text(report: &Report) -> String {
     let mut all = Registry::default();
-    of_kafka(&mut all, kafka);
     let registry = all.sub_registry_with_prefix("edge");
     for (name, help, figure) in GAUGES {
         if let Some(value) = figure(report) {
@@ -232,42 +255,6 @@ pub fn text(report: &Report, kafka: &Figures) -> String {
     // Writing to a String cannot fail.
     let _ = encode(&mut text, &all);
     text
-}
-
-/// A table that is registered, and the way to fill it.
-fn table(registry: &mut Registry, name: &str, help: &str) -> impl Fn(&Labels, f64) + use<> {
-    let table = Table::default();
-    registry.register(name, help, table.clone());
-    move |labels, value| {
-        table.get_or_create(labels).set(value);
-    }
-}
-
-/// Offsets and lags have the names of kafka_exporter, which ready boards of Grafana know.
-fn of_kafka(all: &mut Registry, kafka: &Figures) {
-    let [connections, bytes] = [kafka.connections, kafka.in_flight_bytes].map(|n| n as f64);
-    table(all, "edge_kafka_connections", "Of Kafka clients")(&vec![], connections);
-    table(all, "edge_kafka_in_flight_bytes", "Requests and answers")(&vec![], bytes);
-    let start = table(all, "kafka_topic_partition_oldest_offset", "First offset");
-    let end = table(all, "kafka_topic_partition_current_offset", "Next offset");
-    let at = table(all, "kafka_consumergroup_current_offset", "Next to read");
-    let lag = table(all, "kafka_consumergroup_lag", "Records still to read");
-    let members = table(all, "kafka_consumergroup_members", "Members of a group");
-    let place =
-        |topic: &String, at: &u32| vec![("topic", topic.clone()), ("partition", at.to_string())];
-    let of_group = |id: &String| vec![("consumergroup", id.clone())];
-    for (topic, partition, first, next) in &kafka.partitions {
-        start(&place(topic, partition), *first as f64);
-        end(&place(topic, partition), *next as f64);
-    }
-    for (group, topic, partition, offset, behind) in &kafka.offsets {
-        let labels = [of_group(group), place(topic, partition)].concat();
-        at(&labels, *offset as f64);
-        lag(&labels, *behind as f64);
-    }
-    for (group, count) in &kafka.groups {
-        members(&of_group(group), *count as f64);
-    }
 }
 
 fn alarms(registry: &mut Registry, report: &Report) {
@@ -349,22 +336,6 @@ fn ledger(registry: &mut Registry, report: &Report) {
 mod tests {
     use super::*;
     use crate::admin::report::{Alarm, Forward, LimitReached};
-
-    fn text(report: &Report) -> String {
-        super::text(report, &Figures::default())
-    }
-
-    #[test]
-    fn the_lag_of_a_group_has_the_name_that_boards_know() {
-        let kafka = Figures {
-            offsets: vec![("a\"b".into(), "orders".into(), 2, 40, 7)],
-            ..Figures::default()
-        };
-        let text = super::text(&Report::default(), &kafka);
-        let labels = r#"{consumergroup="a\"b",topic="orders",partition="2"}"#;
-        let line = format!("\nkafka_consumergroup_lag{labels} 7.0\n");
-        assert!(text.contains(&line), "{text}");
-    }
 
     #[test]
     fn every_alarm_is_a_line_raised_or_not() {

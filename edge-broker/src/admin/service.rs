@@ -252,14 +252,8 @@ fn refuse_read(error: &ReadError) -> Refused {
 
 async fn metrics(app: &App) -> Response<Body> {
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    respond(
-        StatusCode::OK,
-        OPEN_METRICS,
-        full(super::metrics::text(
-            &app.report().await,
-            &app.kafka.figures().await,
-        )),
-    )
+    let body = super::metrics::body(&app.report().await, app.kafka.figures()).await;
+    respond(StatusCode::OK, OPEN_METRICS, body)
 }
 
 /// `/health` and `/ready`: a word for people, a status for machines.

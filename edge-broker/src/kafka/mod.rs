@@ -116,9 +116,9 @@ pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) 
 }
 
 impl Kafka {
-    /// Figures at this moment.
-    pub async fn figures(&self) -> Figures {
-        Figures::of(&self.door).await
+    /// The metrics of the door.
+    pub fn figures(&self) -> Figures {
+        Figures::of(&self.door)
     }
 
     /// Reads the certificates again, if their files changed.
