@@ -12,7 +12,9 @@
 //! filesystem    1. only; unforwarded data is never dropped for somebody else's files, neither when
 //!               it is full nor when it has less left than the store wants
 //! ```
-//! Compacted topics keep what central has: it is the gateway's state, not history.
+//! A full store takes nothing from a compacted topic, also not what central has: it is state, not
+//! history. `compact,delete` expires by its own settings only. `compacted` keeps such topics
+//! within their share.
 //!
 //! Only closed slices are looked at: what is in the newest one stays. Ages are running time since
 //! the newest frame of a slice (`age`): neither a wall clock nor a client's stamp makes them.
@@ -212,7 +214,7 @@ impl<'a> Planner<'a> {
     /// Whether somebody misses its records if they go early: central, or readers of a state. Dead
     /// letters have an alarm of their own, and a store is not ill for holding them.
     fn is_awaited(&self, topic: &TopicState) -> bool {
-        let is_state = !topic.config.cleanup_policy.expires();
+        let is_state = topic.config.cleanup_policy.compacts();
         is_state || self.situation.forwarding && topic.config.forward
     }
 
@@ -316,17 +318,13 @@ impl<'a> Planner<'a> {
 
     fn drop_oldest(&mut self, lacking: u64) {
         let when_full = self.situation.when_full;
-        let compacting = self.situation.usage.compacting;
         self.take(lacking, |topic, marks, part| {
             if is_with_central(topic, marks, part) {
                 return Some(None);
             }
             let drops = topic.config.when_full(when_full) == WhenFull::DropOldest;
-            let policy = topic.config.cleanup_policy;
-            // The gateway's own state kept as records (retained messages) is never "oldest".
-            let own = !policy.expires() && is_internal(&topic.name);
-            let waits = policy.compacts() && compacting;
-            (drops && !own && !waits).then_some(Some(LossCause::StorageFull))
+            let is_state = topic.config.cleanup_policy.compacts();
+            (drops && !is_state).then_some(Some(LossCause::StorageFull))
         });
     }
 
@@ -363,7 +361,7 @@ impl<'a> Planner<'a> {
 
 /// Central has it, and it is history, not state.
 fn is_with_central(topic: &TopicState, marks: &PartitionState, part: &Part<'_>) -> bool {
-    let history = topic.config.cleanup_policy.expires();
+    let history = !topic.config.cleanup_policy.compacts();
     topic.config.forward && history && part.next_offset <= marks.forwarded
 }
 

@@ -262,40 +262,19 @@ fn offsets_that_were_given_again_are_as_young_as_their_new_records() {
 }
 
 #[test]
-fn compacted_topics_wait_for_compaction_and_then_do_as_they_say() {
-    let (mut state, mut usage) = world(&[3, 2, 1]);
-    usage.append_bytes_left = 2000;
-    usage.own_bytes_left = 2000;
-    config(&mut state, 1).cleanup_policy = CleanupPolicy::Compact;
-    config(&mut state, 2).when_full = TopicWhenFull::Refuse;
-    usage.compacting = true;
-    assert_eq!(moves(&state, &usage), []);
-    assert!(
-        planned(&state, &usage).refuse,
-        "who says refuse is refused meanwhile"
-    );
-    usage.compacting = false;
-    usage.compacted = BTreeMap::from([(tp(1), 300)]);
-    let dropped = (1, 100, Some(LossCause::StorageFull));
-    assert_eq!(moves(&state, &usage), [dropped]);
-    // State at the edge is not given up because central has it, too.
-    marks(&mut state, 1).forwarded = 300;
-    assert_eq!(moves(&state, &usage), [dropped]);
-    config(&mut state, 1).when_full = TopicWhenFull::Refuse;
-    assert_eq!(moves(&state, &usage), []);
-}
-
-#[test]
-fn the_gateways_own_state_is_never_the_oldest() {
-    let (mut state, mut usage) = world(&[3, 2, 1]);
-    usage.append_bytes_left = 0;
-    usage.own_bytes_left = 0;
-    for topic in [1, 2] {
-        config(&mut state, topic).cleanup_policy = CleanupPolicy::Compact;
+fn a_full_store_takes_nothing_from_a_compacted_topic() {
+    for policy in [CleanupPolicy::Compact, CleanupPolicy::CompactDelete] {
+        for (name, forwarded) in [("_schemas", 0), ("_schemas", 300), ("_retained", 0)] {
+            let (mut state, mut usage) = world(&[3, 2, 1]);
+            left(&mut usage, 0);
+            usage.compacted = BTreeMap::from([(tp(1), 300)]);
+            config(&mut state, 1).cleanup_policy = policy;
+            marks(&mut state, 1).forwarded = forwarded;
+            state.topics.get_mut(&TopicId::from_u128(1)).unwrap().name = name.into();
+            let dropped = (2, 300, Some(LossCause::StorageFull));
+            assert_eq!(moves(&state, &usage), [dropped], "{name}, {policy:?}");
+        }
     }
-    state.topics.get_mut(&TopicId::from_u128(1)).unwrap().name = "_retained".into();
-    let moved = moves(&state, &usage);
-    assert_eq!(moved, [(2, 300, Some(LossCause::StorageFull))]);
 }
 
 #[test]

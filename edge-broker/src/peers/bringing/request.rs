@@ -97,6 +97,11 @@ impl<'b> Request<'b> {
             let request = request.clone();
             let stored = async { self.site.append(request).await?.await };
             let refused = match stored.await {
+                // A compacted topic may take some keys and not others. Repeats are left out.
+                Ok(appended) if appended.refused.iter().any(|one| one.why.is_retriable()) => {
+                    smol::Timer::after(AGAIN).await;
+                    continue;
+                }
                 Ok(appended) => appended.refused.len(),
                 Err(Refused::TooLarge { .. }) => count,
                 Err(refused) if refused.is_retriable() && refused != Refused::Stopping => {
