@@ -22,7 +22,7 @@ pub use users::{AddUserArgs, GroupCommand, UserCommand, given};
 
 pub use clients::{ClientsArgs, KickArgs, RetainedArgs, SessionsArgs, SubscriptionsArgs};
 
-/// An MQTT broker for gateways that lose power and lose their uplink.
+/// An MQTT and Kafka broker for gateways that lose power and lose their uplink.
 #[derive(Debug, Parser)]
 #[command(name = "edge-broker", version, max_term_width = 100, after_help = examples::FIRST_STEPS)]
 pub struct Cli {
@@ -34,10 +34,10 @@ pub struct Cli {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run the gateway: take messages from devices, store them, send them on to Kafka.
+    /// Run the gateway: accept messages, store them, and forward them to your Kafka.
     #[command(after_help = examples::SERVE)]
     Serve(ServeArgs),
-    /// Show that nothing is lost: kill a gateway under load, then count every message.
+    /// Kill a temporary gateway under load, then check that no message was lost.
     #[command(after_help = examples::DEMO)]
     Demo(DemoArgs),
     /// Check a configuration file, or print every key with the value in use.
@@ -52,46 +52,46 @@ pub enum Command {
     /// Store one message, as a device would.
     #[command(after_help = examples::PUBLISH)]
     Publish(PublishArgs),
-    /// Say whether all is well: what waits, how long there is room, what is wrong.
+    /// Show the health of the gateway: its alarms, backlog and disk space.
     #[command(after_help = examples::STATUS)]
     Status(StatusArgs),
-    /// Let MQTT clients in by name and password, and say what each may do.
+    /// Manage the users of MQTT and Kafka clients, with their passwords and rights.
     #[command(subcommand)]
     User(UserCommand),
-    /// Rules for many users at once, and for clients without a user name.
+    /// Manage rights that several users share, and those of clients without a user name.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Show which MQTT clients are connected, and what each of them does.
+    /// List the connected MQTT clients with their traffic.
     #[command(after_help = examples::CLIENTS)]
     Clients(ClientsArgs),
-    /// Show what is kept for MQTT clients that may come back, and what waits for them.
+    /// List the persistent MQTT sessions and the messages queued for them.
     #[command(after_help = examples::SESSIONS)]
     Sessions(SessionsArgs),
-    /// Show which MQTT clients get which messages.
+    /// List the subscriptions of MQTT clients.
     #[command(after_help = examples::SUBSCRIPTIONS)]
     Subscriptions(SubscriptionsArgs),
-    /// Show or clear retained messages: the last one of an MQTT topic, kept for later subscribers.
+    /// List or clear retained MQTT messages.
     #[command(after_help = examples::RETAINED)]
     Retained(RetainedArgs),
-    /// Close the connection of an MQTT client, and end its session if you want.
+    /// Disconnect an MQTT client, and optionally delete its session.
     #[command(after_help = examples::KICK)]
     Kick(KickArgs),
     /// Add, list or revoke devices that run firmware-client.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// Commands about the central Kafka cluster.
+    /// Deal with topics and messages that the central Kafka cluster rejected.
     #[command(subcommand)]
     Central(CentralCommand),
-    /// Let several gateways share one log, and take over from each other.
+    /// Manage a site: two to five gateways that replicate one log.
     #[command(subcommand)]
     Site(SiteCommand),
-    /// Say which of two gateways goes on when they do not see each other; for a third machine.
+    /// Run the tie-breaker for a site of two gateways, on a third machine.
     #[command(after_help = examples::REFEREE)]
     Referee(RefereeArgs),
-    /// Make certificates for TLS, so that clients on the network connect safely.
+    /// Create or renew TLS certificates for the gateway and its clients.
     #[command(after_help = examples::CERTIFICATE)]
     Certificate(CertificateArgs),
-    /// Move in from another broker: with its configuration, its messages and its sessions.
+    /// Import the configuration, messages and sessions of another broker.
     #[command(subcommand)]
     Import(ImportCommand),
 }
@@ -99,10 +99,10 @@ pub enum Command {
 /// Flags of every command.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Common {
-    /// Folder with the data of the gateway [default: storage.dir of the configuration]
+    /// Data folder of the gateway [default: storage.dir of the configuration]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Answer in JSON
+    /// Print the result as JSON
     #[arg(long)]
     pub json: bool,
 }
@@ -128,14 +128,15 @@ pub struct ServeArgs {
     /// "" = off [default: localhost:9092]
     #[arg(long, value_name = "ADDR")]
     pub kafka: Option<String>,
-    /// Address for /metrics, /health, /ready and /status, which only read; "" = off
+    /// Read-only HTTP address for /metrics, /health, /ready and /status, "" = off
     /// [default: localhost:9883]
     #[arg(long, value_name = "ADDR")]
     pub admin: Option<String>,
-    /// Bootstrap servers of the Kafka cluster that gets all messages
+    /// Bootstrap servers of the Kafka cluster to forward to. Topics that Kafka clients create are
+    /// forwarded only if central.include names them
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub central: Vec<String>,
-    /// Let clients of other machines in, too; nobody is asked for a user name
+    /// Accept MQTT and Kafka clients without a user name from other machines, too
     #[arg(long)]
     pub allow_anonymous: bool,
 }
@@ -148,7 +149,7 @@ pub struct CheckConfigArgs {
     pub common: Common,
     /// File to check [default: the one that serve would read]
     pub file: Option<PathBuf>,
-    /// Print every key with its value and what it does, as a file that can be used
+    /// Print every key with its value and an explanation, as a valid configuration file
     #[arg(long)]
     pub effective: bool,
 }
@@ -156,12 +157,12 @@ pub struct CheckConfigArgs {
 /// Commands about topics.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TopicCommand {
-    /// List all topics: how much they hold, and whether they go to central.
+    /// List the topics with their sizes, and whether they are forwarded to central.
     List {
         /// Flags of every command.
         #[command(flatten)]
         common: Common,
-        /// Also the gateway's own topics, whose names begin with _
+        /// Include the gateway's internal topics, such as _retained
         #[arg(long)]
         all: bool,
     },
@@ -180,7 +181,7 @@ pub enum TopicCommand {
         #[arg(value_name = "KEY=VALUE")]
         settings: Vec<String>,
     },
-    /// Show one topic: its partitions, how far central has them, its settings.
+    /// Show the offsets, the forwarding progress and the settings of a topic.
     #[command(after_help = examples::TOPIC_DESCRIBE)]
     Describe {
         /// Flags of every command.
@@ -262,7 +263,7 @@ pub struct PublishArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// MQTT topic, if it has a '/' (the routes then choose the topic); else the name of a topic
+    /// An MQTT topic if it contains a '/', otherwise the name of a topic
     pub topic: String,
     /// Payload; - reads it from standard input
     #[arg(allow_hyphen_values = true)]
@@ -270,7 +271,7 @@ pub struct PublishArgs {
     /// Take TOPIC as an MQTT topic even without a '/'
     #[arg(long)]
     pub mqtt: bool,
-    /// Keep it as the last message of its MQTT topic; an empty payload clears it
+    /// Retain the message; an empty payload clears the retained message
     #[arg(long)]
     pub retain: bool,
     /// Key of the record
@@ -298,7 +299,7 @@ pub struct StatusArgs {
 /// Commands about devices.
 #[derive(Debug, Clone, Subcommand)]
 pub enum DeviceCommand {
-    /// Let a device in, and print its key: once, to be pasted into its firmware.
+    /// Register a device and print the key for its firmware. The key is shown only once.
     #[command(after_help = examples::DEVICE_ADD)]
     Add {
         /// Flags of every command.
@@ -322,7 +323,7 @@ pub enum DeviceCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Show what is said with a device: every frame, damaged ones too.
+    /// Print every frame exchanged with a device, including damaged ones.
     Watch {
         /// Flags of every command.
         #[command(flatten)]
@@ -330,7 +331,7 @@ pub enum DeviceCommand {
         /// Name of the device; or a serial port such as /dev/ttyAMA0
         name: String,
     },
-    /// Take a device out: it is sent away, and its key is worth nothing any more.
+    /// Disconnect a device and invalidate its key.
     Revoke {
         /// Flags of every command.
         #[command(flatten)]
@@ -354,15 +355,14 @@ pub enum KeyFormat {
 /// Brokers that can be replaced.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ImportCommand {
-    /// Print a configuration that serves the clients of a Mosquitto: its ports, users and rights.
+    /// Translate a Mosquitto configuration, with its listeners, users and rights.
     #[command(after_help = examples::IMPORT_MOSQUITTO)]
     Mosquitto {
         /// Its configuration file
         #[arg(default_value = "/etc/mosquitto/mosquitto.conf")]
         file: PathBuf,
     },
-    /// Bring what a Mosquitto stored into the running gateway: retained messages, sessions, and
-    /// messages that wait for clients.
+    /// Import Mosquitto's retained messages, sessions and queued messages into the running gateway.
     #[command(after_help = examples::IMPORT_MOSQUITTO_DB)]
     MosquittoDb(TakeOverArgs),
 }
@@ -373,10 +373,10 @@ pub struct TakeOverArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// The file that mosquitto wrote when it stopped
+    /// The database that Mosquitto wrote when it stopped
     #[arg(default_value = "/var/lib/mosquitto/mosquitto.db")]
     pub file: PathBuf,
-    /// Take the file though mosquitto may have had newer messages: it was killed, for example
+    /// Import the file even if it may lack the newest messages, as after a kill of Mosquitto
     #[arg(long)]
     pub anyway: bool,
 }
@@ -384,7 +384,7 @@ pub struct TakeOverArgs {
 /// Commands about the central cluster.
 #[derive(Debug, Clone, Subcommand)]
 pub enum CentralCommand {
-    /// Send a parked topic again now: one that central refused.
+    /// Retry forwarding a topic that was parked because central rejected it.
     #[command(after_help = examples::CENTRAL_RETRY)]
     Retry {
         /// Flags of every command.
@@ -393,12 +393,12 @@ pub enum CentralCommand {
         /// Name of the topic on this gateway
         topic: String,
     },
-    /// Records that central refused for themselves, and why; status names them until they are seen.
+    /// Show the dead letters: individual messages that central rejected permanently.
     Letters {
         /// Options of every command.
         #[command(flatten)]
         common: Common,
-        /// Note that you have seen them: status names only new ones from then on
+        /// Mark them as seen, which clears the alarm letters.unseen
         #[arg(long)]
         seen: bool,
     },
@@ -414,7 +414,7 @@ pub struct CertificateArgs {
     /// Folder of the files [default: tls in the data folder]
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// One more name or address by which clients reach this gateway; may be repeated
+    /// A further name or address by which clients reach this gateway; may be repeated
     #[arg(long = "name", value_name = "NAME")]
     pub names: Vec<String>,
     /// A certificate for somebody else.
@@ -425,7 +425,7 @@ pub struct CertificateArgs {
 /// Certificates for others than the gateway.
 #[derive(Debug, Clone, Subcommand)]
 pub enum CertificateCommand {
-    /// Make a certificate by which a client is known: its user name is NAME.
+    /// Create a client certificate for the user NAME.
     #[command(after_help = examples::CERTIFICATE_CLIENT)]
     Client {
         /// Flags of every command.

@@ -8,7 +8,7 @@ use super::Common;
 /// How much of a list is shown.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Length {
-    /// Show at most so many lines, up to 10000
+    /// Show at most this many lines, up to 10000
     #[arg(
         short = 'n',
         value_name = "COUNT",
@@ -24,10 +24,10 @@ pub struct ClientsArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// Client ids; * stands for any text, e.g. 'press-*'
+    /// Client ids; * matches any text, e.g. 'press-*'
     #[arg(default_value = "*")]
     pub pattern: String,
-    /// Which come first: id | newest | in | out = the most messages | held = the most bytes
+    /// Sort by id, newest (connection), in or out (most messages), or held (most bytes)
     #[arg(long, value_name = "COLUMN", default_value_t)]
     pub sort: ClientOrder,
     /// How much of the list is shown.
@@ -41,7 +41,7 @@ pub struct SessionsArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// Client ids; * stands for any text, e.g. 'press-*'
+    /// Client ids; * matches any text, e.g. 'press-*'
     #[arg(default_value = "*")]
     pub pattern: String,
     /// How much of the list is shown.
@@ -55,10 +55,10 @@ pub struct SubscriptionsArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// Filters or client ids; * stands for any text, e.g. 'plant/*'
+    /// Filters or client ids; * matches any text, e.g. 'plant/*'
     #[arg(default_value = "*")]
     pub pattern: String,
-    /// Only those that get the messages of this MQTT topic
+    /// Only the subscriptions that match this MQTT topic
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
     /// How much of the list is shown.
@@ -74,10 +74,10 @@ pub struct RetainedArgs {
     pub common: Common,
     /// MQTT filter, e.g. 'plant/+/state' [default: all]
     pub filter: Option<String>,
-    /// Clear all that match; asks first
+    /// Clear all that match, after asking for confirmation
     #[arg(long, requires = "filter")]
     pub clear: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, requires = "clear")]
     pub yes: bool,
     /// How much of the list is shown.
@@ -91,12 +91,12 @@ pub struct KickArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// Client id; * stands for any text, and then it asks first
+    /// Client id; with a *, which matches any text, the command asks for confirmation
     pub client: String,
-    /// End the session, too: subscriptions and messages that wait are gone
+    /// Also delete the session, with its subscriptions and queued messages
     #[arg(long)]
     pub forget: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
 }

@@ -10,31 +10,32 @@ Start a gateway. Then store a message and read it in a second terminal:
   edge-broker tail mqtt
 
 Words:
-  central      your Apache Kafka cluster; the gateway sends all messages there
+  central      your Apache Kafka cluster, to which the gateway forwards topics
   topic        a topic as in Kafka: a log of messages in one or more partitions
   MQTT topic   a topic as in MQTT, such as plant/press1/temp
-  route        says which MQTT topics go to which topic; without one all go to the topic mqtt";
+  route        maps MQTT topics to a topic; without a route, all go to the topic mqtt";
 
 /// `edge-broker serve --help`.
 pub const SERVE: &str = "\
-Stop it with Ctrl-C or SIGTERM. If the power goes instead, no acknowledged message is lost.
+Stop it with Ctrl-C or SIGTERM. A power cut is safe, too: it loses no message that was acknowledged
+at the default level.
 
 Examples:
   edge-broker serve                                     # only programs on this machine connect
-  edge-broker serve --mqtt :1883                        # so do users: edge-broker user add NAME
-  edge-broker serve --mqtt :1883 --allow-anonymous      # and all devices on the network
-  edge-broker serve --central kafka.example.com:9092    # every message also goes to this Kafka
+  edge-broker serve --mqtt :1883                        # so do users on the network; see user add
+  edge-broker serve --mqtt :1883 --allow-anonymous      # so does everybody on the network
+  edge-broker serve --central kafka.example.com:9092    # forward MQTT messages to this Kafka
   edge-broker serve --data /mnt/ssd/edge-broker         # keep the data in this folder";
 
 /// `edge-broker demo --help`.
 pub const DEMO: &str = "\
-Needs no Kafka, no network and no free port of yours: all of it runs on this machine, in a temporary
-folder. The last line says PASS or FAIL.
+The demo needs no Kafka and no network. It runs on this machine, on ports and in a temporary folder
+of its own. The last line says PASS or FAIL.
 
 Examples:
   edge-broker demo
   edge-broker demo --seconds 60 --devices 100 --rate 5000
-  edge-broker demo --central kafka.example.com:9092     # a real Kafka takes the messages
+  edge-broker demo --central kafka.example.com:9092     # forward to a real Kafka
   edge-broker demo --site                               # two gateways with one log";
 
 /// `edge-broker check-config --help`.
@@ -45,7 +46,7 @@ Examples:
 
 /// `edge-broker device add --help`.
 pub const DEVICE_ADD: &str = "\
-The device proves the key and never sends it. Its library is in the folder firmware-client.
+The device proves that it has the key without sending it. Its library is firmware-client.
 
 Examples:
   edge-broker device add press-7                        # the key, ready to paste
@@ -55,7 +56,7 @@ Examples:
 /// `edge-broker user add --help`.
 pub const USER_ADD: &str = "\
 In a filter, %u stands for the name of the user and %c for the id of the client. Without filters and
-groups the user may use every topic.
+groups, the user has the rights of the group default, which may use every topic until you set it.
 
 Examples:
   edge-broker user add press-7                          # a new password, shown once
@@ -65,17 +66,17 @@ Examples:
 
 /// `edge-broker user set --help`.
 pub const USER_SET: &str = "\
-Each flag replaces what was there, and '' leaves nothing. A client that is connected has its new
-rights within seconds; one that is locked is sent away.
+Each flag replaces the previous list, and '' empties it. Connected clients get their new rights
+within seconds, and those of a locked user are disconnected.
 
 Examples:
   edge-broker user set press-7 --subscribe 'dev/press-7/set/#' --subscribe time
-  edge-broker user set anna --group default             # may use every topic again
+  edge-broker user set anna --group default             # has the rights of the group default
   edge-broker user set press-7 --lock                   # also: --unlock";
 
 /// `edge-broker user password --help`.
 pub const USER_PASSWORD: &str = "\
-Clients that are connected with the old password are sent away within seconds.
+Clients that are connected with the old password are disconnected within seconds.
 
 Examples:
   edge-broker user password press-7                     # a new one, shown once
@@ -83,12 +84,12 @@ Examples:
 
 /// `edge-broker group set --help`.
 pub const GROUP_SET: &str = "\
-Two groups are there for clients that have no rules of their own. Until you set them, their members
+Two groups cover clients that have no rules of their own. Until you set their rules, their members
 may use every topic:
   default      users without filters and groups, and names in certificates
   anonymous    clients without a user name, where they may connect
 
-Each flag replaces what was there, and '' leaves nothing.
+Each flag replaces the previous list, and '' empties it.
 
 Examples:
   edge-broker group set sensors --publish 'sensors/%u/#'
@@ -98,8 +99,8 @@ Examples:
 
 /// `edge-broker import mosquitto --help`.
 pub const IMPORT_MOSQUITTO: &str = "\
-It reads the files that are included, too, and changes nothing. Lines without a counterpart are
-comments at the end, each with what to do.
+The command also reads included files, changes nothing, and prints the new configuration. Lines that
+have no counterpart are listed in comments at the end, each with what to do about it.
 
 Examples:
   edge-broker import mosquitto > edge-broker.toml
@@ -109,15 +110,14 @@ Examples:
 
 /// `edge-broker import mosquitto-db --help`.
 pub const IMPORT_MOSQUITTO_DB: &str = "\
-A client that comes back finds its session, its subscriptions, and what waited for it, as if it had
-been here before. Messages and sessions that the gateway has already stay as they are: another run
-adds only what is new.
+A client that reconnects finds its session, its subscriptions and its queued messages. Messages and
+sessions that the gateway already has are not changed, so a second run adds only what is new.
 
-Messages that waited come at least once: one that was on its way when mosquitto stopped may be there
-already. They go to those clients alone that they waited for, and to your Kafka.
+Queued messages are delivered at least once: one that was in flight when Mosquitto stopped may
+arrive again. They go only to the clients that they were queued for, and to central.
 
-A client that comes before its session gets a new one. So give the gateway another port until all is
-here:
+A client that connects before its session is imported gets a new, empty one. So run the gateway on
+another port until the import is complete:
   sudo systemctl disable --now mosquitto                # it writes the file when it stops
   edge-broker serve --config edge-broker.toml --mqtt localhost:1884
   edge-broker import mosquitto-db                       # in a second terminal
@@ -129,14 +129,14 @@ Examples:
 
 /// `edge-broker topic create --help`.
 pub const TOPIC_CREATE: &str = "\
-Settings:
+The most useful settings are below. The other topic settings of Apache Kafka are accepted, too.
   retention.ms=86400000     delete messages after this time; -1 = never
-  retention.bytes=-1        most bytes of one partition; -1 = no limit
-  max.message.bytes=1048588 largest message
-  cleanup.policy=compact    keep only the newest message of each key (delete | compact,delete)
-  edge.forward=false        do not send the topic to central
-  edge.priority=high        send it to central before all others (normal)
-  edge.when_full=refuse     refuse new messages when the disk is full (inherit | drop-oldest)
+  retention.bytes=-1        largest size of one partition; -1 = no limit
+  max.message.bytes=1048588 largest message or batch
+  cleanup.policy=compact    keep the newest message of each key; or delete, or compact,delete
+  edge.forward=false        do not forward the topic to central
+  edge.priority=high        forward it before all other topics; or normal
+  edge.when_full=refuse     refuse new messages when the log is full; or inherit, or drop-oldest
 
 Examples:
   edge-broker topic create alarms --partitions 4 retention.ms=-1
@@ -152,7 +152,7 @@ How to read it:
 
 /// `edge-broker topic set --help`.
 pub const TOPIC_SET: &str = "\
-The settings are those of `edge-broker topic create --help`. More partitions: partitions=4.
+For the settings, see `edge-broker topic create --help`. To add partitions, set partitions=4.
 
 Example:
   edge-broker topic set alarms retention.ms=86400000";
@@ -161,7 +161,7 @@ Example:
 pub const TAIL: &str = "\
 Examples:
   edge-broker tail mqtt                                 # the newest ten, then each new one
-  edge-broker tail mqtt -e                              # everything there is, then end
+  edge-broker tail mqtt -e                              # print all messages, then exit
   edge-broker tail --mqtt 'plant/+/temp' --since 10m    # by MQTT topic, of the last ten minutes
   edge-broker tail mqtt --format '%o %k %s\\n'           # offset, key, payload
 
@@ -180,22 +180,22 @@ Examples:
 /// `edge-broker status --help`.
 pub const STATUS: &str = "\
 How to read it:
-  PUBACK p50, p99   within this time 50 and 99 of 100 messages were acknowledged
+  PUBACK p50, p99   median and 99th percentile of the time until the acknowledgement
   behind, WAITING   messages that central does not have yet
-  PARKED            central refuses this topic; a line below says why, and what to do
+  PARKED            central rejects this topic; a line below gives the reason and the remedy
   lost              messages that the disk lost
   shed on purpose   messages dropped by a limit or a setting, counted by cause
 
-Exit code: 0 all is well, 1 devices are served and something needs you, 2 messages are not stored,
-3 no gateway answers.";
+The exit code is 0 if all is well, 1 if devices are served but an alarm needs your attention, 2 if
+messages are not being stored, and 3 if no gateway answers.";
 
 /// `edge-broker clients --help`.
 pub const CLIENTS: &str = "\
 How to read it:
   FILTERS     topic filters that the client subscribed to
-  IN, OUT     messages that it sent and got since it connected
-  UNDER WAY   messages at QoS 1 and 2 without an acknowledgement, in both directions
-  HELD        bytes that the gateway holds for it; they grow if it does not read
+  IN, OUT     messages that it has sent and received since it connected
+  UNDER WAY   QoS 1 and 2 messages in flight, in both directions
+  HELD        bytes that the gateway buffers for it, which grow if it does not read
 
 Examples:
   edge-broker clients 'press-*'
@@ -203,12 +203,12 @@ Examples:
 
 /// `edge-broker sessions --help`.
 pub const SESSIONS: &str = "\
-A client that asks for a session (clean_session=0) gets what it missed when it comes back. Those
-with the most messages waiting come first.
+A client with a persistent session (clean_session=0) receives the messages that it missed when it
+reconnects. The sessions with the longest queues are listed first.
 
 How to read it:
-  WAITING     messages that the client has not got yet; 12+ = the gateway still counts
-  ENDS IN     if the client does not come back until then, its session ends
+  WAITING     messages queued for the client; 12+ means that the gateway is still counting
+  ENDS IN     time until the session expires, unless its client reconnects
   $share/…    a shared subscription: each message goes to one of its clients
 
 Example:
@@ -232,13 +232,13 @@ Examples:
 
 /// `edge-broker kick --help`.
 pub const KICK: &str = "\
-The client may connect again at once, and most do. Its will is sent. To keep a user out for good:
+The client's will is published. Most clients reconnect at once; to keep a user out, lock it:
   edge-broker user set NAME --lock
 
 Examples:
   edge-broker kick press-7
   edge-broker kick press-7 --forget                     # it comes back as a new client
-  edge-broker kick 'test-*' --forget --yes              # also of clients that are away";
+  edge-broker kick 'test-*' --forget --yes              # also the sessions of offline clients";
 
 /// `edge-broker central retry --help`.
 pub const CENTRAL_RETRY: &str = "\
@@ -247,8 +247,8 @@ Example:
 
 /// `edge-broker site invite --help`.
 pub const SITE_INVITE: &str = "\
-The first invitation makes the site: until then this gateway is alone. A token is good for 15
-minutes and for one gateway. Keep it to yourself: who has it can read all messages.
+The first invitation turns a single gateway into a site. A token is valid for 15 minutes and for one
+gateway. Keep it secret, because whoever joins with it can read all messages.
 
 Examples:
   edge-broker site invite                               # prints the command for the other gateway
@@ -256,47 +256,48 @@ Examples:
 
 /// `edge-broker site join --help`.
 pub const SITE_JOIN: &str = "\
-The gateway copies the log of the site, and serves its devices meanwhile. Then it starts again by
-itself, as one of the site. Its own messages of before go to the topics of the site with the same
-names. Sessions of its MQTT clients begin anew.
+The gateway copies the log of the site while it keeps serving its clients, and then restarts by
+itself as a member. Its earlier messages are added to the site's topics of the same names. The
+sessions of its MQTT clients and the offsets of its consumer groups are not kept.
 
 Examples:
-  edge-broker site join -                               # asks for the token, so no list shows it
+  edge-broker site join -                               # asks for the token, so ps cannot show it
   edge-broker site join TOKEN --name gw2
   edge-broker site join TOKEN --replaces gw2            # a new card in the place of gw2";
 
 /// `edge-broker site status --help`.
 pub const SITE_STATUS: &str = "\
 How to read it:
-  may fail    without one of these gateways the others go on by themselves
-  leads       gives the messages of all gateways their places in the log, and sends them to central
-  follows     has the same log, and can take over
-  copies      has joined and copies the log
-  away        has no power, or no link to this gateway
-  BEHIND      writes to the log that the gateway lacks
-  spools      keeps messages on its own disk until the site takes them";
+  may fail    the site would survive the failure of any one of these gateways
+  leads       the leader, which assigns offsets and forwards to central
+  follows     a follower, which has the same log and can take over
+  copies      a new member that is still copying the log
+  away        a gateway that is off, or has no link to this one
+  BEHIND      the number of log entries that the gateway lacks
+  spools      the gateway keeps messages on its own disk until it can submit them to a leader";
 
 /// `edge-broker site remove --help`.
 pub const SITE_REMOVE: &str = "\
-The gateway keeps its log and goes on by itself, apart from the site. To put a new one into its
-place without a gap, see edge-broker site join --help.
+The removed gateway keeps its log and continues alone. To replace it with a new one in a single
+step, see edge-broker site join --help.
 
 Example:
   edge-broker site remove gw2";
 
 /// `edge-broker site promote --help`.
 pub const SITE_PROMOTE: &str = "\
-Only for a site of two gateways without a referee (site.referee = \"none\"), when the one that led
-is off. If it runs all the same, both lead: once they meet, offsets that its readers saw change.
+Use this only in a site of two gateways without a referee, and only while the leader is off. If it
+is still running, both gateways lead. When they meet again, its newest messages get new offsets, so
+the offsets that its readers have seen are no longer valid.
 
 Example:
   edge-broker site promote --the-other-is-off";
 
 /// `edge-broker referee --help`.
 pub const REFEREE: &str = "\
-Two gateways that do not see each other cannot know which one is cut off. A referee says it. Run it
-on any machine with a power supply of its own: a router, a NAS, a PLC. It serves any number of
-sites, and nothing stands still while it is off, as long as both gateways run.
+When two gateways cannot reach each other, neither has a quorum, and the referee decides which one
+continues. Run it on any machine with its own power supply, such as a router, a NAS or a PLC. It
+serves any number of sites, and it may be off as long as both gateways can reach each other.
 
 On both gateways: site.referee = \"10.0.0.9:4883\"
 
@@ -306,25 +307,25 @@ Examples:
 
 /// `edge-broker certificate --help`.
 pub const CERTIFICATE: &str = "\
-Use it if your plant has no certificates yet. It makes an authority, and a certificate for this
-gateway that the authority signed, with all names and addresses of this machine:
-  ca.crt       copy it to each client: it then knows this gateway, and no other, as the right one
+Use this if your plant has no certificates of its own. It creates a certificate authority, and a
+server certificate for all names and addresses of this machine:
+  ca.crt       copy it to each client, so that the client can verify this gateway
   ca.key       signs certificates. Keep it secret: whoever has it can pose as this gateway
-  server.crt   the gateway shows it to clients
-  server.key   proves that it is the gateway's
+  server.crt   the certificate that the gateway presents to clients
+  server.key   the private key of that certificate
 
-Called again, it renews the certificate and leaves the authority as it is; clients notice nothing.
-A running gateway takes the new one by itself.
+Run it again to renew the server certificate. The authority stays the same, so clients need no
+change, and a running gateway picks up the new files by itself.
 
 Examples:
   edge-broker certificate                               # prints the lines for the configuration
   edge-broker certificate --name mqtt.plant.example --name 203.0.113.7
-  edge-broker certificate client press-7                # for a client that proves who it is";
+  edge-broker certificate client press-7                # a client certificate";
 
 /// `edge-broker certificate client --help`.
 pub const CERTIFICATE_CLIENT: &str = "\
-A client with a certificate needs no password. The gateway has to ask for certificates:
-client_ca_file in [[mqtt.listener]].
+A client with a certificate needs no password. To make a listener ask for certificates, set
+client_ca_file in its [[mqtt.listener]] or [[kafka.listener]] section.
 
 Example:
   edge-broker certificate client press-7                # press-7.crt and press-7.key";

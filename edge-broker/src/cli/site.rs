@@ -7,7 +7,7 @@ use super::{Common, examples};
 /// Commands about the gateways that share one log.
 #[derive(Debug, Clone, Subcommand)]
 pub enum SiteCommand {
-    /// Print the command by which one more gateway joins.
+    /// Create an invitation, and print the command with which another gateway joins.
     #[command(after_help = examples::SITE_INVITE)]
     Invite {
         /// Flags of every command.
@@ -17,18 +17,17 @@ pub enum SiteCommand {
         #[arg(long, value_name = "NAME")]
         name: Option<String>,
     },
-    /// Join the site that a token is for.
+    /// Join a site with the token of an invitation.
     #[command(after_help = examples::SITE_JOIN)]
     Join(JoinArgs),
-    /// Say which gateway leads, which ones are behind, and where a message is when it is
-    /// acknowledged.
+    /// Show the leader, the lag of each gateway, and what an acknowledgement currently means.
     #[command(after_help = examples::SITE_STATUS)]
     Status {
         /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
-    /// Take a gateway out of the site.
+    /// Remove a gateway from the site.
     #[command(after_help = examples::SITE_REMOVE)]
     Remove {
         /// Flags of every command.
@@ -37,13 +36,13 @@ pub enum SiteCommand {
         /// Its name in site status
         name: String,
     },
-    /// Let this gateway lead while the other one of a pair is off.
+    /// Make this gateway the leader while the other one of a pair is off.
     #[command(after_help = examples::SITE_PROMOTE)]
     Promote {
         /// Flags of every command.
         #[command(flatten)]
         common: Common,
-        /// You have looked: the other gateway has no power
+        /// Confirm that you have checked that the other gateway is off
         #[arg(long, required = true)]
         the_other_is_off: bool,
     },
@@ -55,15 +54,15 @@ pub struct JoinArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// The last word that site invite printed; - asks for it, or reads it from standard input
+    /// The token that site invite printed; - asks for it, or reads it from standard input
     pub token: String,
     /// Name of this gateway in the site [default: the name of this machine]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Take the place of this gateway, which is off
+    /// Replace the gateway of this name, which must be off
     #[arg(long, value_name = "NAME")]
     pub replaces: Option<String>,
-    /// Drop the messages that only this gateway has, instead of handing them to the site
+    /// Discard the messages that only this gateway has, instead of adding them to the site's log
     #[arg(long)]
     pub forget: bool,
 }
@@ -74,7 +73,7 @@ pub struct RefereeArgs {
     /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
-    /// UDP address for the gateways
+    /// UDP address to listen on
     #[arg(long, value_name = "ADDR", default_value = ":4883")]
     pub listen: String,
 }

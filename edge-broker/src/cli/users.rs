@@ -8,16 +8,16 @@ use crate::admin::api::Change;
 /// Commands about users.
 #[derive(Debug, Clone, Subcommand)]
 pub enum UserCommand {
-    /// Let a user in, and print a new password: once, to be pasted into the client.
+    /// Add a user and print its generated password. The password is shown only once.
     #[command(after_help = examples::USER_ADD)]
     Add(AddUserArgs),
-    /// List the users that may connect, and what each may do.
+    /// List the users and their rights.
     List {
         /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
-    /// Change what a user may do, or lock it.
+    /// Change the rights of a user, or lock it.
     #[command(after_help = examples::USER_SET)]
     Set(SetUserArgs),
     /// Give a user a new password, and print it once.
@@ -28,12 +28,12 @@ pub enum UserCommand {
         common: Common,
         /// Name of the user
         name: String,
-        /// Take the password in this file instead of a new one; - asks for it, or reads it from
+        /// Use the password in this file instead of generating one; - asks for it, or reads it from
         /// standard input
         #[arg(long, value_name = "FILE")]
         password_file: Option<String>,
     },
-    /// Take a user out: it is sent away, and its password is worth nothing any more.
+    /// Remove a user and disconnect its clients.
     Remove {
         /// Flags of every command.
         #[command(flatten)]
@@ -54,11 +54,11 @@ pub struct AddUserArgs {
     /// Its groups and rules.
     #[command(flatten)]
     pub rights: UserRightsArgs,
-    /// Take the password in this file instead of a new one; - asks for it, or reads it from
+    /// Use the password in this file instead of generating one; - asks for it, or reads it from
     /// standard input
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<String>,
-    /// Make no password: the user has a certificate with this name
+    /// Create no password, because the user logs in with a certificate of this name
     #[arg(long, conflicts_with = "password_file")]
     pub no_password: bool,
 }
@@ -74,10 +74,10 @@ pub struct SetUserArgs {
     /// Its groups and rules.
     #[command(flatten)]
     pub rights: UserRightsArgs,
-    /// Send the user away, and let it in no more
+    /// Disconnect the user's clients and refuse its logins
     #[arg(long, conflicts_with = "unlock")]
     pub lock: bool,
-    /// Let it in again
+    /// Accept its logins again
     #[arg(long)]
     pub unlock: bool,
 }
@@ -85,7 +85,7 @@ pub struct SetUserArgs {
 /// Commands about groups.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GroupCommand {
-    /// Make a group, or change the rules of all who are in it.
+    /// Create a group, or change its rules.
     #[command(after_help = examples::GROUP_SET)]
     Set {
         /// Flags of every command.
@@ -96,8 +96,8 @@ pub enum GroupCommand {
         /// Rights of its users.
         #[command(flatten)]
         rights: RightsArgs,
-        /// Clients with this id belong to it, too; * stands for any letters. Clients choose their
-        /// ids themselves
+        /// Also apply the group to clients with this id; * matches any text. Note that clients
+        /// choose their own ids
         #[arg(long, value_name = "PATTERN")]
         client_id: Vec<String>,
     },
@@ -107,7 +107,7 @@ pub enum GroupCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Take a group away, and the rights that users have by it.
+    /// Remove a group. Its users lose the rights that it gave them.
     Remove {
         /// Flags of every command.
         #[command(flatten)]
@@ -140,19 +140,19 @@ impl UserRightsArgs {
 /// Topics that may be used, and topics that may not. Each flag may be repeated.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RightsArgs {
-    /// Topics to publish to, e.g. 'plant/+/temp'; may be repeated, as all flags with a filter
+    /// Allow publishing to these topics, e.g. 'plant/+/temp'; every filter flag may be repeated
     #[arg(long, value_name = "FILTER")]
     pub publish: Vec<String>,
-    /// Topics to subscribe to
+    /// Allow subscribing to these topics
     #[arg(long, value_name = "FILTER")]
     pub subscribe: Vec<String>,
-    /// Topics neither to publish nor to subscribe to, whatever else is allowed
+    /// Deny both publishing and subscribing, whatever other rules allow
     #[arg(long, value_name = "FILTER")]
     pub deny: Vec<String>,
-    /// Topics not to publish to
+    /// Deny publishing to these topics
     #[arg(long, value_name = "FILTER")]
     pub deny_publish: Vec<String>,
-    /// Topics not to subscribe to
+    /// Deny subscribing to these topics
     #[arg(long, value_name = "FILTER")]
     pub deny_subscribe: Vec<String>,
 }

@@ -49,31 +49,31 @@ const TOPIC: &str = "mqtt";
 /// Flags of `edge-broker demo`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct DemoArgs {
-    /// Two gateways with one log: the power of each is cut, and the other one goes on
+    /// Run two gateways that share one log, and kill each of them once
     #[arg(long, conflicts_with = "central")]
     pub site: bool,
-    /// How long the devices and the outages take
+    /// Duration of the load and the outages
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = within(6, 86_400))]
     pub seconds: u64,
     /// How many devices publish
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = within(1, 1_000))]
     pub devices: u64,
-    /// Messages a second, all devices together
+    /// Messages a second, of all devices together
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = within(1, 500_000))]
     pub rate: u64,
-    /// Number that decides the ids and payloads, up to 6 hexadecimal digits [default: drawn]
+    /// Seed for the ids and payloads, up to 6 hexadecimal digits [default: random]
     #[arg(long, value_name = "HEX", value_parser = seed)]
     pub seed: Option<u64>,
-    /// A real Kafka as central, in the place of a second gateway
+    /// Forward to this real Kafka instead of a second gateway
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub central: Option<String>,
-    /// A new folder to work in, which is left [default: a temporary one]
+    /// A new folder to work in, which is kept afterwards [default: a temporary one]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Print nothing but the result, in JSON
     #[arg(long)]
     pub json: bool,
-    /// Leave the folder, and print the commands to look inside
+    /// Keep the folder, and print the commands to inspect it
     #[arg(long)]
     pub keep: bool,
     /// Damage the log before it is read back: the demo must then fail
