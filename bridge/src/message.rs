@@ -3,8 +3,8 @@
 //! Headers of the record, in order: `mqtt.topic`, `mqtt.content_type`, then what only few
 //! messages carry (`mqtt.response_topic`, `mqtt.correlation_data`, `mqtt.payload_format`,
 //! `mqtt.expiry_s`, `mqtt.retain`, `mqtt.only_for`), `mqtt.client_id`, `mqtt.qos` unless it was 1,
-//! then the user properties as they came. A user property called `mqtt.qos` that comes first cannot
-//! be taken for ours, because then ours is written, too.
+//! then the user properties as they came. None of them can pose as ours: a name that begins with
+//! `mqtt.` is stored as `user.mqtt.…`, and one that looks like that gets one more `user.`.
 //!
 //! Records of Kafka clients have other rules: `produced`.
 
@@ -115,6 +115,38 @@ const ONLY_FOR: &[u8] = b"mqtt.only_for";
 const CLIENT_ID: &[u8] = b"mqtt.client_id";
 const QOS: &[u8] = b"mqtt.qos";
 
+/// The names of our headers begin with this.
+const OURS: &[u8] = b"mqtt.";
+/// The headers that a record may get on its way to central, or to the dead letters.
+const OF_FORWARDER: [&[u8]; 2] = [b"edge-src", b"edge-error"];
+/// Stands before the name of a user property that could be taken for ours.
+const ESCAPE: &[u8] = b"user.";
+
+/// Whether a name is like those of our headers, or like an escaped one.
+fn is_reserved(mut name: &[u8]) -> bool {
+    while let Some(rest) = name.strip_prefix(ESCAPE) {
+        name = rest;
+    }
+    name.starts_with(OURS) || OF_FORWARDER.contains(&name)
+}
+
+/// The user properties under the names of their headers. Most messages need no copy.
+fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
+    let mut all = Cow::Borrowed(user);
+    for (at, (name, _)) in user.iter().enumerate() {
+        if is_reserved(name) {
+            all.to_mut()[at].0 = [ESCAPE, name].concat().into();
+        }
+    }
+    all
+}
+
+/// The name of the user property that is stored in a header of this name.
+fn unescaped(name: &[u8]) -> &[u8] {
+    let rest = name.strip_prefix(ESCAPE);
+    rest.filter(|rest| is_reserved(rest)).unwrap_or(name)
+}
+
 /// The value of a message in its topic of the log.
 ///
 /// Clearing a retained message is MQTT's only word for "delete this": in a compacted topic it is a
@@ -138,6 +170,7 @@ struct Headers<'a> {
     publish: &'a Publish,
     client_id: &'a [u8],
     expiry_s: Option<String>,
+    user: Cow<'a, [(Bytes, Bytes)]>,
     only_for: Option<&'a [u8]>,
 }
 
@@ -176,6 +209,7 @@ impl<'a> AsRecord<'a> {
                 publish,
                 client_id,
                 expiry_s: expiry_s.map(|seconds| seconds.to_string()),
+                user: properties.map_or(Cow::Borrowed(&[]), |properties| escaped(&properties.user)),
                 only_for: None,
             }),
         }
@@ -227,7 +261,7 @@ impl<'a> AsRecord<'a> {
         let headers = self.headers.as_ref();
         let ours = headers.map(Headers::ours).unwrap_or_default();
         let ours = ours.into_iter().flatten();
-        let user = headers.map_or(&[][..], Headers::user).iter();
+        let user = headers.map_or(&[][..], |headers| &headers.user).iter();
         let all = ours.chain(user.map(|(name, value)| (&name[..], &value[..])));
         RecordParts {
             key: Some(self.key),
@@ -243,11 +277,6 @@ fn text<'a>(name: &'static [u8], text: &'a Option<Bytes>) -> Option<(&'static [u
 }
 
 impl Headers<'_> {
-    fn user(&self) -> &[(Bytes, Bytes)] {
-        let properties = self.publish.properties.as_deref();
-        properties.map_or(&[], |properties| &properties.user)
-    }
-
     /// All but the user properties, in their order.
     fn ours(&self) -> [Option<(&'static [u8], &[u8])>; 10] {
         let publish = self.publish;
@@ -255,8 +284,7 @@ impl Headers<'_> {
         let qos = match publish.qos {
             QoS::AtMostOnce => Some((QOS, &b"0"[..])),
             QoS::ExactlyOnce => Some((QOS, &b"2"[..])),
-            _ if self.user().first().is_some_and(|(name, _)| name == QOS) => Some((QOS, &b"1"[..])),
-            _ => None,
+            QoS::AtLeastOnce => None,
         };
         let (topic, client_id) = (&publish.topic[..], self.client_id);
         let mut all = [None; 10];
@@ -324,7 +352,8 @@ impl<'r> MqttRecord<'r> {
         let (mut is_sender_known, mut is_behind_sender) = (false, false);
         for (key, value) in record.headers() {
             let text = value.unwrap_or_default();
-            if key.len().max(text.len()) > usize::from(u16::MAX) {
+            let is_long = |text: &[u8]| text.len() > usize::from(u16::MAX);
+            if is_long(text) || is_long(key) && is_long(unescaped(key)) {
                 return None;
             }
             found.bytes += key.len() + text.len();
@@ -426,7 +455,7 @@ fn copied(record: &RecordView, copies: &mut Copies) -> Option<Message> {
     }
     for (name, value) in users {
         let value = copies.copy(value.unwrap_or_default());
-        properties.user.push((copies.copy(name), value));
+        properties.user.push((copies.copy(unescaped(name)), value));
     }
     message.publish.payload = copies.copy(record.value.unwrap_or_default());
     if properties != PublishProperties::default() {
