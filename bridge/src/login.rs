@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use door::accounts::{Access, Accounts, Login, Why};
+use door::rights::{Action, Resource};
 
 use crate::codec::packet::{Limit, Reason, Violation, Will};
 use crate::conversation::RIGHTS;
@@ -18,7 +19,9 @@ pub(crate) async fn log_in(
         let limit = Limit::of(denied.why.decided_by());
         Violation::new(reason(denied.why), denied.why.words()).by(limit)
     })?;
-    let may_leave = |will: &Will| access.are_silent() || access.may_publish(&will.publish.topic);
+    let may_leave = |will: &Will| {
+        access.are_silent() || access.allows(Action::Write, Resource::Topic(&will.publish.topic))
+    };
     if will.is_none_or(may_leave) {
         return Ok(access);
     }

@@ -11,6 +11,7 @@
 
 mod access;
 mod challenge;
+mod identity;
 mod slow;
 mod tables;
 
@@ -21,9 +22,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
-use crate::rights::{Proof, Rights};
+use crate::rights::{Action, Dollar, Proof, Resource, Rights, Rules};
 pub use access::Access;
 pub use challenge::Challenge;
+pub use identity::Identity;
 use slow::Slow;
 pub use tables::{ANONYMOUS, DEFAULT, Group, Tables, User};
 
@@ -190,17 +192,47 @@ impl Accounts {
             }
             _ => true,
         };
-        (is_same && tables.has(rights)).then(|| Arc::new(self.rights_now(rights)))
+        let is_admitted = is_same && tables.admits(&Identity::of(rights));
+        is_admitted.then(|| Arc::new(self.rights(rights.user(), rights.client_id(), rights.proof)))
     }
 
     /// Whether a client may publish its will now. Its user has to be there; another password is no
     /// reason to let a device look alive.
     pub fn may_publish_will(&self, rights: &Rights, topic: &[u8]) -> bool {
-        self.tables().has(rights) && self.rights_now(rights).may_publish(topic)
+        let (owner, topic) = (Identity::of(rights), Resource::Topic(topic));
+        self.allows(Some(&owner), rights.client_id(), Action::Write, topic)
     }
 
-    fn rights_now(&self, rights: &Rights) -> Rights {
-        self.rights(rights.user(), rights.client_id(), rights.proof)
+    /// Decides for a client that is not connected, by the accounts as they are now.
+    ///
+    /// Version 0.2 stored wills without their user, who is `None` here. It checked them when their
+    /// client connected, unless clients are told nothing of their rights: then such a will counts
+    /// only while everybody may do everything.
+    pub fn allows(
+        &self,
+        who: Option<&Identity>,
+        client_id: &str,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> bool {
+        let tables = self.tables();
+        let rights = match who {
+            Some(who) if tables.admits(who) => self.rights(who.user(), client_id, Proof::Nothing),
+            None if !(self.are_silent && tables.restricts()) => {
+                let mut rights = Rights::default();
+                rights.add(&Rules::everything(), Dollar::Included);
+                rights
+            }
+            _ => return false,
+        };
+        rights.allows(action, resource)
+    }
+
+    /// The rights that a client would have if it came back now, or once its user is unlocked.
+    /// `None` if its user is gone.
+    pub fn rights_on_return(&self, who: &Identity, client_id: &str) -> Option<Rights> {
+        let is_there = self.tables().has(who);
+        is_there.then(|| self.rights(who.user(), client_id, Proof::Nothing))
     }
 
     /// The rights that a user would have with this client id.
@@ -221,10 +253,7 @@ impl Accounts {
             return Err(Why::NotReady);
         }
         if let Some(name) = login.certificate {
-            return match tables.is_locked(name) {
-                true => Err(Why::Locked),
-                false => Ok(Proof::Certificate),
-            };
+            return tables.check_name(name).map(|()| Proof::Certificate);
         }
         let Some(name) = login.user else {
             return allow(login.anonymous, Why::NoName);
@@ -232,7 +261,9 @@ impl Accounts {
         match tables.has_passwords() {
             true => self.prove_name(&tables, name, login).await,
             // Many devices always send a name, as Tasmota does, and never needed one.
-            false => allow(login.anonymous, Why::NoUsers),
+            false => tables
+                .check_name(name)
+                .and(allow(login.anonymous, Why::NoUsers)),
         }
     }
 
@@ -253,7 +284,9 @@ impl Accounts {
             _ => false,
         };
         match known {
-            None if !tables.users.contains_key(name) => Err(Why::UnknownUser),
+            None if !tables.users.contains_key(name) || tables.is_removed(name) => {
+                Err(Why::UnknownUser)
+            }
             None => Err(Why::NoPassword),
             Some(_) if !is_right => Err(Why::WrongPassword),
             Some(_) if tables.is_locked(name) => Err(Why::Locked),

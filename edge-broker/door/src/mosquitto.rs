@@ -91,15 +91,6 @@ impl AccessFile {
             false => Err(mistakes),
         }
     }
-
-    /// The rules for one client.
-    pub(crate) fn rules_of(&self, user: Option<&str>) -> impl Iterator<Item = &Rules> {
-        let own = match user {
-            Some(user) => self.users.get(user),
-            None => Some(&self.anonymous),
-        };
-        own.into_iter().chain([&self.patterns])
-    }
 }
 
 impl Rules {

@@ -1,16 +1,56 @@
-//! Rights of one client: topics that it may publish to, subscribe to and read.
+//! The rights of one client, and the one function that decides about them for every door.
 //!
 //! ```text
-//!  rules of its user, groups and files ──▶ Rights ──▶ may_publish, may_subscribe, may_read
+//!  rules of its user, groups and files ──▶ Rights ──▶ allows(action, resource)
 //!        dev/%u/#                       dev/press-7/#
 //! ```
 //! A topic is allowed if one rule allows it and none denies it, in whatever order they stand. Pure.
 //! The rules of a client, and how it proved its name, are the business of [`crate::accounts`].
 
+mod rules;
+
 use serde::{Deserialize, Serialize};
 
-use crate::access::{covers, fits};
-use crate::{filter_matches, filters_overlap, stands_for};
+use self::rules::{KAFKA, Names, Side};
+use crate::filter_matches;
+
+/// What a client does with a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Subscribe, receive or fetch. The rules of `subscribe` decide.
+    Read,
+    /// Publish or produce. The rules of `publish` decide.
+    Write,
+    /// Change or delete a Kafka topic, or delete its records.
+    Manage,
+    /// Know the partitions, offsets and settings of a Kafka topic. Any other right includes it.
+    Describe,
+}
+
+/// Something that a client needs a right to.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum Resource<'a> {
+    /// The messages of one MQTT topic.
+    Topic(&'a [u8]),
+    /// The MQTT topics of a filter, which one rule has to allow. A denial of a part of them does
+    /// not forbid the filter: each message is checked when it is delivered.
+    Filter(&'a [u8]),
+    /// At least one of the MQTT topics of a filter.
+    PartOf(&'a [u8]),
+    /// Records that may be messages of the MQTT topics of a filter, in a Kafka topic that the
+    /// client may use. The right to that topic covers them, unless a rule denies one of them.
+    Records(&'a [u8]),
+    /// Every topic, as for the dead letters, which are copies of any messages.
+    Everything,
+    /// A Kafka topic by its name, and a way to find the filters of the routes that lead to it.
+    KafkaTopic(&'a str, &'a dyn Fn() -> Vec<Vec<u8>>),
+    /// A consumer group. The right to read it is the right to do everything with it.
+    KafkaGroup(&'a str),
+    /// A transactional id. The right to write it is the right to do everything with it.
+    KafkaTransaction(&'a str),
+}
 
 /// Filters that somebody may use, and filters that he may not.
 ///
@@ -47,7 +87,7 @@ impl Rules {
 /// Whether `#`, or `+` at the first level, also stands for topics that begin with `$`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dollar {
-    /// It does, as in routes.
+    /// It does, as in routes. Only `#` allows the resources under `$kafka`, though.
     Included,
     /// Such topics are named, as in Mosquitto's files: `$SYS/#`.
     Named,
@@ -77,22 +117,6 @@ pub(crate) enum Proof {
     Certificate,
 }
 
-/// Rules about one action.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Side {
-    /// Every topic is allowed: most clients need no list.
-    is_open: bool,
-    allowed: Vec<Filter>,
-    denied: Vec<Filter>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Filter {
-    text: Box<[u8]>,
-    /// Topics that begin with `$` do not match its first level.
-    skips_dollar: bool,
-}
-
 impl Rights {
     /// A client that may do nothing yet. With `are_silent` it is told nothing of that: what it has
     /// no right to is acknowledged, and nothing comes of it.
@@ -107,13 +131,69 @@ impl Rights {
 
     /// Adds rules, with the names of this client in them.
     pub fn add(&mut self, rules: &Rules, dollar: Dollar) {
-        let names = Names {
+        self.add_rules(rules, true, dollar);
+    }
+
+    /// Adds rules in which `%u` and `%c` are plain letters, as in Mosquitto's `topic` lines.
+    pub fn add_literal(&mut self, rules: &Rules, dollar: Dollar) {
+        self.add_rules(rules, false, dollar);
+    }
+
+    fn add_rules(&mut self, rules: &Rules, has_names: bool, dollar: Dollar) {
+        let names = has_names.then_some(Names {
             user: self.user.as_deref(),
             client_id: &self.client_id,
-        };
+        });
         let (publish, subscribe) = (&mut self.publish, &mut self.subscribe);
-        publish.add(&rules.publish, &rules.deny_publish, names, dollar);
-        subscribe.add(&rules.subscribe, &rules.deny_subscribe, names, dollar);
+        publish.add((&rules.publish, &rules.deny_publish), names, dollar);
+        subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);
+    }
+
+    /// Decides whether this client may do something. Every door asks here.
+    #[inline]
+    pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
+        let side = match action {
+            Action::Read => &self.subscribe,
+            Action::Write => &self.publish,
+            Action::Manage | Action::Describe => return self.allows_of_kafka(action, resource),
+        };
+        match resource {
+            Resource::Topic(topic) => is_for_clients(action, topic) && side.allows_topic(topic),
+            Resource::Filter(filter) => !is_own(filter) && side.allows_filter(filter),
+            Resource::PartOf(filter) => !is_own(filter) && side.allows_part_of(filter),
+            Resource::Records(filter) => !side.denies_part_of(filter),
+            Resource::Everything => side.is_all(),
+            _ => side.is_all() || self.allows_of_kafka(action, resource),
+        }
+    }
+
+    /// A Kafka topic is no way around a denial of the MQTT topics that are routed into it. A writer
+    /// is asked for each record instead, because its records are read anyway.
+    fn allows_of_kafka(&self, action: Action, resource: Resource<'_>) -> bool {
+        let (publish, subscribe) = (&self.publish, &self.subscribe);
+        let (topic, routed) = match (action, resource) {
+            (_, Resource::KafkaTopic(topic, routed)) => (topic, routed),
+            (Action::Read, Resource::KafkaGroup(id)) => {
+                return subscribe.allows_name(&format!("{KAFKA}group/{id}"));
+            }
+            (Action::Write, Resource::KafkaTransaction(id)) => {
+                return publish.allows_name(&format!("{KAFKA}transaction/{id}"));
+            }
+            _ => return false,
+        };
+        let name = || format!("{KAFKA}topic/{topic}");
+        let denies_routed = |side: &Side| routed().iter().any(|one| side.denies_part_of(one));
+        match action {
+            Action::Read => subscribe.allows_name(&name()) && !denies_routed(subscribe),
+            Action::Write => publish.allows_name(&name()),
+            Action::Manage => {
+                let manages = publish.allows_name(&format!("{KAFKA}cluster"));
+                manages && !publish.denies_name(&name()) && !denies_routed(publish)
+            }
+            Action::Describe => [Action::Read, Action::Write, Action::Manage]
+                .into_iter()
+                .any(|action| self.allows(action, resource)),
+        }
     }
 
     /// Name of the user; none for a client that gave none.
@@ -134,16 +214,13 @@ impl Rights {
     /// Whether it may publish to a topic, also by a will.
     #[inline]
     pub fn may_publish(&self, topic: &[u8]) -> bool {
-        match topic.first() {
-            Some(b'$' | b'_') if !is_written_by_clients(topic) => false,
-            _ => self.publish.allows(topic),
-        }
+        self.allows(Action::Write, Resource::Topic(topic))
     }
 
     /// Whether it may get the messages of a topic.
     #[inline]
     pub fn may_read(&self, topic: &[u8]) -> bool {
-        !is_own(topic) && self.subscribe.allows(topic)
+        self.allows(Action::Read, Resource::Topic(topic))
     }
 
     /// Whether it may subscribe to a filter: one rule has to allow all that it can match.
@@ -151,35 +228,33 @@ impl Rights {
     /// A rule that denies a part of it does not forbid it; the messages of that part are not for
     /// this client ([`Rights::may_read`]).
     pub fn may_subscribe(&self, filter: &[u8]) -> bool {
-        self.are_silent || !is_own(filter) && self.subscribe.allows_filter(filter)
+        self.are_silent || self.allows(Action::Read, Resource::Filter(filter))
     }
 
     /// Whether it may write to something that has a name and is no MQTT topic, such as
     /// `$kafka/topic/orders`. In the rules for that, `*` stands for any letters, too.
     pub fn may_write_name(&self, name: &str) -> bool {
-        self.publish.allows_name(name.as_bytes())
+        self.publish.allows_name(name)
     }
 
     /// The same for reading.
     pub fn may_read_name(&self, name: &str) -> bool {
-        self.subscribe.allows_name(name.as_bytes())
+        self.subscribe.allows_name(name)
     }
 
     /// Whether a rule denies it some of the MQTT topics that a filter matches.
     pub fn hides_some_of(&self, filter: &[u8]) -> bool {
-        let denied = self.subscribe.denied.iter();
-        let mut of_topics = denied.filter(|one| !one.text.starts_with(b"$kafka/"));
-        of_topics.any(|one| filters_overlap(&one.text, filter))
+        !self.allows(Action::Read, Resource::Records(filter))
     }
 
     /// Whether it may read every topic that has messages for clients.
     pub fn reads_all(&self) -> bool {
-        self.subscribe.is_all()
+        self.allows(Action::Read, Resource::Everything)
     }
 
     /// Whether it may publish to every topic that takes messages of clients.
     pub fn writes_all(&self) -> bool {
-        self.publish.is_all()
+        self.allows(Action::Write, Resource::Everything)
     }
 }
 
@@ -188,96 +263,13 @@ pub fn is_own(topic: &[u8]) -> bool {
     topic.first() == Some(&b'_') && !topic.contains(&b'/')
 }
 
-/// Whether a client may write there at all. Of `$SYS` these are the states of Mosquitto's bridges.
-fn is_written_by_clients(topic: &[u8]) -> bool {
+/// Whether any client may do this with a topic. Under `$SYS`, clients write only the states of
+/// Mosquitto's bridges.
+#[inline]
+fn is_for_clients(action: Action, topic: &[u8]) -> bool {
     const BRIDGES: &[u8] = b"$SYS/broker/connection/+/state";
-    !is_own(topic) && (!topic.starts_with(b"$SYS") || filter_matches(BRIDGES, topic))
-}
-
-impl Side {
-    fn add(&mut self, allowed: &[String], denied: &[String], names: Names<'_>, dollar: Dollar) {
-        let filter = |text: String| Filter {
-            skips_dollar: dollar == Dollar::Named && text.starts_with(['+', '#']),
-            text: text.into_bytes().into(),
-        };
-        let allowed = allowed.iter().filter_map(|text| names.put_into(text));
-        for (text, _) in allowed.filter(|(_, is_safe)| *is_safe) {
-            match text.as_str() {
-                "#" if dollar == Dollar::Included => self.is_open = true,
-                _ => self.allowed.push(filter(text)),
-            }
-        }
-        // A name that would be a wildcard denies more here, never less.
-        let denied = denied.iter().filter_map(|text| names.put_into(text));
-        self.denied.extend(denied.map(|(text, _)| filter(text)));
-    }
-
-    fn is_all(&self) -> bool {
-        self.is_open && self.denied.is_empty()
-    }
-
-    #[inline]
-    fn allows(&self, topic: &[u8]) -> bool {
-        let matches = |filter: &Filter| filter.matches(topic);
-        let is_allowed = self.is_open || self.allowed.iter().any(matches);
-        is_allowed && !self.denied.iter().any(matches)
-    }
-
-    fn allows_name(&self, name: &[u8]) -> bool {
-        let names = |filter: &Filter| {
-            let pattern = str::from_utf8(&filter.text).ok();
-            let pattern = pattern.filter(|text| text.starts_with('$'));
-            filter.matches(name) || pattern.is_some_and(|pattern| stands_for(pattern, name))
-        };
-        (self.is_open || self.allowed.iter().any(names)) && !self.denied.iter().any(names)
-    }
-
-    /// Whether one rule allows all that a filter can match, and none denies all of that.
-    fn allows_filter(&self, filter: &[u8]) -> bool {
-        let covers = |wide: &Filter| wide.covers(filter);
-        let is_allowed = self.is_open || self.allowed.iter().any(covers);
-        is_allowed && !self.denied.iter().any(covers)
-    }
-}
-
-impl Filter {
-    fn matches(&self, topic: &[u8]) -> bool {
-        !(self.skips_dollar && topic.starts_with(b"$")) && fits(&self.text, topic, |_| ())
-    }
-
-    fn covers(&self, filter: &[u8]) -> bool {
-        !(self.skips_dollar && filter.starts_with(b"$")) && covers(&self.text, filter)
-    }
-}
-
-/// The names that stand in a client's rules.
-#[derive(Clone, Copy)]
-struct Names<'a> {
-    user: Option<&'a str>,
-    client_id: &'a str,
-}
-
-impl Names<'_> {
-    /// The filter with the names in it, and whether it means what its writer meant: the client id
-    /// `+` would make `dev/%c/#` the topics of all. `None` = a client without a name has no such
-    /// topics.
-    fn put_into(self, filter: &str) -> Option<(String, bool)> {
-        let mut parts = filter.split('%');
-        let mut text = parts.next().unwrap_or_default().to_owned();
-        let mut is_safe = true;
-        for part in parts {
-            let (name, rest) = match part.as_bytes().first() {
-                Some(b'u') => (self.user?, &part[1..]),
-                Some(b'c') => (self.client_id, &part[1..]),
-                _ => ("%", part),
-            };
-            is_safe &=
-                !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#', '/']);
-            text += name;
-            text += rest;
-        }
-        Some((text, is_safe))
-    }
+    let writes_sys = action == Action::Write && topic.starts_with(b"$SYS");
+    !is_own(topic) && (!writes_sys || filter_matches(BRIDGES, topic))
 }
 
 #[cfg(test)]

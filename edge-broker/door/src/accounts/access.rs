@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::{Accounts, Denied, Login};
-use crate::rights::Rights;
+use crate::rights::{Action, Resource, Rights};
 
 /// Rights that can be renewed; they are read as [`Rights`].
 #[derive(Clone, Debug)]
@@ -31,6 +31,23 @@ impl Access {
             rights,
             version,
         }
+    }
+
+    /// Decides by the accounts as they are at this moment, also if they changed since the last
+    /// [`Access::renew`]. A client whose login is no longer good may do nothing.
+    #[inline]
+    pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
+        if self.is_current() {
+            return self.rights.allows(action, resource);
+        }
+        let renewed = self.accounts.renew(&self.rights);
+        renewed.is_some_and(|rights| rights.allows(action, resource))
+    }
+
+    /// Whether the accounts have not changed since the last [`Access::renew`].
+    #[inline]
+    pub fn is_current(&self) -> bool {
+        self.accounts.version() == self.version
     }
 
     /// Takes over changes; a look at one number where there are none. False = the account is gone,

@@ -134,6 +134,9 @@ fn verifier<'t>(tables: &'t Tables, name: &str, hash: Hash) -> Result<&'t Verifi
             None => Why::UnknownUser,
         });
     };
+    if user.is_tombstone() {
+        return Err(Why::UnknownUser);
+    }
     let known = match hash {
         Hash::Sha256 => &user.scram,
         Hash::Sha512 => &user.scram_sha512,

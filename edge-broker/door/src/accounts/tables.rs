@@ -7,16 +7,19 @@
 //! | a client without a name | those of the group `anonymous`, else of `default` |
 //! | each of them | those of groups that name its client id, and those of the access file |
 //!
-//! While there is no group `default` and no access file, its members may do everything.
+//! While there is no group `default` and no access file, its members may do everything. So
+//! a user that was removed leaves a tombstone: without one, its certificate would be that of a name
+//! that nobody added.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Identity, Why};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
-use crate::rights::{Dollar, Proof, Rights, Rules};
+use crate::rights::{Dollar, Rights, Rules};
 use crate::scram::{CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512, DRAWN_ITERATIONS, Hash, Verifier};
 use crate::stands_for;
 
@@ -48,7 +51,24 @@ pub struct User {
     pub added_ms: i64,
 }
 
+/// The `added_ms` of a tombstone.
+const REMOVED_MS: i64 = i64::MIN;
+
 impl User {
+    /// What stays of a user that was removed. To version 0.2 it is a locked user without rights.
+    pub fn tombstone() -> User {
+        User {
+            locked: true,
+            added_ms: REMOVED_MS,
+            ..User::default()
+        }
+    }
+
+    /// Whether it was removed, and has not been given a password or unlocked by version 0.2 since.
+    pub fn is_tombstone(&self) -> bool {
+        self.added_ms == REMOVED_MS && self.locked && self.password.is_none()
+    }
+
     /// Sets a password, with all that is kept for each way to log in. Takes long for one that was
     /// chosen. False = there was no memory for it.
     pub fn set_password(&mut self, text: &str, is_drawn: bool, salts: [[u8; 16]; 2]) -> bool {
@@ -129,16 +149,38 @@ impl Tables {
         }
     }
 
+    /// Whether the account of a client is there, locked or not.
+    pub(super) fn has(&self, identity: &Identity) -> bool {
+        identity.user().is_none_or(|name| {
+            let lacks_password = identity.has_password() && self.password_of(name).is_none();
+            !lacks_password && !self.is_removed(name)
+        })
+    }
+
     /// Whether the account of a client is there and may connect.
-    pub(super) fn has(&self, rights: &Rights) -> bool {
-        let Some(user) = rights.user() else {
-            return true;
-        };
-        let is_there = match rights.proof {
-            Proof::Password(_) => self.password_of(user).is_some(),
-            _ => true,
-        };
-        is_there && !self.is_locked(user)
+    pub(super) fn admits(&self, identity: &Identity) -> bool {
+        let is_locked = identity.user().is_some_and(|name| self.is_locked(name));
+        !self.is_unread && !is_locked && self.has(identity)
+    }
+
+    /// Refuses a name that was removed or locked, however the client proves it.
+    pub(super) fn check_name(&self, name: &str) -> Result<(), Why> {
+        match self.is_locked(name) {
+            true if self.is_removed(name) => Err(Why::UnknownUser),
+            true => Err(Why::Locked),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether a user of this name was removed.
+    pub(super) fn is_removed(&self, name: &str) -> bool {
+        self.users.get(name).is_some_and(|user| user.is_tombstone())
+    }
+
+    /// Whether any client may do less than everything.
+    pub(super) fn restricts(&self) -> bool {
+        let is_open = |user: &Arc<User>| user.groups == [DEFAULT] && user.rules == Rules::default();
+        self.access.is_some() || !self.groups.is_empty() || !self.users.values().all(is_open)
     }
 
     pub(super) fn is_locked(&self, name: &str) -> bool {
@@ -149,6 +191,31 @@ impl Tables {
     pub(super) fn decoy(&self, number: u64) -> Option<&Stored> {
         let at = number.checked_rem(self.decoys.len() as u64)?;
         self.decoys.get(at as usize)
+    }
+
+    /// What has to stay of a group that is removed, so that nobody gains a right by that.
+    ///
+    /// The clients of `default` and `anonymous` would fall back on wider rights, and a denial
+    /// matters as long as a member has a rule elsewhere that allows something.
+    pub fn remainder_of(&self, name: &str) -> Option<Group> {
+        let group = self.groups.get(name)?;
+        let rules = Rules {
+            publish: Vec::new(),
+            subscribe: Vec::new(),
+            ..group.rules.clone()
+        };
+        let names_ids =
+            |(other, group): (&String, &Arc<Group>)| other != name && !group.client_ids.is_empty();
+        let all_have_more = self.access.is_some() || self.groups.iter().any(names_ids);
+        let mut members = self.users.values();
+        let has_more = members.any(|user| {
+            let has_rules = !user.rules.publish.is_empty() || !user.rules.subscribe.is_empty();
+            let is_member = user.groups.iter().any(|group| group == name);
+            is_member && (all_have_more || has_rules || user.groups.len() > 1)
+        });
+        let denies = rules != Rules::default() && (has_more || !group.client_ids.is_empty());
+        let client_ids = group.client_ids.clone();
+        (denies || [DEFAULT, ANONYMOUS].contains(&name)).then_some(Group { client_ids, rules })
     }
 
     /// Gives a client the rules that count for it.
@@ -177,11 +244,14 @@ impl Tables {
         rules
             .into_iter()
             .for_each(|rules| rights.add(rules, Dollar::Included));
-        let of_file = self
-            .access
-            .iter()
-            .flat_map(|file| file.rules_of(name.as_deref()));
-        of_file.for_each(|rules| rights.add(rules, Dollar::Named));
+        if let Some(file) = &self.access {
+            let own = match &name {
+                Some(name) => file.users.get(name),
+                None => Some(&file.anonymous),
+            };
+            own.inspect(|rules| rights.add_literal(rules, Dollar::Named));
+            rights.add(&file.patterns, Dollar::Named);
+        }
     }
 }
 

@@ -1,0 +1,191 @@
+//! The rules of one client about one action, with its names put in, and how they match.
+
+use super::Dollar;
+use crate::access::{covers, fits};
+use crate::{filters_overlap, stands_for};
+
+/// The names of Kafka's resources begin with this.
+pub(super) const KAFKA: &str = "$kafka/";
+
+/// The rules about reading, or those about writing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Side {
+    /// Every topic is allowed: most clients need no list.
+    is_open: bool,
+    allowed: Vec<Rule>,
+    denied: Vec<Rule>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Rule {
+    filter: Box<str>,
+    /// Its first level is a wildcard that does not match topics with these prefixes.
+    skips: &'static [&'static str],
+    /// In the name of a Kafka resource, each `*` of it stands for any letters.
+    is_pattern: bool,
+}
+
+/// The names that stand for `%u` and `%c`.
+#[derive(Clone, Copy)]
+pub(super) struct Names<'a> {
+    pub(super) user: Option<&'a str>,
+    pub(super) client_id: &'a str,
+}
+
+/// A filter with the names put in.
+struct Expanded<'a> {
+    filter: String,
+    names: Vec<&'a str>,
+}
+
+impl Side {
+    /// Adds rules. Without `names`, a `%` in them is a letter like any other.
+    pub(super) fn add(
+        &mut self,
+        (allowed, denied): (&[String], &[String]),
+        names: Option<Names<'_>>,
+        dollar: Dollar,
+    ) {
+        let expand = |filter: &String| Expanded::new(filter, names);
+        for one in allowed.iter().filter_map(expand) {
+            match one.filter.as_str() {
+                _ if !one.names.iter().copied().all(is_one_level) => {}
+                "#" if dollar == Dollar::Included => self.is_open = true,
+                _ => self.allowed.push(one.into_allowance(dollar)),
+            }
+        }
+        let denied = denied.iter().filter_map(expand);
+        self.denied
+            .extend(denied.map(|one| one.into_denial(dollar)));
+    }
+
+    /// Whether it allows everything.
+    pub(super) fn is_all(&self) -> bool {
+        self.is_open && self.denied.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn allows_topic(&self, topic: &[u8]) -> bool {
+        self.decides(|rule| rule.matches(topic))
+    }
+
+    /// Whether one rule allows all that a filter can match, and none denies all of that.
+    pub(super) fn allows_filter(&self, filter: &[u8]) -> bool {
+        self.decides(|rule| rule.covers(filter))
+    }
+
+    /// Whether one rule allows a part of what a filter can match, and none denies all of it.
+    pub(super) fn allows_part_of(&self, filter: &[u8]) -> bool {
+        let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.overlaps(filter));
+        is_allowed && !self.denied.iter().any(|rule| rule.covers(filter))
+    }
+
+    /// Whether a rule denies some of the MQTT topics that a filter matches.
+    pub(super) fn denies_part_of(&self, filter: &[u8]) -> bool {
+        let denied = self.denied.iter();
+        let mut of_topics = denied.filter(|rule| !rule.filter.starts_with(KAFKA));
+        of_topics.any(|rule| rule.overlaps(filter))
+    }
+
+    /// Whether it allows a name such as `$kafka/topic/orders`.
+    pub(super) fn allows_name(&self, name: &str) -> bool {
+        let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.names(name));
+        is_allowed && !self.denies_name(name)
+    }
+
+    /// A client chooses the ids of its groups, so a slash in one must not get it past the denial of
+    /// `$kafka/group/+`.
+    pub(super) fn denies_name(&self, name: &str) -> bool {
+        let denies = |name: &str| self.denied.iter().any(|rule| rule.names(name));
+        let id = name.splitn(3, '/').nth(2).filter(|id| id.contains('/'));
+        let as_one_level = |id: &str| name[..name.len() - id.len()].to_owned() + "\0";
+        denies(name) || id.is_some_and(|id| denies(&as_one_level(id)))
+    }
+
+    #[inline]
+    fn decides(&self, applies: impl Fn(&Rule) -> bool) -> bool {
+        (self.is_open || self.allowed.iter().any(&applies)) && !self.denied.iter().any(&applies)
+    }
+}
+
+impl Rule {
+    fn reaches(&self, topic: &[u8]) -> bool {
+        let skips = |prefix: &&str| topic.starts_with(prefix.as_bytes());
+        !self.skips.iter().any(skips)
+    }
+
+    fn matches(&self, topic: &[u8]) -> bool {
+        self.reaches(topic) && fits(self.filter.as_bytes(), topic, |_| ())
+    }
+
+    fn covers(&self, filter: &[u8]) -> bool {
+        self.reaches(filter) && covers(self.filter.as_bytes(), filter)
+    }
+
+    fn overlaps(&self, filter: &[u8]) -> bool {
+        filters_overlap(self.filter.as_bytes(), filter)
+    }
+
+    fn names(&self, name: &str) -> bool {
+        let name = name.as_bytes();
+        self.matches(name) || self.is_pattern && stands_for(&self.filter, name)
+    }
+}
+
+/// Whether a name stays one ordinary level in a filter. The client id `+` would make `dev/%c/#` the
+/// topics of all clients.
+fn is_one_level(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#', '/'])
+}
+
+impl<'a> Expanded<'a> {
+    /// `None` if the filter has `%u` and the client has no user name.
+    fn new(filter: &str, names: Option<Names<'a>>) -> Option<Expanded<'a>> {
+        let Some(Names { user, client_id }) = names else {
+            let (filter, names) = (filter.to_owned(), Vec::new());
+            return Some(Expanded { filter, names });
+        };
+        let mut parts = filter.split('%');
+        let (mut filter, mut names) = (parts.next().unwrap_or_default().to_owned(), Vec::new());
+        for part in parts {
+            let name = match part.as_bytes().first() {
+                Some(b'u') => user?,
+                Some(b'c') => client_id,
+                _ => {
+                    filter.extend(["%", part]);
+                    continue;
+                }
+            };
+            filter.extend([name, &part[1..]]);
+            names.push(name);
+        }
+        Some(Expanded { filter, names })
+    }
+
+    /// A first-level `+` allows no Kafka resource. Nor does it lead into `$SYS` for the client that
+    /// calls itself `broker`, and a `*` in a name is only a letter.
+    fn into_allowance(self, dollar: Dollar) -> Rule {
+        let has_star_in_name = self.names.iter().any(|name| name.contains('*'));
+        let has_names = !self.names.is_empty();
+        let mut rule = self.into_denial(dollar);
+        rule.is_pattern &= !has_star_in_name;
+        if dollar == Dollar::Included && rule.filter.starts_with('+') {
+            rule.skips = if has_names {
+                &[KAFKA, "$SYS/"]
+            } else {
+                &[KAFKA]
+            };
+        }
+        rule
+    }
+
+    /// A name that looks like a wildcard makes a denial wider, never narrower.
+    fn into_denial(self, dollar: Dollar) -> Rule {
+        let skips_dollar = dollar == Dollar::Named && self.filter.starts_with(['+', '#']);
+        Rule {
+            skips: if skips_dollar { &["$"] } else { &[] },
+            is_pattern: self.filter.starts_with('$'),
+            filter: self.filter.into(),
+        }
+    }
+}
