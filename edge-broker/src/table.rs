@@ -37,14 +37,27 @@ struct Known<V> {
     rows: Rows<V>,
     /// The first offset that was not read.
     next: i64,
+    /// Makes the row that stands in for one that cannot be read; without it there is none.
+    stand_in: Option<fn() -> V>,
 }
 
 impl<V: Serialize + DeserializeOwned> Table<V> {
     /// The table in that topic. Reads nothing yet.
     pub fn new(site: Site, topic: &'static str) -> Table<V> {
-        let (rows, next) = (Rows::default(), 0);
-        let known = Mutex::new(Known { rows, next });
+        let (rows, next, stand_in) = (Rows::default(), 0, None);
+        let known = Mutex::new(Known {
+            rows,
+            next,
+            stand_in,
+        });
         Table { site, topic, known }
+    }
+
+    /// The same where a missing row would grant rights: this one stands in for a row that cannot be
+    /// read.
+    pub fn with_stand_in(self, stand_in: fn() -> V) -> Table<V> {
+        self.known().stand_in = Some(stand_in);
+        self
     }
 
     /// All rows, as the log has them now. Usually a look at one number.
@@ -139,7 +152,10 @@ impl<V: DeserializeOwned> Known<V> {
                 Some(Err(error)) => {
                     // It may take rights away, so those of before do not go on.
                     log::warn!("{name} of {topic} cannot be read and does not count: {error}");
-                    rows.remove(name);
+                    match self.stand_in {
+                        Some(stand_in) => rows.insert(name.to_owned(), Arc::new(stand_in())),
+                        None => rows.remove(name),
+                    };
                 }
                 None => drop(rows.remove(name)),
             }

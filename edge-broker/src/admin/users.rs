@@ -27,7 +27,8 @@ const NAME_BYTES_MAX: usize = 64;
 pub async fn add(app: &App, wanted: AddUser) -> Result<UserInfo, Refused> {
     check_name("user", &wanted.name)?;
     let name = &wanted.name;
-    if app.users.users.get(name).await.map_err(unread)?.is_some() {
+    let before = app.users.users.get(name).await.map_err(unread)?;
+    if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("a user has this name already: {name}");
         return Err(Refused::new(StatusCode::CONFLICT, text)
             .fix(format!("for other rights: edge-broker user set {name}"))
@@ -87,21 +88,44 @@ pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
         };
         all.insert(name.clone(), user);
     }
-    all.extend(
-        users
-            .iter()
-            .map(|(name, user)| (name.clone(), info(app, name, user))),
-    );
+    for (name, user) in users.iter() {
+        match user.is_tombstone() {
+            true => all.remove(name),
+            false => all.insert(name.clone(), info(app, name, user)),
+        };
+    }
     Ok(all.into_values().collect())
 }
 
 /// Changes rights of a user, or locks it.
 pub async fn set(app: &App, wanted: SetUser) -> Result<UserInfo, Refused> {
     let mut user = known(app, &wanted.name).await?;
+    let was_default = user.groups.iter().any(|group| group == DEFAULT);
+    let names_groups = wanted.change.groups.is_some();
     apply(app, wanted.change, &mut user).await?;
+    if was_default && !names_groups && !user.groups.iter().any(|group| group == DEFAULT) {
+        keep_default_denials(app, &mut user.rules).await?;
+    }
     user.locked = wanted.locked.unwrap_or(user.locked);
     store(app, &wanted.name, &user).await?;
     Ok(info(app, &wanted.name, &user))
+}
+
+/// A user that gets rules of its own leaves the group `default`. It takes that group's denials
+/// along, or a narrower filter would open what they closed.
+async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refused> {
+    let Some(default) = app.users.groups.get(DEFAULT).await.map_err(unread)? else {
+        return Ok(());
+    };
+    let lists = [
+        (&default.rules.deny_publish, &mut rules.deny_publish),
+        (&default.rules.deny_subscribe, &mut rules.deny_subscribe),
+    ];
+    for (denied, own) in lists {
+        own.retain(|filter| !denied.contains(filter));
+        own.extend_from_slice(denied);
+    }
+    Ok(())
 }
 
 /// Gives a user a new password. Whoever is connected with the old one is sent away.
@@ -110,11 +134,10 @@ pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refuse
     let_in(app, &wanted.name, user, wanted.password).await
 }
 
-/// Takes a user out. Its connections are closed.
+/// Takes a user out. Its connections are closed, and its name stays out until it is added again.
 pub async fn remove(app: &App, named: UserNamed) -> Result<UserNamed, Refused> {
     known(app, &named.name).await?;
-    let removed = app.users.users.remove(&named.name).await;
-    settle(app, removed).await?;
+    store(app, &named.name, &User::tombstone()).await?;
     Ok(named)
 }
 
@@ -143,12 +166,17 @@ pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused
     about_group(app, &wanted.name, &group).await
 }
 
-/// Takes a group away, with the rights that users have by it.
+/// Takes a group away, with the rights that users have by it. Where that would give anybody more,
+/// the group stays and allows nothing.
 pub async fn remove_group(app: &App, named: UserNamed) -> Result<GroupInfo, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
     let group = groups.get(&named.name);
     let group = group.ok_or_else(|| unknown("group", &named.name, groups.keys()))?;
-    let removed = app.users.groups.remove(&named.name).await;
+    app.users.refresh().await.map_err(unread)?;
+    let removed = match app.users.accounts.tables().remainder_of(&named.name) {
+        Some(remainder) => app.users.groups.set(&named.name, &remainder).await,
+        None => app.users.groups.remove(&named.name).await,
+    };
     settle(app, removed).await?;
     about_group(app, &named.name, group).await
 }
@@ -172,8 +200,12 @@ async fn about_group(app: &App, name: &str, group: &Group) -> Result<GroupInfo, 
 /// A user that was added; one of the file is changed there.
 async fn known(app: &App, name: &str) -> Result<User, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
-    if let Some(user) = users.get(name) {
-        return Ok((**user).clone());
+    let added = users.iter().filter(|(_, user)| !user.is_tombstone());
+    let unknown = || unknown("user", name, added.map(|(name, _)| name));
+    match users.get(name) {
+        Some(user) if user.is_tombstone() => return Err(unknown()),
+        Some(user) => return Ok((**user).clone()),
+        None => {}
     }
     let of_file = app.users.accounts.tables().passwords;
     if of_file.is_some_and(|passwords| passwords.contains_key(name)) {
@@ -184,7 +216,7 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
                 "or let this gateway keep it: edge-broker user add {name}"
             )));
     }
-    Err(unknown("user", name, users.keys()))
+    Err(unknown())
 }
 
 fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Refused {

@@ -36,17 +36,25 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
         GroupCommand::Remove { common, name } => {
             let named = UserNamed { name: name.clone() };
             let group: GroupInfo = Gateway::find(common)?.ask(path::REMOVE_GROUP, &named)?;
-            answer(common, &group, removed)
+            let left: Vec<GroupInfo> = Gateway::find(common)?.ask(path::GROUPS, &())?;
+            let stays = left.iter().any(|one| one.name == *name);
+            answer(common, &group, |group| removed(group, stays))
         }
     }
 }
 
-fn removed(group: &GroupInfo) -> String {
+fn removed(group: &GroupInfo, stays: bool) -> String {
     let name = &group.name;
     match group.users.as_slice() {
-        _ if name == DEFAULT || name == ANONYMOUS => {
-            format!("removed {name}; its members may use every topic again\n")
-        }
+        _ if stays && (name == DEFAULT || name == ANONYMOUS) => format!(
+            "{name} allows nothing now. To let its members use every topic:\n  edge-broker group \
+             set {name} --publish '#' --subscribe '#' --deny ''\n"
+        ),
+        _ if stays => format!(
+            "{name} allows nothing now. Its denials stay, because its members would gain rights \
+             without them. To lift them:\n  edge-broker group set {name} --deny '' && edge-broker \
+             group remove {name}\n"
+        ),
         [] => format!("removed {name}\n"),
         users => format!(
             "removed {name}; without its rights are now {}\n",

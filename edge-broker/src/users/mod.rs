@@ -32,11 +32,21 @@ const LOOK: Duration = Duration::from_secs(1);
 pub struct Users {
     /// Everything that doors ask.
     pub accounts: Arc<Accounts>,
-    /// Users that were added by a command.
+    /// Users that were added by a command, and the tombstones of those that were removed.
     pub users: Table<User>,
     /// Groups.
     pub groups: Table<Group>,
     files: Mutex<Files>,
+    /// Held while the log is read, so that older rows never replace newer ones.
+    refreshing: smol::lock::Mutex<()>,
+}
+
+/// Stands in for a group that cannot be read, whose denials nobody knows.
+fn closed_group() -> Group {
+    let mut group = Group::default();
+    group.rules.deny_publish.push("#".to_owned());
+    group.rules.deny_subscribe.push("#".to_owned());
+    group
 }
 
 impl Users {
@@ -44,9 +54,10 @@ impl Users {
     pub async fn open(site: &Site, mqtt: &MqttConfig) -> Arc<Users> {
         let users = Arc::new(Users {
             accounts: Arc::new(Accounts::new(mqtt.not_permitted == NotPermitted::Ignore)),
-            users: Table::new(site.clone(), USERS),
-            groups: Table::new(site.clone(), GROUPS),
+            users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
+            groups: Table::new(site.clone(), GROUPS).with_stand_in(closed_group),
             files: Mutex::new(Files::of(mqtt)),
+            refreshing: smol::lock::Mutex::new(()),
         });
         users.accounts.update(|tables| tables.is_unread = true);
         users.clone().read_files().await;
@@ -58,6 +69,7 @@ impl Users {
 
     /// Takes over what the log says now.
     pub async fn refresh(&self) -> Result<(), ReadError> {
+        let _refreshing = self.refreshing.lock().await;
         let (users, groups) = (self.users.all().await?, self.groups.all().await?);
         let now = self.accounts.tables();
         let is_same = Arc::ptr_eq(&now.users, &users) && Arc::ptr_eq(&now.groups, &groups);
