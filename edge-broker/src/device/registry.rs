@@ -2,6 +2,7 @@
 //!
 //! Every gateway of a site has the same table, so a device may move from one to another.
 
+use door::rights::{Dollar, Rights, Rules};
 use firmware_client::proof::Key;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,20 @@ pub struct Device {
     pub allow: Vec<String>,
     /// When it was added.
     pub added_ms: i64,
+}
+
+impl Device {
+    /// Its rights: each filter allows it to publish and to subscribe.
+    pub fn rights(&self, name: &str) -> Rights {
+        let rules = Rules {
+            publish: self.allow.clone(),
+            subscribe: self.allow.clone(),
+            ..Rules::default()
+        };
+        let mut rights = Rights::new(None, name, false);
+        rights.add_literal(&rules, Dollar::Included);
+        rights
+    }
 }
 
 /// Keys as pairs of digits.

@@ -10,7 +10,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bridge::{Ends, Numbered, Numbers, UnderWay};
-use door::{may, may_subscribe, within};
+use door::rights::{Action, Resource, Rights};
+use door::within;
 use edge_site::{AckLevel, Held, LossCause, Pressure, Refused, TopicError};
 use firmware_client::Level;
 use firmware_client::gateway::{CommandError, Message, Output, Session};
@@ -24,7 +25,7 @@ use super::registry::Device;
 use super::{Door, PAUSE};
 use crate::machine;
 
-/// Time between two looks at a device's permission, which another gateway may have changed.
+/// Time between two looks at a quiet device's permission, which another gateway may have changed.
 const LOOK_MS: u64 = 4000;
 
 /// The same while the device waits for central.
@@ -80,6 +81,7 @@ pub struct Visit {
 /// The part that begins when the device has proved its key.
 struct Open {
     device: Arc<Device>,
+    rights: Rights,
     numbers: Numbers,
     seat: Seat,
     has_filters: bool,
@@ -100,6 +102,17 @@ struct Appending {
 }
 
 impl Open {
+    /// Sends the device away if it was revoked or changed, also at another gateway.
+    async fn check(&mut self, door: &Door) -> Result<(), End> {
+        let name = &self.numbers.device;
+        let now = door.registry.get(name).await;
+        if now.is_ok_and(|now| now.is_none_or(|now| now != self.device)) {
+            log::info!("device {name} was revoked or changed: it is sent away");
+            return Err(End::SentAway);
+        }
+        Ok(())
+    }
+
     /// Hands messages to the site, unless the device has to go before there is room.
     async fn append(
         &mut self,
@@ -107,6 +120,7 @@ impl Open {
         messages: Vec<Message>,
         asks_for_central: bool,
     ) -> Result<UnderWay, End> {
+        self.check(door).await?;
         // Central is compared with their offsets.
         let in_log = asks_for_central || !self.central.is_empty();
         let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
@@ -321,12 +335,14 @@ impl Visit {
             return Ok(());
         };
         let (next, central) = settled(&self.door, &numbers, first).await?;
-        let (filters, refused) = permitted(&device, filters);
+        let rights = device.rights(name);
+        let (filters, refused) = permitted(&rights, filters);
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
         subscribed.map_err(End::Refused)?;
         session.handle_opened(next, trusted_ms(), refused);
         self.open = Some(Open {
             device,
+            rights,
             numbers,
             seat,
             has_filters: !filters.is_empty(),
@@ -340,7 +356,8 @@ impl Visit {
     fn take(&mut self, session: &mut Session, message: Message) {
         let Some(open) = &self.open else { return };
         self.door.counters.received();
-        if may(&open.device.allow, &message.topic) {
+        let topic = Resource::Topic(message.topic.as_bytes());
+        if open.rights.allows(Action::Write, topic) {
             self.held.set(self.held.bytes() + bytes_of(&message));
             return self.waiting.push(message);
         }
@@ -433,6 +450,21 @@ impl Visit {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
+        open.check(&self.door).await?;
+        let topic = Resource::Topic(command.topic.as_bytes());
+        if !open.rights.allows(Action::Read, topic) {
+            self.door.site.count_dropped(
+                LossCause::ReadDenied,
+                Some(command.behind().partition.topic),
+                1,
+            );
+            let noted = self
+                .door
+                .commands
+                .done(&open.numbers.device, &command)
+                .await;
+            return noted.map_err(End::Refused);
+        }
         match session.command(command.id, &command.topic, &command.payload) {
             Ok(()) | Err(CommandError::Busy) => open.command = Some(command),
             Err(why) => {
@@ -466,12 +498,7 @@ impl Visit {
             return Ok(());
         };
         self.looked_ms = now_ms;
-        let name = &open.numbers.device;
-        let now = self.door.registry.get(name).await;
-        if now.is_ok_and(|now| now.is_none_or(|now| now != open.device)) {
-            log::info!("device {name} was revoked or changed: it is sent away");
-            return Err(End::SentAway);
-        }
+        open.check(&self.door).await?;
         if let Some(to) = open.central.reached(&self.door) {
             session.handle_central(to);
         }
@@ -504,10 +531,10 @@ fn trusted_ms() -> u64 {
 }
 
 /// The filters that a device may subscribe to, and a bit for each of the others.
-fn permitted(device: &Device, filters: Vec<String>) -> (Vec<String>, u8) {
+fn permitted(rights: &Rights, filters: Vec<String>) -> (Vec<String>, u8) {
     let mut refused = 0;
     let filters = (0_u32..).zip(filters).filter_map(|(at, filter)| {
-        let may = may_subscribe(&device.allow, &filter);
+        let may = rights.allows(Action::Read, Resource::Filter(filter.as_bytes()));
         if !may {
             refused |= 1_u8.checked_shl(at).unwrap_or(0);
         }

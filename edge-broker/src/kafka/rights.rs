@@ -8,11 +8,13 @@
 //! | cluster | `$kafka/cluster` | change and delete topics | |
 //!
 //! This door is no way around a rule about MQTT topics. A topic with messages that a rule denies to
-//! the client cannot be read, and a record that MQTT subscribers get needs the right to publish it.
+//! the client cannot be read, changed or deleted, and a record that could pass for an MQTT message,
+//! or replace one, needs the right to publish it. [`rights::Rights::allows`] decides.
 
 use std::sync::Arc;
 
-use door::rights::Rights;
+use door::rights;
+pub(super) use door::rights::Action;
 use edge_site::{LETTERS, Topic, TopicId, TopicPartition, is_internal};
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
@@ -26,49 +28,33 @@ pub(super) enum Resource<'a> {
     Transaction(&'a str),
 }
 
-/// An action on a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    /// Know its partitions, offsets and settings. Any other right includes it.
-    Describe,
-    Read,
-    Write,
-    /// Change or delete it.
-    Manage,
-}
-
 impl Client {
-    /// Whether the client has a right.
+    /// Whether the client has a right at this moment.
     pub fn may(&self, resource: Resource<'_>) -> bool {
-        let Some(rights) = &self.access else {
-            return false;
-        };
+        let access = self.access.as_ref();
+        let allows =
+            |action, what: rights::Resource<'_>| access.is_some_and(|one| one.allows(action, what));
         match resource {
-            Resource::Topic(name, action) => self.may_on_topic(rights, name, action),
-            Resource::Group(id) => rights.may_read_name(&format!("$kafka/group/{id}")),
-            Resource::Transaction(id) => rights.may_write_name(&format!("$kafka/transaction/{id}")),
-        }
-    }
-
-    fn may_on_topic(&self, rights: &Rights, topic: &str, action: Action) -> bool {
-        if is_internal(topic) {
             // Dead letters are copies of any messages. Other topics of the gateway hold passwords.
-            let looks = matches!(action, Action::Describe | Action::Read);
-            return topic == LETTERS && looks && rights.reads_all();
-        }
-        let name = || format!("$kafka/topic/{topic}");
-        let may = |action| self.may_on_topic(rights, topic, action);
-        match action {
-            Action::Describe => [Action::Read, Action::Write, Action::Manage]
-                .into_iter()
-                .any(may),
-            Action::Read if rights.reads_all() => true,
-            Action::Read => {
-                let mut filters = self.door.bridge.filters_of(topic).into_iter();
-                rights.may_read_name(&name()) && !filters.any(|one| rights.hides_some_of(&one))
+            Resource::Topic(name, action) if is_internal(name) => {
+                let looks = matches!(action, Action::Describe | Action::Read);
+                name == LETTERS && looks && allows(Action::Read, rights::Resource::Everything)
             }
-            Action::Write => rights.writes_all() || rights.may_write_name(&name()),
-            Action::Manage => rights.may_write_name("$kafka/cluster"),
+            Resource::Topic(name, action) => {
+                let routed = || {
+                    self.door
+                        .bridge
+                        .filters_of(name)
+                        .into_iter()
+                        .map(Vec::from)
+                        .collect()
+                };
+                allows(action, rights::Resource::KafkaTopic(name, &routed))
+            }
+            Resource::Group(id) => allows(Action::Read, rights::Resource::KafkaGroup(id)),
+            Resource::Transaction(id) => {
+                allows(Action::Write, rights::Resource::KafkaTransaction(id))
+            }
         }
     }
 
@@ -129,7 +115,13 @@ impl std::fmt::Display for Resource<'_> {
             Resource::Topic(name, _) if is_internal(name) => {
                 return write!(out, "{name:.249} is one of the gateway's own topics");
             }
-            Resource::Topic(_, Action::Manage) => ("publish", "cluster", ""),
+            Resource::Topic(name, Action::Manage) => {
+                let name = name.escape_debug().to_string();
+                return write!(
+                    out,
+                    "--publish '$kafka/cluster', and no denial for {name:.249}"
+                );
+            }
             Resource::Topic(name, Action::Write) => ("publish", "topic/", name),
             Resource::Topic(name, _) => ("subscribe", "topic/", name),
             Resource::Group(id) => ("subscribe", "group/", id),

@@ -5,8 +5,10 @@
 //!                            ▲     └─no─▶ wait for a commit in one of its partitions
 //!                            └────────────────┘
 //! ```
-//! A consumer that waits holds no memory for records. `reading` reads one partition.
+//! A consumer that waits holds no memory for records. `reading` reads one partition. Rights are
+//! those of the moment of the answer, however long the consumer waited.
 
+mod denied;
 mod reading;
 
 use std::sync::Arc;
@@ -129,7 +131,10 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     if !wait.is_zero() {
         client.request.set(0);
     }
-    let found = poll(client, &reading, bytes_min, wait).await;
+    let mut found = poll(client, &reading, bytes_min, wait).await;
+    if let Some(access) = &client.access {
+        denied::leave_out(access, &mut found).await;
+    }
     let responses = told(&mut client.consumer.session, found);
     let session_id = client.consumer.session.id();
     if session_id == 0 {
@@ -162,6 +167,17 @@ fn places(client: &Client) -> Places {
     places.collect()
 }
 
+/// Takes over a change of the client's rights. True if it concerns one of these partitions.
+fn update_places(client: &mut Client, known: &mut Places) -> bool {
+    let Some(access) = client.access.as_mut().filter(|access| !access.is_current()) else {
+        return false;
+    };
+    // A client whose login is no longer good may read nothing, and is closed at its next request.
+    access.renew();
+    let before = std::mem::replace(known, places(client));
+    before != *known
+}
+
 /// Reads until there is enough, or an error, or the time is up.
 async fn poll(
     client: &mut Client,
@@ -169,9 +185,12 @@ async fn poll(
     bytes_min: usize,
     wait: Duration,
 ) -> Vec<PartitionData> {
-    let (places, until, mut watch) = (places(client), Instant::now() + wait, None);
+    let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
     loop {
         let (found, bytes) = gather(client, reading, &places).await;
+        if update_places(client, &mut places) {
+            continue;
+        }
         let has_error = found.iter().any(|one| one.error_code != 0);
         let left = until.saturating_duration_since(Instant::now());
         if bytes >= bytes_min || has_error || left.is_zero() {

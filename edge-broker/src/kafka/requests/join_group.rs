@@ -7,6 +7,7 @@ use kafka_wire::protocol::join_group_response::JoinGroupResponseMember;
 use kafka_wire::protocol::{ErrorCode, JoinGroupRequest, JoinGroupResponse, KafkaString};
 
 use super::{Api, Client, api, text};
+use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(
     JoinGroupRequest,
@@ -29,7 +30,9 @@ async fn answer(client: &mut Client, version: i16, request: JoinGroupRequest) ->
     // A rebalance may take minutes. The coordinator counts what it keeps meanwhile.
     drop(request);
     client.request.set(0);
-    match client.call_group(&group, GroupCall::Join(join)).await {
+    let joined = client.call_group(&group, GroupCall::Join(join)).await;
+    // The client may have lost its right meanwhile.
+    match client.check(Resource::Group(group.as_str())).and(joined) {
         Ok(joined) => response(joined, protocol_type),
         Err(code) => refusal.with_error_code(code.0),
     }

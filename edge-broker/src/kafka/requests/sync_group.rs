@@ -5,6 +5,7 @@ use edge_site::coordinator::{Assigned, GroupCall, Sync};
 use kafka_wire::protocol::{KafkaString, SyncGroupRequest, SyncGroupResponse};
 
 use super::{Api, Client, api, text, who};
+use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(SyncGroupRequest, 0..=5, answer, "");
 
@@ -14,7 +15,9 @@ async fn answer(client: &mut Client, _: i16, request: SyncGroupRequest) -> SyncG
     // The leader of the group may take its time.
     drop(request);
     client.request.set(0);
-    match client.call_group::<Assigned>(&group, call).await {
+    let assigned = client.call_group::<Assigned>(&group, call).await;
+    // The client may have lost its right meanwhile.
+    match client.check(Resource::Group(group.as_str())).and(assigned) {
         Ok(assigned) => SyncGroupResponse {
             protocol_type: Some(assigned.protocol_type.into()),
             protocol_name: Some(assigned.protocol.into()),
