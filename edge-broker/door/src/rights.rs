@@ -11,7 +11,7 @@ mod rules;
 
 use serde::{Deserialize, Serialize};
 
-use self::rules::{KAFKA, Names, Side};
+use self::rules::{ALLOCATION_BYTES, KAFKA, Names, Side};
 use crate::filter_matches;
 
 /// What a client does with a resource.
@@ -194,6 +194,13 @@ impl Rights {
                 .into_iter()
                 .any(|action| self.allows(action, resource)),
         }
+    }
+
+    /// The memory that they take. Every client has its own copy of its rules.
+    pub fn held_bytes(&self) -> usize {
+        let names = self.user.as_deref().map_or(0, str::len) + self.client_id.len();
+        let own = size_of::<Rights>() + names + 3 * ALLOCATION_BYTES;
+        own + self.publish.held_bytes() + self.subscribe.held_bytes()
     }
 
     /// Name of the user; none for a client that gave none.

@@ -7,6 +7,9 @@ use crate::{filters_overlap, stands_for};
 /// The names of Kafka's resources begin with this.
 pub(super) const KAFKA: &str = "$kafka/";
 
+/// The average memory that an allocation takes beyond its size.
+pub(super) const ALLOCATION_BYTES: usize = 16;
+
 /// The rules about reading, or those about writing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Side {
@@ -39,6 +42,13 @@ struct Expanded<'a> {
 }
 
 impl Side {
+    /// The memory that it points to.
+    pub(super) fn held_bytes(&self) -> usize {
+        let rules = self.allowed.iter().chain(&self.denied);
+        let filters: usize = rules.map(|rule| rule.filter.len() + ALLOCATION_BYTES).sum();
+        (self.allowed.capacity() + self.denied.capacity()) * size_of::<Rule>() + filters
+    }
+
     /// Adds rules. Without `names`, a `%` in them is a letter like any other.
     pub(super) fn add(
         &mut self,
