@@ -149,8 +149,7 @@ impl Driver {
     pub(super) async fn store_progress(&mut self) {
         for (tp, records) in std::mem::take(&mut self.lost) {
             self.site
-                .shed(LossCause::Undecodable, Some(tp), records)
-                .await;
+                .count_dropped(LossCause::Undecodable, Some(tp.topic), records);
         }
         let idle = self.progress.is_empty();
         if !idle {

@@ -98,6 +98,8 @@ pub struct Catalog {
     starts: Arc<BTreeMap<TopicPartition, i64>>,
     /// The last frame of each partition whose records retention took, since the store was opened.
     taken: BTreeMap<TopicPartition, u64>,
+    /// Removals of records by retention and compaction, since the store was opened.
+    pub removals: Arc<BTreeMap<TopicPartition, crate::Removal>>,
     /// First raft index that is kept.
     pub first_index: u64,
     /// Last raft index; `first_index - 1` when there is none.

@@ -96,6 +96,8 @@ pub enum Outcome<D: Disk> {
         copied: Option<(u64, Box<Summary>)>,
         /// The last frame of each partition of which records below its start were left out.
         taken: BTreeMap<TopicPartition, u64>,
+        /// The same for records that compaction left out.
+        compacted: BTreeMap<TopicPartition, u64>,
     },
     Checkpoint {
         checkpoint: Checkpoint,

@@ -58,7 +58,7 @@ pub use frame::{
     FrameHeader, Item,
 };
 pub use import::Import;
-pub use reader::{FramesLeft, Reader};
+pub use reader::{FramesLeft, Reader, Removal};
 pub use report::{Durable, LostRange, Maintained, PartitionSpan, Recovery, SliceInfo, Usage};
 pub use sled_disk::{SledDisk, SledFile, SledSlice};
 pub use store::Store;

@@ -30,6 +30,16 @@ pub struct FramesLeft {
     pub taken: Vec<TopicPartition>,
 }
 
+/// The records that retention and compaction removed from a partition since the store was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Removal {
+    /// How often records were removed.
+    pub times: u64,
+    /// No frame after this one lost any.
+    pub last_index: u64,
+}
+
 /// Reads records and entries. Clones share everything. Calls block on the disk.
 pub struct Reader<D: Disk> {
     shared: Arc<Shared<D>>,
@@ -100,6 +110,11 @@ impl<D: Disk> Reader<D> {
         };
         left.entries = left.entries.into_iter().filter_map(alive).collect();
         Ok(left)
+    }
+
+    /// Removals by partition. The map is the same allocation until the next removal.
+    pub fn removals(&self) -> Arc<BTreeMap<TopicPartition, Removal>> {
+        self.shared.catalog().removals.clone()
     }
 
     /// About how many bytes of batches lie in frames from an index on.

@@ -248,6 +248,15 @@ pub enum Control {
         /// How many; a message counts once for each reader that misses it.
         count: u64,
     },
+    /// The store was full, so records below the new starts are gone before their time.
+    Overwritten {
+        /// New start of each partition.
+        starts: Vec<(TopicPartition, i64)>,
+        /// Why, if what was not forwarded counts as lost.
+        loss: Option<LossCause>,
+        /// Central or the readers of a compacted topic miss what counts as lost.
+        is_awaited: bool,
+    },
 }
 
 impl Control {
@@ -273,7 +282,7 @@ impl Control {
             Control::Line { .. } => Level::FOURTH,
             Control::Reached { .. } => Level::FIFTH,
             Control::TopicSettings { .. } | Control::Decided { .. } => Level::SIXTH,
-            Control::Dropped { .. } => Level::SEVENTH,
+            Control::Dropped { .. } | Control::Overwritten { .. } => Level::SEVENTH,
         }
     }
 

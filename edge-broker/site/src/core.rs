@@ -24,6 +24,7 @@ mod coordinating;
 mod copying;
 mod damage;
 mod disk;
+mod drops;
 mod electing;
 mod figures;
 mod forming;
@@ -143,6 +144,8 @@ pub struct SiteCore<T> {
     /// them.
     altered: BTreeMap<TopicId, (u32, TopicConfig)>,
     notes: Notes,
+    /// Drops at this gateway that the log cannot mark, because the site is below level 7.
+    unmarked_drops: crate::ledger::Recent,
     /// How far central has partitions, where the applied state does not say so yet.
     reported: BTreeMap<TopicPartition, i64>,
     /// By index and term: a leader that was deposed and elected again may have two at one index.
@@ -221,6 +224,7 @@ impl<T> SiteCore<T> {
         self.retry_persist(now);
         self.look_for_room(now);
         self.advance(now);
+        self.drop_alarm(now);
     }
 
     /// When `handle_tick` has something to do, if nothing else happens; milliseconds since boot.

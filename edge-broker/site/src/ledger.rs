@@ -1,6 +1,6 @@
 //! The loss ledger: what was shed, counted by cause, topic and time range. Part of the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use edge_log::TopicId;
@@ -137,6 +137,7 @@ impl LossCause {
             LossCause::Retention
                 | LossCause::Expired
                 | LossCause::TopicDeleted
+                | LossCause::SubscriberGap
                 | LossCause::NotPermitted
                 | LossCause::ReadDenied
                 | LossCause::SessionExpired
@@ -192,22 +193,76 @@ pub struct LossEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     entries: Vec<LossEntry>,
-    /// The latest drops of acknowledged messages that nobody chose; kept from level 7 on.
+    /// Kept from level 7 on.
     #[serde(skip)]
-    pub(crate) recent: BTreeMap<LossCause, RecentDrops>,
+    pub(crate) recent: Recent,
+}
+
+/// Recent events that the alarm and later lines of the ledger depend on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recent {
+    /// The latest drops of acknowledged messages that the operator did not choose.
+    drops: BTreeMap<LossCause, RecentDrops>,
+    /// Topics whose start last moved because the store was full.
+    pub(crate) overwritten: BTreeSet<TopicId>,
+    /// The names of the topics that were deleted last: readers count their losses afterwards.
+    deleted: VecDeque<(TopicId, String)>,
+}
+
+/// Names of deleted topics that are remembered.
+const DELETED_MAX: usize = 64;
+
+impl Recent {
+    /// Notes dropped messages that had been acknowledged, at a site time and a running time.
+    pub(crate) fn note_drops(&mut self, cause: LossCause, count: u64, now_ms: i64, ran_ms: u64) {
+        if count == 0 || cause.is_chosen() {
+            return;
+        }
+        let before = self.drops.get(&cause).filter(|one| one.degrade_at(ran_ms));
+        let drops = RecentDrops {
+            count: count + before.map_or(0, |before| before.count),
+            first_ms: before.map_or(now_ms, |before| before.first_ms),
+            last_ran_ms: ran_ms,
+        };
+        self.drops.insert(cause, drops);
+    }
+
+    /// The drops for which the gateway is degraded at this running time.
+    pub(crate) fn drops(&self, ran_ms: u64) -> impl Iterator<Item = (LossCause, RecentDrops)> {
+        let all = self.drops.iter().map(|(cause, drops)| (*cause, *drops));
+        all.filter(move |(_, drops)| drops.degrade_at(ran_ms))
+    }
+
+    pub(crate) fn note_deleted(&mut self, topic: TopicId, name: String) {
+        self.overwritten.remove(&topic);
+        self.deleted.truncate(DELETED_MAX - 1);
+        self.deleted.push_front((topic, name));
+    }
+
+    pub(crate) fn name_of_deleted(&self, topic: TopicId) -> Option<&String> {
+        let found = self.deleted.iter().find(|(id, _)| *id == topic);
+        found.map(|(_, name)| name)
+    }
 }
 
 /// Drops of one cause that followed each other within [`DEGRADED_MS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecentDrops {
     pub(crate) count: u64,
-    /// Site time of the first and of the last one.
+    /// Site time of the first one.
     pub(crate) first_ms: i64,
-    pub(crate) last_ms: i64,
+    /// Running time of the last one, which no leap of the wall clock changes.
+    last_ran_ms: u64,
 }
 
-/// How long a gateway is degraded after it dropped an acknowledged message that nobody chose to.
-pub(crate) const DEGRADED_MS: i64 = 15 * 60_000;
+impl RecentDrops {
+    fn degrade_at(&self, ran_ms: u64) -> bool {
+        ran_ms < self.last_ran_ms + DEGRADED_MS
+    }
+}
+
+/// How long a gateway is degraded after a drop that the operator did not choose.
+const DEGRADED_MS: u64 = 15 * 60_000;
 
 /// Losses closer together than this are one line.
 const JOIN_MS: i64 = 3_600_000;
@@ -253,21 +308,6 @@ impl Ledger {
             first_ms: now_ms,
             last_ms: now_ms,
         });
-    }
-
-    /// Notes that the messages of a loss had been acknowledged.
-    pub(crate) fn note_acknowledged(&mut self, cause: LossCause, count: u64, now_ms: i64) {
-        if count == 0 || cause.is_chosen() {
-            return;
-        }
-        let before = self.recent.get(&cause);
-        let before = before.filter(|before| now_ms - before.last_ms < DEGRADED_MS);
-        let drops = RecentDrops {
-            count: count + before.map_or(0, |before| before.count),
-            first_ms: before.map_or(now_ms, |before| before.first_ms),
-            last_ms: now_ms,
-        };
-        self.recent.insert(cause, drops);
     }
 
     /// Joins the two oldest lines that are alike; with different topics the line names none.

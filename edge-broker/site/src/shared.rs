@@ -45,6 +45,7 @@ pub(crate) trait LogReader: Send + Sync {
         to: u64,
         bytes_max: usize,
     ) -> Result<FramesLeft, edge_log::ReadError>;
+    fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
     fn offset_for_timestamp(
         &self,
         tp: TopicPartition,
@@ -84,6 +85,10 @@ impl<D: Disk> LogReader for Reader<D> {
         bytes_max: usize,
     ) -> Result<FramesLeft, edge_log::ReadError> {
         Reader::frames_left(self, from, to, bytes_max)
+    }
+
+    fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>> {
+        Reader::removals(self)
     }
 
     fn offset_for_timestamp(

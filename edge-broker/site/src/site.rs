@@ -7,6 +7,7 @@ mod clients;
 mod leftover;
 mod peers;
 mod reaching;
+mod removals;
 mod start;
 mod unbroken;
 

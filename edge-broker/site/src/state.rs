@@ -305,10 +305,12 @@ impl State {
             Control::TopicSettings { id, given } => self.note_given(id, given),
             Control::Decided { at_ms, decision } => self.coordinated.apply(at_ms, decision),
             Control::TopicDeleted { id, loss } => self.delete_topic(id, loss, applied),
-            Control::StartsMoved { starts, loss } => {
-                let starts = starts.into_iter();
-                starts.for_each(|(tp, start)| self.move_start(tp, start, loss, applied));
-            }
+            Control::StartsMoved { starts, loss } => self.expire(starts, loss, applied),
+            Control::Overwritten {
+                starts,
+                loss,
+                is_awaited,
+            } => self.overwrite(starts, loss, is_awaited, applied),
             Control::Forwarded { progress } => {
                 let progress = progress.into_iter();
                 progress.for_each(|(tp, offset)| self.forwarded(tp, offset, applied));

@@ -13,13 +13,14 @@ use crate::config::units::{show_bytes, show_count, show_day, show_time};
 use crate::failure::Failure;
 
 /// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 27] = [
+pub const CODES: [&str; 28] = [
     "central.unreachable",
     "central.degraded",
     "central.auth",
     "central.tls",
     "topic.parked",
     "letters.unseen",
+    "messages.dropped",
     "storage.filling",
     "storage.full",
     "storage.poisoned",

@@ -169,14 +169,24 @@ impl Catalog {
         }
         self.taken
             .retain(|partition, _| starts.contains_key(partition));
+        if self
+            .removals
+            .keys()
+            .any(|known| !starts.contains_key(known))
+        {
+            Arc::make_mut(&mut self.removals).retain(|known, _| starts.contains_key(known));
+        }
         self.starts = starts;
     }
 
     /// Retention takes a slice whole: of what it had of each partition nothing is left.
     pub fn note_dropped(&mut self, number: u64) {
         let last_index = self.get(number).map_or(0, SliceEntry::last_index);
-        let parts = self.parts_of(number).into_iter();
-        self.note_taken(parts.map(|part| (part.partition, last_index)));
+        let parts = self.parts_of(number);
+        for part in parts {
+            self.note_taken([(part.partition, last_index)]);
+            self.note_removal(part.partition, last_index);
+        }
     }
 
     /// Retention took records of partitions, the last of them from these frames.
@@ -184,6 +194,17 @@ impl Catalog {
         for (partition, index) in frames {
             let last = self.taken.entry(partition).or_default();
             *last = index.max(*last);
+        }
+    }
+
+    /// Records of a partition are gone from this frame, and perhaps from earlier ones.
+    pub fn note_removal(&mut self, partition: TopicPartition, index: u64) {
+        if self.starts.contains_key(&partition) {
+            let removal = Arc::make_mut(&mut self.removals)
+                .entry(partition)
+                .or_default();
+            removal.times += 1;
+            removal.last_index = index.max(removal.last_index);
         }
     }
 

@@ -28,7 +28,7 @@ pub fn rewrite<D: Disk>(
 ) -> Result<Outcome<D>, DiskError> {
     let old = sources.iter().map(|source| source.number).collect();
     let opened = open_all(shared, sources)?;
-    let taken = RefCell::default();
+    let (taken, compacted) = (RefCell::default(), RefCell::default());
     let mut frames = opened.iter().flat_map(|(source, index, slice)| {
         let alive = move |frame: &Result<Found, DiskError>| match frame {
             Ok(frame) => frame.envelope.index < source.summary.void_from,
@@ -38,7 +38,7 @@ pub fn rewrite<D: Disk>(
             }
         };
         let frames = read_all(slice, index).filter(alive);
-        let reduce = |frame| reduce(frame, starts, filter, &taken);
+        let reduce = |frame| reduce(frame, starts, filter, &taken, &compacted);
         frames.filter_map(move |frame| frame.map(reduce).transpose())
     });
     let copied = match plan(sources, number) {
@@ -47,8 +47,12 @@ pub fn rewrite<D: Disk>(
     };
     let copied = copied.map(|(summary, _)| (number, Box::new(summary)));
     drop(frames);
-    let taken = taken.into_inner();
-    Ok(Outcome::Rewritten { old, copied, taken })
+    Ok(Outcome::Rewritten {
+        old,
+        copied,
+        taken: taken.into_inner(),
+        compacted: compacted.into_inner(),
+    })
 }
 
 /// A source with what is needed to read it.
@@ -99,12 +103,13 @@ fn read_all<'a, V: Values>(
 }
 
 /// A frame without its dead batches and control entries; `None` when nothing is left. Notes of each
-/// partition the last frame in which a batch was below its start.
+/// partition the last frame in which a batch was below its start, and in which one was compacted.
 fn reduce(
     mut frame: Found,
     starts: &BTreeMap<TopicPartition, i64>,
     filter: Option<&Filter>,
     taken: &RefCell<BTreeMap<TopicPartition, u64>>,
+    compacted: &RefCell<BTreeMap<TopicPartition, u64>>,
 ) -> Option<Found> {
     let (index, term) = (frame.envelope.index, frame.envelope.term);
     frame.data = reduced(&frame.data, term, |partition, batch, builder| {
@@ -113,10 +118,11 @@ fn reduce(
             return;
         }
         match filter.map_or(Left::Whole, |filter| filter.reduce(partition, batch)) {
-            Left::Whole => builder.push_batch(partition, batch),
+            Left::Whole => return builder.push_batch(partition, batch),
             Left::Part(left) => builder.push_batch(partition, left.bytes()),
             Left::Nothing => {}
         }
+        compacted.borrow_mut().insert(partition, index);
     })?;
     frame.envelope.data_bytes = frame.data.len() as u32;
     frame.envelope.flags |= FLAG_REDUCED;

@@ -53,9 +53,19 @@ impl<D: Disk> Store<D> {
                 self.upkeep.report.quarantined.push(name);
             }
             Outcome::Rescued { old, copied, lost } => self.note_rescued(old, copied, lost),
-            Outcome::Rewritten { old, copied, taken } => {
-                self.shared.catalog_mut().note_taken(taken);
+            Outcome::Rewritten {
+                old,
+                copied,
+                taken,
+                compacted,
+            } => {
+                self.shared.catalog_mut().note_taken(taken.clone());
                 self.note_rewritten(&old, copied);
+                // Second, so that a reader who hears of a removal no longer finds its records.
+                let mut catalog = self.shared.catalog_mut();
+                for (partition, index) in taken.iter().chain(&compacted) {
+                    catalog.note_removal(*partition, *index);
+                }
             }
             Outcome::Compacted(pass) => self.upkeep.compacting.take_back(pass),
             Outcome::CheckpointCopied { index } => {

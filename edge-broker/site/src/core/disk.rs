@@ -175,11 +175,11 @@ impl<T> SiteCore<T> {
         for loss in causes {
             let of_cause = planned.moves.iter().filter(|(_, m)| m.1 == loss);
             let starts: Vec<_> = of_cause.map(|(&tp, &(start, _))| (tp, start)).collect();
-            let control = Control::StartsMoved { starts, loss };
             if planned.urgent {
-                self.controls.push_back(PendingControl::silent(control));
+                let entries = self.moves_of_full_store(starts, loss).into_iter();
+                self.controls.extend(entries.map(PendingControl::silent));
             } else {
-                self.handle_note(now, control);
+                self.handle_note(now, Control::StartsMoved { starts, loss });
             }
         }
     }

@@ -24,6 +24,9 @@ impl<T> SiteCore<T> {
         if let Control::Forwarded { progress } = &entry {
             self.show_progress(progress);
         }
+        if let Control::Dropped { cause, count, .. } = entry {
+            self.note_unmarked(now, cause, count);
+        }
         entry.add_to(&mut self.notes.entries);
         self.notes.since_ms.get_or_insert(now.mono_ms);
     }

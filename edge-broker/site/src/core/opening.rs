@@ -97,6 +97,7 @@ impl<T> SiteCore<T> {
             deleting: Vec::new(),
             altered: BTreeMap::new(),
             notes: Notes::default(),
+            unmarked_drops: Default::default(),
             reported: BTreeMap::new(),
             inflight: BTreeMap::new(),
             inflight_bytes: 0,

@@ -176,7 +176,31 @@ impl<T> SiteCore<T> {
         }
     }
 
-    pub(super) fn count_lost(&mut self, now: Now, cause: LossCause, counts: Counts) {
+    /// Counts records of a request that had been taken: at the level `memory`, or at QoS 0.
+    pub(super) fn count_taken(
+        &mut self,
+        now: Now,
+        request: &AppendRequest,
+        cause: LossCause,
+        counts: Counts,
+    ) {
+        if is_unheard(request) {
+            return self.count_lost(now, cause, counts);
+        }
+        for (topic, count) in counts.0 {
+            let topic = Some(topic);
+            self.handle_note(
+                now,
+                Control::Dropped {
+                    cause,
+                    topic,
+                    count,
+                },
+            );
+        }
+    }
+
+    fn count_lost(&mut self, now: Now, cause: LossCause, counts: Counts) {
         for (topic, count) in counts.0 {
             self.shed(now, cause, topic, count);
         }
@@ -204,7 +228,7 @@ impl<T> SiteCore<T> {
                 None => {
                     let mut lost = Counts::default();
                     lost.add_part(&waiting.request, None);
-                    self.count_lost(now, cause_of_loss(refused), lost);
+                    self.count_taken(now, &waiting.request, cause_of_loss(refused), lost);
                 }
             }
             let (bytes, count) = (waiting.bytes, 1);

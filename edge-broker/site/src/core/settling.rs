@@ -94,7 +94,7 @@ impl<T> SiteCore<T> {
             };
             let mut lost = Counts::default();
             lost.add_part(request, part.item.map(|item| item as usize));
-            self.count_lost(now, cause_of_loss(&refused), lost);
+            self.count_taken(now, request, cause_of_loss(&refused), lost);
         }
     }
 

@@ -174,7 +174,7 @@ impl<T> SiteCore<T> {
         let (cause, topic) = (LossCause::DiskLoss, None);
         self.handle_note(
             now,
-            Control::Shed {
+            Control::Dropped {
                 cause,
                 topic,
                 count,

@@ -55,7 +55,7 @@ impl Site {
         }
         if let lost @ 1.. = spool.take_lost() {
             log::error!("the disk lost {lost} or more messages that waited in the spool");
-            self.shed(LossCause::DiskLoss, None, lost).await;
+            self.count_dropped(LossCause::DiskLoss, None, lost);
         }
         smol::unblock(move || spool.close()).await;
         Ok(taken)

@@ -1,4 +1,4 @@
-//! Records that the disk lost, and the jump of all next offsets behind them.
+//! Records that are dropped or that the disk lost, and the jump of all next offsets behind those.
 
 use edge_log::{TopicId, TopicPartition};
 
@@ -21,9 +21,61 @@ impl State {
     ) {
         let now_ms = self.site_time_ms;
         self.ledger.add(cause, topic, topic_name, count, now_ms);
+        self.note_drops(cause, count);
+    }
+
+    fn note_drops(&mut self, cause: LossCause, count: u64) {
         if self.level >= Level::SEVENTH {
-            self.ledger.note_acknowledged(cause, count, now_ms);
+            let (now_ms, ran_ms) = (self.site_time_ms, self.ages.ran_until_last_ms());
+            self.ledger.recent.note_drops(cause, count, now_ms, ran_ms);
         }
+    }
+
+    /// Retention or a deletion moves the starts of partitions.
+    pub(super) fn expire(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        applied: &mut Applied,
+    ) {
+        for (tp, start) in starts {
+            self.ledger.recent.overwritten.remove(&tp.topic);
+            self.move_start(tp, start, loss, applied);
+        }
+    }
+
+    /// The full store moves the starts of partitions.
+    pub(super) fn overwrite(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        is_awaited: bool,
+        applied: &mut Applied,
+    ) {
+        for (tp, start) in starts {
+            if self.topics.contains_key(&tp.topic) {
+                self.ledger.recent.overwritten.insert(tp.topic);
+            }
+            let count = self.move_start(tp, start, loss, applied);
+            if let Some(cause) = loss.filter(|_| is_awaited) {
+                self.note_drops(cause, count);
+            }
+        }
+    }
+
+    /// The records of a partition below an offset are about to go. Each counts once for every
+    /// consumer group that has committed an offset there and has not come to the record.
+    pub(super) fn count_unread_by_groups(&mut self, tp: TopicPartition, below: i64) {
+        let Some(marks) = self.partition(tp).filter(|_| self.level >= Level::SEVENTH) else {
+            return;
+        };
+        let groups = self.coordinated.groups.values();
+        let offsets = groups.filter_map(|group| Some(group.offsets.get(&tp)?.offset));
+        let unread =
+            |offset: i64| marks.records_between(offset.max(marks.start), below.min(marks.end));
+        let count = offsets.filter(|offset| *offset >= 0).map(unread).sum();
+        let name = self.topic_name(Some(tp.topic));
+        self.count_dropped(LossCause::RemovedUnread, Some(tp.topic), &name, count);
     }
 
     /// Records that the disk lost: each that there was counts once, however often it is told.

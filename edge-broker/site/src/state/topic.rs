@@ -6,6 +6,7 @@ use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::{Applied, PartitionState, State};
+use crate::control::Level;
 use crate::ledger::LossCause;
 use crate::topics::{LETTERS, TopicConfig};
 
@@ -80,10 +81,11 @@ impl State {
     }
 
     pub(super) fn topic_name(&self, topic: Option<TopicId>) -> String {
-        let name = topic
-            .and_then(|id| self.topics.get(&id))
-            .map(|topic| topic.name.clone());
-        name.unwrap_or_default()
+        let name = topic.and_then(|id| match self.topics.get(&id) {
+            Some(topic) => Some(&topic.name),
+            None => self.ledger.recent.name_of_deleted(id),
+        });
+        name.cloned().unwrap_or_default()
     }
 
     pub(super) fn delete_topic(
@@ -92,9 +94,22 @@ impl State {
         loss: Option<LossCause>,
         applied: &mut Applied,
     ) {
+        let partitions = self.topics.get(&id).map_or(0, |one| one.partitions.len());
+        for partition in 0..partitions as u32 {
+            self.count_unread_by_groups(
+                TopicPartition {
+                    topic: id,
+                    partition,
+                },
+                i64::MAX,
+            );
+        }
         let Some(topic) = self.topics.remove(&id) else {
             return;
         };
+        if self.level >= Level::SEVENTH {
+            self.ledger.recent.note_deleted(id, topic.name.clone());
+        }
         if let Some(cause) = loss {
             let waiting = |p: &PartitionState| p.records_between(p.forwarded.max(p.start), p.end);
             let count = topic.partitions.iter().map(waiting).sum();
@@ -108,16 +123,18 @@ impl State {
         applied.starts_changed = true;
     }
 
+    /// Returns how many of the records that went had not been forwarded.
     pub(super) fn move_start(
         &mut self,
         tp: TopicPartition,
         start: i64,
         loss: Option<LossCause>,
         applied: &mut Applied,
-    ) {
-        let name = self.topic_name(Some(tp.topic));
+    ) -> u64 {
+        self.count_unread_by_groups(tp, start);
+        let (name, now_ms) = (self.topic_name(Some(tp.topic)), self.site_time_ms);
         let Some(marks) = self.partition_mut(tp) else {
-            return;
+            return 0;
         };
         let to = start.min(marks.end);
         let count = marks.records_between(marks.forwarded.max(marks.start), to);
@@ -130,9 +147,10 @@ impl State {
         self.transactions.move_start(tp, to);
         applied.mends_changed |= self.clocks.passed(tp, start);
         if let Some(cause) = loss {
-            self.count_dropped(cause, Some(tp.topic), &name, count);
+            self.ledger.add(cause, Some(tp.topic), &name, count, now_ms);
         }
         applied.touched.push(tp);
         applied.starts_changed = true;
+        count
     }
 }
