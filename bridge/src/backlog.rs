@@ -17,6 +17,50 @@ pub(crate) struct Backlog {
     spans: VecDeque<Span>,
     messages: u64,
     bytes: u64,
+    /// The numbers of spans that begin at this frame or before it are not exact.
+    uncounted_to: u64,
+    /// The span that ends with this frame is not joined with the next: it is being counted.
+    sealed_to: u64,
+}
+
+/// The first spans of a backlog as they were at one moment, to be counted by reading the log.
+#[derive(Debug, Default)]
+pub(crate) struct Head {
+    spans: Vec<Span>,
+    uncounted_to: u64,
+}
+
+impl Head {
+    /// The first and the last frame of each span.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.spans.iter().map(|span| (span.from, span.to))
+    }
+
+    /// Whether the span with this frame had an exact number; `None` = no span has the frame.
+    pub(crate) fn is_counted_at(&self, frame: u64) -> Option<bool> {
+        let at = self.spans.partition_point(|span| span.to < frame);
+        let span = self.spans.get(at).filter(|span| span.from <= frame)?;
+        Some(span.from > self.uncounted_to)
+    }
+
+    /// Messages in the spans with exact numbers.
+    pub(crate) fn counted(&self) -> u64 {
+        let exact = self
+            .spans
+            .iter()
+            .filter(|span| span.from > self.uncounted_to);
+        exact.map(|span| span.messages).sum()
+    }
+
+    /// The spans without exact numbers.
+    pub(crate) fn uncounted(mut self) -> Head {
+        self.spans.retain(|span| span.from <= self.uncounted_to);
+        self
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.spans.is_empty()
+    }
 }
 
 /// Frames of which some have something.
@@ -46,6 +90,7 @@ impl Backlog {
     pub(crate) fn unknown(from: u64, to: u64) -> Backlog {
         let mut backlog = Backlog::default();
         if from <= to {
+            backlog.uncounted_to = to;
             backlog.spans.push_back(Span {
                 from,
                 to,
@@ -65,7 +110,7 @@ impl Backlog {
             bytes,
         });
         if self.spans.len() > spans_max {
-            self.join_neighbours();
+            self.join_neighbours(spans_max);
         }
     }
 
@@ -85,24 +130,26 @@ impl Backlog {
 
     /// Adds what was noted later.
     pub(crate) fn extend(&mut self, newer: Backlog) {
+        self.uncounted_to = self.uncounted_to.max(newer.uncounted_to);
         newer.spans.into_iter().for_each(|span| self.append(span));
     }
 
-    fn join_neighbours(&mut self) {
-        let mut joined = VecDeque::with_capacity(self.spans.len() / 2 + 1);
-        let mut spans = std::mem::take(&mut self.spans).into_iter();
-        while let Some(first) = spans.next() {
-            let second = spans.next().unwrap_or(Span {
-                messages: 0,
-                bytes: 0,
-                ..first
-            });
-            joined.push_back(Span {
-                from: first.from,
-                to: second.to,
-                messages: first.messages + second.messages,
-                bytes: first.bytes + second.bytes,
-            });
+    /// Makes about half as many spans, of about equal size: a limit drops a whole span at once.
+    fn join_neighbours(&mut self, spans_max: usize) {
+        let messages_max = (4 * self.messages).div_ceil(spans_max as u64);
+        let mut joined: VecDeque<Span> = VecDeque::with_capacity(spans_max / 2 + 2);
+        for span in std::mem::take(&mut self.spans) {
+            match joined.back_mut() {
+                Some(last)
+                    if last.messages + span.messages <= messages_max
+                        && last.to != self.sealed_to =>
+                {
+                    last.to = span.to;
+                    last.messages += span.messages;
+                    last.bytes += span.bytes;
+                }
+                _ => joined.push_back(span),
+            }
         }
         self.spans = joined;
     }
@@ -117,6 +164,7 @@ impl Backlog {
         while let Some(first) = self.spans.front_mut().filter(|first| first.from <= frame) {
             if first.to > frame {
                 first.from = frame + 1;
+                self.uncounted_to = self.uncounted_to.max(frame + 1);
                 return;
             }
             self.pop();
@@ -140,7 +188,10 @@ impl Backlog {
         let Some(unknown) = self.spans.pop_front_if(is_unknown) else {
             return false;
         };
-        let newer = std::mem::replace(self, found);
+        let mut newer = std::mem::replace(self, found);
+        if newer.uncounted_to <= to {
+            newer.uncounted_to = 0;
+        }
         self.pass(unknown.from.saturating_sub(1));
         self.extend(newer);
         true
@@ -148,10 +199,17 @@ impl Backlog {
 
     /// Messages of these frames wait, too; the frames are in their order.
     pub(crate) fn add(&mut self, frames: impl Iterator<Item = u64>) {
-        let mut known = std::mem::take(self).spans.into_iter().peekable();
+        let mut known = std::mem::take(&mut self.spans).into_iter().peekable();
+        (self.messages, self.bytes) = (0, 0);
+        let mut known_to = None;
         for frame in frames {
             while let Some(span) = known.next_if(|span| span.from <= frame) {
+                known_to = Some(span.to);
                 self.append(span);
+            }
+            if known_to >= Some(frame) {
+                // The span may have counted this message already.
+                self.uncounted_to = self.uncounted_to.max(frame);
             }
             self.note(frame, 0, SPANS_MAX);
         }
@@ -159,10 +217,12 @@ impl Backlog {
     }
 
     /// Lets the oldest messages go as long as there are too many; gives back how many went.
+    /// Messages without an exact number stay until they are counted.
     pub(crate) fn drop_oldest(&mut self, limits: &BacklogLimits) -> u64 {
         let mut dropped = 0;
         while (self.messages > limits.messages_max || self.bytes > limits.bytes_max)
             && self.spans.len() > 1
+            && self.is_counted()
             && let Some(span) = self.pop()
         {
             dropped += span.messages;
@@ -177,7 +237,39 @@ impl Backlog {
 
     /// Whether somebody looked at all its frames.
     pub(crate) fn is_counted(&self) -> bool {
-        self.spans.iter().all(|span| span.messages > 0)
+        self.first().is_none_or(|first| first > self.uncounted_to)
+    }
+
+    /// The spans that begin at this frame or before it, and all without an exact number.
+    pub(crate) fn head(&mut self, to: u64) -> Head {
+        let to = to.max(self.uncounted_to);
+        let spans = self.spans.iter().take_while(|span| span.from <= to);
+        let spans: Vec<Span> = spans.copied().collect();
+        self.sealed_to = spans.last().map_or(0, |last| last.to);
+        Head {
+            spans,
+            uncounted_to: self.uncounted_to,
+        }
+    }
+
+    /// Puts the messages that were found in the frames of a head in its place. False = those spans
+    /// have changed meanwhile, and nothing was done.
+    pub(crate) fn replace_head(&mut self, head: &Head, found: Backlog) -> bool {
+        let Some(last) = head.spans.last() else {
+            return true;
+        };
+        let count = self.spans.partition_point(|span| span.to <= last.to);
+        let now: u64 = self.spans.range(..count).map(|span| span.messages).sum();
+        let then: u64 = head.spans.iter().map(|span| span.messages).sum();
+        let is_same = self.first() == Some(head.spans[0].from)
+            && (self.sealed_to, self.uncounted_to) == (last.to, head.uncounted_to)
+            && count > 0
+            && (self.spans[count - 1].to, now) == (last.to, then);
+        if is_same {
+            let newer = std::mem::replace(self, found).spans.into_iter().skip(count);
+            newer.for_each(|span| self.append(span));
+        }
+        is_same
     }
 
     /// Memory that it takes.
@@ -247,6 +339,35 @@ mod tests {
         let mut begun = Backlog::unknown(3, 6);
         begun.pass(4);
         assert_eq!(read(begun), [5, 6]);
+    }
+
+    #[test]
+    fn a_long_backlog_loses_only_a_small_part_at_its_limit() {
+        let mut backlog = of(1..=100_001);
+        let limits = BacklogLimits {
+            messages_max: 100_000,
+            bytes_max: u64::MAX,
+        };
+        let dropped = backlog.drop_oldest(&limits);
+        assert!((1..2000).contains(&dropped), "{dropped}");
+    }
+
+    #[test]
+    fn messages_that_nobody_counted_are_not_dropped_before_they_are() {
+        let mut backlog = Backlog::unknown(3, 6);
+        (7..10).for_each(|frame| backlog.note(frame, 1, SPANS_MAX));
+        let limits = BacklogLimits {
+            messages_max: 2,
+            bytes_max: 1000,
+        };
+        assert_eq!(backlog.drop_oldest(&limits), 0);
+        let head = backlog.head(0);
+        assert!(backlog.replace_head(&head, of([4, 5])));
+        assert!(!backlog.replace_head(&head, of([4, 5])));
+        assert_eq!(
+            (backlog.drop_oldest(&limits), read(backlog)),
+            (3, vec![8, 9])
+        );
     }
 
     #[test]

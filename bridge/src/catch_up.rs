@@ -17,7 +17,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, TopicPartition};
+use edge_site::{
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicPartition,
+};
 
 use crate::hub::Hub;
 use crate::mailbox::{Mailbox, Standing};
@@ -106,7 +108,8 @@ impl CatchUp {
             }
             match std::task::ready!(self.poll_frame(cx)) {
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
-                Err(FrameReadError::Gone { partitions }) => {
+                Err(FrameReadError::Gone { mut partitions }) => {
+                    partitions.retain(|gone| !hub.sessions.has_counted(mailbox, gone.topic));
                     return Poll::Ready(Caught::Gap { partitions });
                 }
                 Err(error) => {
@@ -130,9 +133,13 @@ impl CatchUp {
             false => PIECE_BYTES_MAX,
         };
         let table = hub.site.topics();
-        let is_open = |partition: TopicPartition| table.is_ordinary(partition.topic);
+        let is_open = |TopicPartition { topic, .. }| match table.by_id(topic) {
+            Some(known) => !known.is_internal(),
+            None => !hub.sessions.has_counted(mailbox, topic),
+        };
         for (first, batch) in frame.batches_from(self.from, is_open) {
-            let opened = hub.topics.open(&table, first, batch);
+            let opened = hub.topics.open(&table, frame, first, batch);
+            let is_deleted = table.by_id(first.partition.topic).is_none();
             let found = opened.messages(false);
             for (position, record) in found.filter(|(_, record)| may_want(&record.topic)) {
                 if self.found_bytes >= bytes_max {
@@ -141,6 +148,11 @@ impl CatchUp {
                 }
                 let subscriptions = &hub.subscriptions;
                 let delivery = subscriptions.delivery_for(mailbox.id, position, &record);
+                if is_deleted {
+                    let (cause, count) = (LossCause::RemovedUnread, u64::from(delivery.is_some()));
+                    hub.topics.dropped(cause, Some(first.partition), count);
+                    continue;
+                }
                 self.found_bytes += delivery.as_ref().map_or(0, Delivery::bytes);
                 self.found.extend(delivery);
             }
@@ -202,7 +214,7 @@ impl CatchUp {
     fn look_up(&mut self, hub: &Hub, mailbox: &Mailbox, cursor: Option<u64>) -> Option<Caught> {
         let mut contents = mailbox.lock();
         // First: a place that is noted from now on may not be behind what is under way.
-        contents.cursor = cursor;
+        (contents.cursor, contents.read_to) = (cursor, self.passed);
         let is_live = match contents.standing {
             Standing::Noted => {
                 contents.backlog.pass(self.passed);

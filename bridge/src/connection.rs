@@ -363,8 +363,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let cause = LossCause::QosZeroOverload;
             hub.topics.lost_one(cause, &publish, client_id);
             return Ok(true);
-        } else {
-            hub.turns.deliver(&publish, client_id);
+        } else if let Some(relief) = hub.turns.deliver(&publish, client_id) {
+            self.waiting.subscriber = Some(Box::pin(relief.wait()));
         }
         if turn.is_none() && self.gathering.find_way(hub, &publish, client_id) {
             return self.gather(now_ms, publish, wall_ms);

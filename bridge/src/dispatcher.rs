@@ -51,8 +51,14 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader) {
                 // Frames can follow each other without a pause; connections have to run, too.
                 smol::future::yield_now().await;
             }
-            Err(error @ FrameReadError::Gone { .. }) => {
-                log::warn!("live delivery was too slow: {error}");
+            Err(FrameReadError::Gone { partitions }) => {
+                log::warn!("live delivery was too slow: retention removed messages first");
+                let mut filters = Vec::new();
+                hub.subscriptions.any_filter(|filter| {
+                    filters.push(Bytes::copy_from_slice(filter));
+                    false
+                });
+                hub.topics.count_gap(filters.iter(), &partitions);
             }
             Err(FrameReadError::Storage(what)) => {
                 log::warn!("committed messages cannot be read for delivery, trying again: {what}");
@@ -91,7 +97,7 @@ impl Dispatcher {
             if !self.wants(hub, &table, first.partition.topic, batch) {
                 continue;
             }
-            let opened = hub.topics.open(&table, first, batch);
+            let opened = hub.topics.open(&table, frame, first, batch);
             deliver_batch(hub, &opened, is_foreign, &mut burst).await;
             burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
             if burst.is_over() {
@@ -112,9 +118,13 @@ impl Dispatcher {
     }
 
     fn wants(&mut self, hub: &Hub, table: &TopicTable, id: TopicId, batch: &RecordBatch) -> bool {
-        let Some(known) = table.by_id(id).filter(|t| !t.is_internal()) else {
-            return false;
+        let Some(known) = table.by_id(id) else {
+            // The topic was deleted after this batch was acknowledged, which is still delivered.
+            return batch.is_of_client() || self.topics.contains_key(&id);
         };
+        if known.is_internal() {
+            return false;
+        }
         if batch.is_of_client() {
             return true;
         }

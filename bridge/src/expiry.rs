@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use edge_site::{Site, mended_ms};
 
-use crate::message::{Delivery, produced::PRODUCER};
+use crate::message::Delivery;
 use crate::notes::{Notes, wall_ms};
 
 /// The clock, as far as expiry has to know it.
@@ -55,9 +55,7 @@ impl Expiry {
             return true;
         };
         let now_ms = wall_ms();
-        // A Kafka client stamps by its own clock.
-        let stamped_here = delivery.position.filter(|_| message.client_id != PRODUCER);
-        let stored_ms = stamped_here.map_or(message.stored_ms, |at| {
+        let stored_ms = delivery.position.map_or(message.stored_ms, |at| {
             mended_ms(&site.mends(at.partition), at.offset, message.stored_ms)
         });
         let age_s = (now_ms - stored_ms).max(0) / 1000;

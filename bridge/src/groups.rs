@@ -177,6 +177,19 @@ impl Group {
         given.chain(returned).filter(|frame| *frame > 0).min()
     }
 
+    /// Acknowledged messages that came back from members, and those that members still have.
+    pub(crate) fn unsettled(&self) -> (u64, u64) {
+        let members = lock(&self.members);
+        let returned = members.returned.iter().filter(|one| one.position.is_some());
+        (returned.count() as u64, members.given.len() as u64)
+    }
+
+    /// The filter without `$share/NAME/`.
+    pub(crate) fn topic_filter(&self) -> Bytes {
+        let inner = self.filter.splitn(3, |byte| *byte == b'/').nth(2);
+        self.filter.slice_ref(inner.unwrap_or_default())
+    }
+
     /// Frames of messages that came back and that nobody is here for.
     pub(crate) fn take_frames(&self) -> Vec<u64> {
         let returned = std::mem::take(&mut lock(&self.members).returned);

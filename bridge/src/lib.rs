@@ -200,6 +200,7 @@ async fn complete(hub: Arc<Hub>) {
 /// Counts what waits for clients that were far behind.
 async fn look_back(hub: Arc<Hub>, committed: u64) {
     hub.sessions.look_further_back(committed).await;
+    hub.sessions.keep_counts().await;
 }
 
 /// Once a second: what was shed goes to the ledger, wills go that were delayed, sessions end.
@@ -450,6 +451,7 @@ impl Bridge {
             .for_each(|door| door.guests().clear());
         // Nothing is ever sent: it closes when the last connection is gone.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
+        within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
         self.hub.sessions.note_places();
         self.hub.topics.report_shed().await;
     }

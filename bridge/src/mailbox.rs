@@ -3,10 +3,11 @@
 //! Publishers (QoS 0) and the live dispatcher (committed messages) put in, the connection's task
 //! takes out. One queue keeps the order of each topic.
 //!
-//! Without room, a message at QoS 1 is never dropped: the mailbox then falls *behind*, remembers
-//! from which place on, and the connection reads the log until it has caught up. At QoS 0 room is
-//! made: old messages go, first those that a later one of their topic follows, so that an older
-//! state is not the last that the client hears. The caller counts them.
+//! Without room, a message from the log is never dropped: the mailbox then falls *behind*,
+//! remembers from which place on, and the connection reads the log until it has caught up.
+//! Publishers at QoS 0 wait for a client that keeps reading (`backpressure`). For any other client
+//! room is made: old messages go, first those that a later one of their topic follows, so that an
+//! older state is not the last that the client hears. The caller counts them.
 //!
 //! Live messages that come meanwhile wait here for their turn. Each names the frame of the log
 //! that it comes behind:
@@ -19,7 +20,9 @@
 //! The mailbox of a session that is kept stays when its client goes. From then on it only *notes*
 //! the frames that have messages for it (`backlog`), and the next connection reads those.
 
+mod backpressure;
 mod figures;
+mod unread;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -29,6 +32,8 @@ use std::task::{Context, Waker};
 use bytes::Bytes;
 use edge_site::{Gauge, LogPosition};
 
+use self::backpressure::Backpressure;
+pub(crate) use self::backpressure::Relief;
 use self::figures::Figures;
 use crate::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 use crate::codec::packet::QoS;
@@ -93,6 +98,8 @@ pub(crate) struct Put {
     /// The mailbox has just become crowded: its owner should have a turn before more comes. One
     /// that stays crowded, because its client does not read, keeps nobody waiting.
     pub(crate) is_crowded: bool,
+    /// So many live messages wait that their publishers should pause.
+    pub(crate) is_backed_up: bool,
 }
 
 /// The contents of a mailbox; the owner sees them under its lock.
@@ -110,9 +117,16 @@ pub(crate) struct Contents {
     is_away: bool,
     /// Its session ends: nothing comes in any more.
     is_closed: bool,
-    /// Of the messages at QoS 0, and of the others.
+    /// Of the live messages at QoS 0, of those from the log at QoS 0, and of the others.
     qos_0_bytes: usize,
+    logged_qos_0_bytes: usize,
     qos_1_bytes: usize,
+    /// Its owner has taken everything up to this frame from the log, when it last had to read that.
+    pub(crate) read_to: u64,
+    /// The number of the last removal of records whose effect on the backlog is counted.
+    pub(crate) counted_removal: u64,
+    /// None until publishers first had to wait for it.
+    backpressure: Option<Box<Backpressure>>,
     all_bytes: Arc<Gauge>,
     waker: Option<Waker>,
 }
@@ -124,7 +138,7 @@ struct Waiting {
     delivery: Delivery,
 }
 
-/// The messages at QoS 0 take at most this, and so do the others.
+/// Each of the three kinds of messages takes at most this.
 const QUEUE_BYTES_MAX: usize = 256 << 10;
 /// Room is made for more than one message at once: each time the whole queue is looked at.
 const ROOM_BYTES: usize = QUEUE_BYTES_MAX / 4;
@@ -149,7 +163,11 @@ impl Mailbox {
             is_away: false,
             is_closed: false,
             qos_0_bytes: 0,
+            logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
+            read_to: 0,
+            counted_removal: 0,
+            backpressure: None,
             all_bytes: all_bytes.clone(),
             waker: None,
         };
@@ -195,6 +213,7 @@ impl Mailbox {
             is_news |= self.put(&mut contents, source, delivery, &mut put.shed);
         }
         put.is_crowded = contents.is_crowded() && !was_crowded;
+        put.is_backed_up = contents.qos_0_bytes > CROWDED_BYTES;
         let waker = if is_news { contents.waker.take() } else { None };
         drop(contents);
         wake(waker);
@@ -218,14 +237,14 @@ impl Mailbox {
         }
         if self.has_room_for(&delivery, contents) {
             contents.add(Waiting { behind, delivery });
+        } else if let Source::Log(from) = source {
+            contents.standing = Standing::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
             shed.extend(contents.make_room_for(&delivery));
             match self.has_room_for(&delivery, contents) {
                 true => contents.add(Waiting { behind, delivery }),
                 false => shed.push(delivery),
             }
-        } else if let Source::Log(from) = source {
-            contents.standing = Standing::Behind { from };
         }
         true
     }
@@ -275,6 +294,9 @@ impl Mailbox {
         let mut contents = self.lock();
         if contents.standing != Standing::Noted {
             return None;
+        }
+        if contents.is_closed {
+            return Some(0);
         }
         let backlog = &mut contents.backlog;
         messages.for_each(|(place, bytes)| backlog.note(place.frame, bytes as u64, spans_max));
@@ -339,6 +361,7 @@ impl Mailbox {
             // Asked under the lock: what the dispatcher begins later is noted.
             contents.backlog = Backlog::unknown(from, dispatching());
         }
+        contents.backlog.pass(passed);
         contents.backlog.add(frames.into_iter());
         (contents.standing, contents.cursor) = (Standing::Noted, None);
         (contents.is_away, contents.waker) = (true, None);
@@ -402,15 +425,16 @@ impl Mailbox {
     /// With none of its quality in the queue, a message of any size has room, as long as all
     /// mailboxes together are within their share.
     fn has_room_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
-        let queued_bytes = match delivery.qos {
-            QoS::AtMostOnce => contents.qos_0_bytes,
-            _ => contents.qos_1_bytes,
+        let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
+            (QoS::AtMostOnce, None) => (contents.qos_0_bytes, contents.live_bytes_max()),
+            (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),
+            _ => (contents.qos_1_bytes, QUEUE_BYTES_MAX),
         };
         if queued_bytes == 0 {
             return self.all_bytes.bytes() < self.all_bytes.bytes_max();
         }
         let bytes = delivery.bytes();
-        queued_bytes + bytes <= QUEUE_BYTES_MAX
+        queued_bytes + bytes <= bytes_max
             && self.all_bytes.bytes() + bytes <= self.mailboxes_bytes_max()
     }
 
@@ -466,7 +490,7 @@ impl Contents {
 
     /// Bytes of the messages in it.
     pub(crate) fn queued_bytes(&self) -> usize {
-        self.qos_0_bytes + self.qos_1_bytes
+        self.qos_0_bytes + self.logged_qos_0_bytes + self.qos_1_bytes
     }
 
     /// Quality of the message whose turn it is; `None` = there is none, or something of the log
@@ -507,25 +531,27 @@ impl Contents {
     }
 
     fn is_crowded(&self) -> bool {
-        self.qos_0_bytes > CROWDED_BYTES
+        self.qos_0_bytes + self.logged_qos_0_bytes > CROWDED_BYTES
     }
 
     fn add(&mut self, waiting: Waiting) {
         let bytes = waiting.delivery.bytes();
-        *self.bytes_of(waiting.delivery.qos) += bytes;
+        *self.bytes_of(&waiting.delivery) += bytes;
         self.all_bytes.add(bytes);
         self.queue.push_back(waiting);
     }
 
     fn release(&mut self, delivery: &Delivery) {
         let bytes = delivery.bytes();
-        *self.bytes_of(delivery.qos) -= bytes;
+        *self.bytes_of(delivery) -= bytes;
         self.all_bytes.sub(bytes);
+        self.relieve_publishers();
     }
 
-    fn bytes_of(&mut self, qos: QoS) -> &mut usize {
-        match qos {
-            QoS::AtMostOnce => &mut self.qos_0_bytes,
+    fn bytes_of(&mut self, delivery: &Delivery) -> &mut usize {
+        match (delivery.qos, delivery.position) {
+            (QoS::AtMostOnce, None) => &mut self.qos_0_bytes,
+            (QoS::AtMostOnce, _) => &mut self.logged_qos_0_bytes,
             _ => &mut self.qos_1_bytes,
         }
     }
@@ -541,7 +567,7 @@ impl Contents {
         let mut line = Vec::new();
         for (at, Waiting { delivery, .. }) in self.queue.iter().enumerate().rev() {
             let is_last = later.insert(sender_and_topic(delivery));
-            if delivery.qos == QoS::AtMostOnce {
+            if delivery.qos == QoS::AtMostOnce && delivery.position.is_none() {
                 line.push((is_last, at, delivery.bytes()));
             }
         }

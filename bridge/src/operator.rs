@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::{filter_matches, stands_for, within};
-use edge_site::TopicError;
+use edge_site::{LossCause, TopicError};
 
 use self::first::First;
 pub use self::first::Listed;
@@ -242,7 +242,8 @@ pub(crate) async fn kick(hub: &Arc<Hub>, pattern: &str, forget: bool) -> Concern
     };
     within(KICK_TIMEOUT, all_gone).await;
     for client_id in hub.sessions.away(|client_id| forget && is_meant(client_id)) {
-        let will = hub.sessions.end_away(&client_id, "it was ended by command");
+        let (cause, why) = (LossCause::SessionDeleted, "it was ended by command");
+        let will = hub.sessions.end_away(&client_id, cause, why);
         if let Some(will) = will {
             let hub = hub.clone();
             let work = async move { publish::send_will(&hub, will, &client_id).await };

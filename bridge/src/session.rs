@@ -26,9 +26,9 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use door::accounts::Access;
 use door::filter_matches;
-use edge_site::LogPosition;
+use edge_site::{LogPosition, LossCause};
 
-pub(crate) use self::outbox::{Outbox, Receipt, Sending};
+pub(crate) use self::outbox::{Outbox, Progress, Receipt, Sending};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
 use crate::codec::topic::level_count;
 
@@ -81,6 +81,8 @@ pub(crate) struct Session {
     pub(crate) expiry_s: u32,
     /// Rights of its client; none until one logged in since the start of the gateway.
     pub(crate) access: Option<Access>,
+    /// The operator ended it while its client was connected.
+    pub(crate) is_deleted: bool,
     will: Option<Will>,
     will_bytes: usize,
     filters: HashSet<Bytes>,
@@ -123,6 +125,14 @@ impl Session {
     /// Whether it outlives its connection.
     pub(crate) fn is_kept(&self) -> bool {
         self.expiry_s > 0
+    }
+
+    /// Why messages are dropped that wait for it when it ends with its connection.
+    pub(crate) fn cause_of_end(&self) -> LossCause {
+        match self.is_deleted {
+            true => LossCause::SessionDeleted,
+            false => LossCause::SessionExpired,
+        }
     }
 
     /// The client came with this will, in place of an earlier one.

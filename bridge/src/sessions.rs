@@ -14,6 +14,7 @@ mod listing;
 mod restoring;
 mod roaming;
 mod sharing;
+mod unread;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,6 +59,8 @@ pub(crate) struct Sessions {
     next_id: AtomicU64,
     /// Sessions without a place of their own have everything before this frame.
     mark: AtomicU64,
+    /// Counts of dropped messages for which the log has to be read.
+    unread: unread::Unread,
 }
 
 /// A kept session.
@@ -108,6 +111,7 @@ impl Sessions {
         mqtt: &MqttConfig,
     ) -> Sessions {
         Sessions {
+            unread: unread::Unread::new(&site),
             site,
             notes,
             topics,
@@ -143,7 +147,7 @@ impl Sessions {
             }
             Taken::Waiting(mailbox, mut session) => {
                 will = session.take_will();
-                self.release(&mailbox, &session);
+                self.end(&mailbox, &session, LossCause::CleanStart);
                 self.store_end(client_id).await;
             }
         }
@@ -164,7 +168,7 @@ impl Sessions {
     /// The client of a session is back.
     fn resume(&self, mailbox: Arc<Mailbox>, mut session: Session, expiry_s: u32) -> Found {
         session.expiry_s = expiry_s;
-        mailbox.attach();
+        self.attach(&mailbox, Some(&session));
         let kept = ClientChange::Kept(expiry_s);
         self.site.note_client(&text(&session.client_id), kept);
         // It is back in time: its will is not sent.
@@ -210,7 +214,14 @@ impl Sessions {
         }
     }
 
-    /// Nothing more is for a session that is over.
+    /// A session is over: the messages that waited for it are counted. Returns how many are known.
+    fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
+        let waited = self.discard(mailbox, session, cause);
+        lock(&self.known).remove(&session.client_id);
+        waited
+    }
+
+    /// Nothing more is for a session that goes on at another gateway.
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         mailbox.close();
         self.leave_groups(mailbox.id, session.filters());
@@ -249,7 +260,7 @@ impl Sessions {
     pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &TakenOut) {
         let client_id = session.client_id.clone();
         if !session.is_kept() {
-            self.release(mailbox, &session);
+            self.end(mailbox, &session, session.cause_of_end());
             return self
                 .site
                 .note_client(&text(&client_id), ClientChange::Ended);
@@ -280,31 +291,28 @@ impl Sessions {
         };
         if let Some(client_id) = longest {
             self.notes.count_limit("mqtt.sessions_max", 1);
-            self.end_away(&client_id, "there are more sessions than mqtt.sessions_max");
+            let why = "there are more sessions than mqtt.sessions_max";
+            self.end_away(&client_id, LossCause::QueueLimit, why);
         }
     }
 
     /// Ends a session whose client is away; gives back its will.
-    pub(crate) fn end_away(&self, client_id: &Bytes, why: &str) -> Option<Will> {
+    pub(crate) fn end_away(&self, client_id: &Bytes, cause: LossCause, why: &str) -> Option<Will> {
         let Taken::Waiting(mailbox, mut session) = self.take(client_id) else {
             return None;
         };
-        let waited = mailbox.waiting();
-        if waited > 0 {
-            self.topics.lost(LossCause::QueueLimit, None, waited);
-        }
+        let waited = self.end(&mailbox, &session, cause);
         log::info!(
             "the session of client {} is over, {why}; {waited} messages waited for it",
             name(client_id)
         );
-        self.release(&mailbox, &session);
         self.site.note_client(&text(client_id), ClientChange::Ended);
         session.take_will()
     }
 
     /// The oldest messages that waited for a client went, because there were too many.
     pub(crate) fn count_dropped(&self, mailbox: &Mailbox, count: u64) {
-        self.topics.lost(LossCause::QueueLimit, None, count);
+        self.topics.dropped(LossCause::QueueLimit, None, count);
         self.notes.count_limit("mqtt.session_messages_max", count);
         if self.notes.may_say(&mailbox.client_id, "session full") {
             let name = name(&mailbox.client_id);
@@ -330,7 +338,8 @@ impl Sessions {
             }
         }
         for client_id in over {
-            let will = self.end_away(&client_id, "its client was away for too long");
+            let why = "its client was away for too long";
+            let will = self.end_away(&client_id, LossCause::SessionExpired, why);
             wills.extend(will.map(|will| (client_id, will)));
         }
         self.note_places();

@@ -31,7 +31,7 @@ pub(crate) fn join(
     group.add_session(mailbox.id);
     let access = conversation.session().access.clone();
     if group.attach(mailbox, subscription, access, conversation.window()) {
-        group.mailbox.attach();
+        hub.sessions.attach(&group.mailbox, None);
         let work = distribute(hub.clone(), group);
         hub.site.spawn("shared subscription", work).detach();
     }
@@ -145,8 +145,8 @@ fn read_on(
         Poll::Ready(Caught::Live) => *catch_up = None,
         Poll::Ready(Caught::MailFirst) => {}
         Poll::Ready(Caught::Gap { partitions }) => {
-            let filter = &group.filter;
-            hub.topics.count_gap([filter].into_iter(), &partitions);
+            hub.topics
+                .count_gap([&group.topic_filter()].into_iter(), &partitions);
         }
         Poll::Ready(Caught::Failed(what)) => {
             if hub.notes.may_say(&group.filter, "behind") {

@@ -17,7 +17,7 @@ use edge_site::LogPosition;
 pub use self::listing::SubscriptionInfo;
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
-use crate::mailbox::{Mailbox, Source};
+use crate::mailbox::{Mailbox, Put, Relief, Source};
 use crate::message::{Delivery, Message, MqttRecord};
 use crate::retained::{Moment, Retained};
 use crate::session::Subscription;
@@ -178,19 +178,27 @@ impl Subscriptions {
     }
 
     /// Delivers a QoS 0 message at once to subscriptions that were made before a moment; sheds
-    /// where a subscriber is slow.
+    /// where a subscriber is slow. Returns the pause that its publisher should make.
     pub(crate) fn deliver_live(
         &self,
         topic: &[u8],
         client_id: &[u8],
         moment: Moment,
         make: impl FnOnce() -> Arc<Message>,
-    ) {
+    ) -> Option<Relief> {
         let receivers = self.receivers(topic, client_id, None, |s| s.since < moment);
-        if !receivers.is_empty() {
-            let behind = self.dispatching();
-            self.deliver(&receivers, &[(Source::Live { behind }, make())]);
+        if receivers.is_empty() {
+            return None;
         }
+        let behind = self.dispatching();
+        let messages = [(Source::Live { behind }, make())];
+        let mut relief = None;
+        for receiver in &receivers {
+            if self.put(receiver, &messages).is_backed_up {
+                relief = receiver.mailbox.pause_publishers().or(relief);
+            }
+        }
+        relief
     }
 
     /// Puts messages of one topic and sender into the mailboxes of those who get them; says
@@ -202,15 +210,20 @@ impl Subscriptions {
     ) -> bool {
         let mut is_crowded = false;
         for receiver in receivers {
-            let messages = messages.iter();
-            let deliveries = messages
-                .map(|(source, message)| (*source, receiver.delivery(message, source.position())));
-            let put = receiver.mailbox.push_all(deliveries);
-            let shed = put.shed.iter();
-            shed.for_each(|one| self.topics.lost_by_slow(&one.message));
-            is_crowded |= put.is_crowded;
+            is_crowded |= self.put(receiver, messages).is_crowded;
         }
         is_crowded
+    }
+
+    /// Puts messages into one mailbox, and counts those that it sheds.
+    fn put(&self, receiver: &Receiver, messages: &[(Source, Arc<Message>)]) -> Put {
+        let messages = messages.iter();
+        let deliveries = messages
+            .map(|(source, message)| (*source, receiver.delivery(message, source.position())));
+        let put = receiver.mailbox.push_all(deliveries);
+        let shed = put.shed.iter();
+        shed.for_each(|one| self.topics.lost_by_slow(&one.message));
+        put
     }
 
     /// The delivery of a record's message to one session that catches up.

@@ -13,6 +13,7 @@ use smol::channel::{Receiver, Sender};
 use crate::codec::packet::{Publish, QoS};
 use crate::live::Live;
 use crate::lock::lock;
+use crate::mailbox::Relief;
 use crate::message::{Message, unpinned};
 use crate::notes::{Notes, wall_ms};
 use crate::order::{
@@ -64,7 +65,8 @@ impl Turns {
     }
 
     /// Delivers a QoS 0 message: at once, or when earlier ones of its topic are delivered.
-    pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) {
+    /// Returns the pause that its publisher should make for a subscriber.
+    pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
         let topic = &publish.topic;
         let place = self.order.place(topic);
         let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
@@ -74,7 +76,7 @@ impl Turns {
             let all = Moment::MAX;
             return self.subscriptions.deliver_live(topic, client_id, all, make);
         }
-        self.deliver_in_turn(make(), None);
+        self.deliver_in_turn(make(), None)
     }
 
     /// A retained publish is about to be appended: at QoS 0 its subscribers get it now or in its
@@ -94,9 +96,13 @@ impl Turns {
         }
     }
 
-    fn deliver_in_turn(&self, message: Arc<Message>, retained: Option<AppendNumber>) {
+    fn deliver_in_turn(
+        &self,
+        message: Arc<Message>,
+        retained: Option<AppendNumber>,
+    ) -> Option<Relief> {
         let topic = message.publish.topic.clone();
-        self.take_turn(topic, Next::Message { message, retained });
+        self.take_turn(topic, Next::Message { message, retained })
     }
 
     /// A publish at QoS 1 or 2 is about to be gathered. Where a QoS 0 message of its topic is held,
@@ -150,7 +156,7 @@ impl Turns {
         self.delivered.load(Ordering::Acquire) < self.site.committed_index()
     }
 
-    fn take_turn(&self, topic: Bytes, next: Next<Sender<InLine>>) {
+    fn take_turn(&self, topic: Bytes, next: Next<Sender<InLine>>) -> Option<Relief> {
         let place = self.order.place(&topic);
         let waiting = Waiting {
             topic,
@@ -164,15 +170,17 @@ impl Turns {
             return self.go(waiting);
         }
         held.push(waiting);
+        let mut relief = None;
         while let Some(oldest) = held.take_excess() {
-            self.go(oldest);
+            relief = self.go(oldest).or(relief);
         }
         self.count.store(held.len(), Ordering::Release);
         // Full, it has been told already.
         let _ = self.bell.0.try_send(());
+        relief
     }
 
-    fn go(&self, waiting: Waiting<Sender<InLine>>) {
+    fn go(&self, waiting: Waiting<Sender<InLine>>) -> Option<Relief> {
         match waiting.next {
             Next::Message { message, retained } => {
                 let last = self.order.last_append(waiting.place);
@@ -181,10 +189,13 @@ impl Turns {
                 let since = retained.map_or(Moment::MAX, show);
                 let client_id = message.client_id.clone();
                 self.subscriptions
-                    .deliver_live(&waiting.topic, &client_id, since, || message);
+                    .deliver_live(&waiting.topic, &client_id, since, || message)
             }
             // Given up meanwhile, it leaves the line with what is dropped here.
-            Next::Publish(turn) => drop(turn.try_send(self.in_line(waiting.place))),
+            Next::Publish(turn) => {
+                drop(turn.try_send(self.in_line(waiting.place)));
+                None
+            }
         }
     }
 

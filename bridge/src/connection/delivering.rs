@@ -169,6 +169,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             .may_read(&mail.message.publish.topic)
         {
             // That of a group goes back, to somebody who may.
+            if mail.lease.is_none() {
+                self.lost_for_client(LossCause::ReadDenied, &mail);
+            }
             return;
         }
         if !hub.expiry.apply(&hub.site, &hub.notes, &mut mail) {

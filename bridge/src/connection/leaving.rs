@@ -63,13 +63,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
 impl<S> Connection<S> {
     fn unsubscribe(&mut self) {
-        self.mailbox.close();
         self.catch_up = None;
         self.retained = RetainedStream::default();
-        let filters = self.conversation.session().filters();
-        self.hub.sessions.leave_groups(self.mailbox.id, filters);
-        let filters = self.conversation.session().filters();
-        self.hub.subscriptions.leave(self.mailbox.id, filters);
+        let session = self.conversation.session();
+        self.hub
+            .sessions
+            .discard(&self.mailbox, session, session.cause_of_end());
         self.conversation.let_go();
     }
 
@@ -106,10 +105,7 @@ impl<S> Connection<S> {
         let catch_up = self.catch_up.take();
         let found = catch_up.as_deref().map(CatchUp::frames).unwrap_or_default();
         let taken = TakenOut {
-            frames: found
-                .into_iter()
-                .chain(self.conversation.cursor())
-                .collect(),
+            frames: found,
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
         };
         self.retained = RetainedStream::default();
@@ -127,7 +123,7 @@ impl<S> Connection<S> {
 
     /// Gives up appends that found no room in time: QoS 0 is counted, nobody sends that again.
     pub(super) fn give_up_appends(&mut self) {
-        let Waiting { room, way } = std::mem::take(&mut self.waiting);
+        let Waiting { room, way, .. } = std::mem::take(&mut self.waiting);
         if let Some(waiting) = room {
             let AwaitedRoom { append, sent } = *waiting;
             drop(append);

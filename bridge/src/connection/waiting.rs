@@ -18,12 +18,14 @@ use crate::notes::wall_ms;
 use crate::order::InLine;
 use crate::topics::{Way, cause_of};
 
-/// Reasons not to take the next publish. Both at once are possible: a publish has no way yet, and
-/// for those before it the site has no room.
+/// Reasons not to take the next publish. Several at once are possible: a publish has no way yet,
+/// and for those before it the site has no room.
 #[derive(Default)]
 pub(super) struct Waiting {
     pub(super) room: Option<Box<AwaitedRoom>>,
     pub(super) way: Option<Box<AwaitedWay>>,
+    /// A subscriber has to work off messages at QoS 0 first.
+    pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 /// An append for which the site has no room; `batches` come after it.
@@ -46,8 +48,12 @@ const UNDER_WAY_BYTES_MAX: usize = 1 << 20;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn is_blocked(&self) -> bool {
-        let Waiting { room, way } = &self.waiting;
-        room.is_some() || way.is_some() || !self.batches.is_empty()
+        let Waiting {
+            room,
+            way,
+            subscriber,
+        } = &self.waiting;
+        room.is_some() || way.is_some() || subscriber.is_some() || !self.batches.is_empty()
     }
 
     /// Nothing more is taken off what was received.
@@ -96,6 +102,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let mut progress = self.poll_room(cx, now_ms)?;
         progress |= self.append_batches(now_ms)?;
         progress |= self.poll_way(cx, now_ms)?;
+        let subscriber = &mut self.waiting.subscriber;
+        progress |= subscriber
+            .take_if(|pause| pause.as_mut().poll(cx).is_ready())
+            .is_some();
         Ok(progress)
     }
 

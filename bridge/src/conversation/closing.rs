@@ -87,7 +87,7 @@ impl Conversation {
 
     /// The session ends with this connection, whatever the client wants.
     pub(crate) fn forget(&mut self) {
-        self.session.expiry_s = 0;
+        (self.session.expiry_s, self.session.is_deleted) = (0, true);
     }
 
     /// Tells the client why the connection ends, where its version can.

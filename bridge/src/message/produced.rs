@@ -24,9 +24,6 @@ pub(crate) const PRODUCER: &[u8] = b"\0kafka";
 /// User properties of one message, as many as an MQTT client may send.
 const USER_COUNT_MAX: usize = 1000;
 
-/// The latest time stamp that counts, in the year 10,000; ages are computed from it.
-const STAMP_MS_MAX: i64 = 253_402_300_800_000;
-
 /// The MQTT topic of a record: that of its header, else that of its route. None if no client may
 /// publish there, and for the gateway's own names (`$…`, `_users`).
 pub(crate) fn mqtt_topic<'r>(
@@ -42,6 +39,7 @@ pub(crate) fn mqtt_topic<'r>(
 
 impl<'r> MqttRecord<'r> {
     /// A record of a Kafka client; none if it was larger than any MQTT message before compression.
+    /// The caller has put the time of its arrival in place of its stamp.
     pub(crate) fn produced(record: RecordView<'r>, topic: Cow<'r, [u8]>) -> Option<Self> {
         let bytes = record.parts().bytes() + topic.len();
         (bytes <= *MESSAGE_BYTES.end() as usize).then_some(MqttRecord {
@@ -73,7 +71,7 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> 
     Message {
         publish,
         client_id: Bytes::from_static(PRODUCER),
-        stored_ms: record.timestamp_ms.clamp(0, STAMP_MS_MAX),
+        stored_ms: record.timestamp_ms,
     }
 }
 

@@ -40,6 +40,21 @@ pub(crate) struct Outbox {
     is_behind: bool,
 }
 
+/// How far a client has the messages of the log, at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// It has those before this place, but for the unacknowledged ones.
+    pub(crate) next: Option<LogPosition>,
+    pub(crate) unacknowledged: Vec<LogPosition>,
+}
+
+impl Progress {
+    /// Whether the client still lacks the message at this place.
+    pub(crate) fn lacks(&self, position: LogPosition) -> bool {
+        Some(position) >= self.next || self.unacknowledged.contains(&position)
+    }
+}
+
 /// A message on its way.
 #[derive(Debug)]
 struct Sent {
@@ -345,6 +360,16 @@ impl Outbox {
             .iter()
             .filter_map(|sent| Some(sent.position?.frame));
         frames.filter(|frame| *frame > 0)
+    }
+
+    /// How far the client is. A session that is not kept knows only its unacknowledged messages.
+    pub(crate) fn progress(&self) -> Progress {
+        let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
+        let places = open.filter_map(|sent| sent.position);
+        Progress {
+            next: self.next,
+            unacknowledged: places.filter(|at| at.frame > 0).collect(),
+        }
     }
 
     /// The connection is over: what was under way goes out again on the next one.

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession, RetainedBy, Subscribed};
-use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition};
+use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
 use super::{Away, Known, Sessions};
 use crate::backlog::{Backlog, SPANS_MAX};
@@ -200,9 +200,13 @@ impl Sessions {
             .map(|id| (id, Backlog::default()))
             .collect();
         let mut frames = self.site.frames(Some(from));
+        // A topic that is deleted meanwhile still counts here, so that its loss is noticed.
+        let topics = self.site.topics();
         while frames.next_index() <= to {
             match frames.next_committed().await {
-                Ok(Some(frame)) if frame.index <= to => self.look_through(&frame, &mut found),
+                Ok(Some(frame)) if frame.index <= to => {
+                    self.look_through(&topics, &frame, &mut found)
+                }
                 Ok(_) => break,
                 // Its clients hear of it when they read on.
                 Err(FrameReadError::Gone { .. }) => {}
@@ -219,12 +223,11 @@ impl Sessions {
         }
     }
 
-    fn look_through(&self, frame: &CommittedFrame, found: &mut Found) {
-        let topics = self.site.topics();
+    fn look_through(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
         let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
         for (first, batch) in frame.batches_from(start, is_open) {
-            let opened = self.topics.open(&topics, first, batch);
+            let opened = self.topics.open(topics, frame, first, batch);
             for (_, record) in opened.messages(false) {
                 let receivers = self
                     .subscriptions

@@ -10,6 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use edge_site::LossCause;
 use edge_site::state::ClientChange;
 
 use super::roaming::NOT_AS_IN_THE_LOG;
@@ -166,8 +167,19 @@ impl Sessions {
         }
     }
 
-    /// A session leaves the groups of these filters for good. One without sessions is over.
+    /// A session unsubscribes from the groups of these filters.
     pub(crate) fn leave_groups<'f>(&self, session: u64, filters: impl Iterator<Item = &'f Bytes>) {
+        self.leave_groups_for(LossCause::Unsubscribed, session, filters);
+    }
+
+    /// A session leaves the groups of these filters for good. One without sessions is over, and the
+    /// messages that waited for it are counted under this cause.
+    pub(super) fn leave_groups_for<'f>(
+        &self,
+        cause: LossCause,
+        session: u64,
+        filters: impl Iterator<Item = &'f Bytes>,
+    ) {
         for filter in filters.filter(|filter| filter.starts_with(b"$share/")) {
             let group = lock(&self.groups).get(filter).cloned();
             let Some(group) = group.filter(|group| group.remove_session(session)) else {
@@ -178,8 +190,8 @@ impl Sessions {
                 // Sessions at other gateways may be in it; its distribution here ends by itself.
                 continue;
             }
-            group.mailbox.close();
-            self.stop_serving(&group);
+            self.discard_group(&group, cause);
+            lock(&self.known).remove(&group.mailbox.client_id);
             let name = text(&group.mailbox.client_id);
             self.site.note_client(&name, ClientChange::Ended);
         }

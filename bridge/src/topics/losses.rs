@@ -77,7 +77,7 @@ impl Topics {
     /// A QoS 0 message that found no room in the mailbox of a subscriber.
     pub(crate) fn lost_by_slow(&self, message: &Message) {
         let cause = LossCause::SlowSubscriber;
-        self.lost_one(cause, &message.publish, &message.client_id);
+        self.dropped_one(cause, &message.publish, &message.client_id);
     }
 
     /// Retention took records of partitions before a subscriber came to them: counted once for each
@@ -100,7 +100,7 @@ impl Topics {
             if routed.is_none_or(|routed| routed.iter().any(leads))
                 && gone.iter().any(|partition| partition.topic == topic.id)
             {
-                self.lost(LossCause::SubscriberGap, Some(topic.partition(0)), 1);
+                self.site.count_gap(topic.id);
                 is_missed = true;
             }
         }

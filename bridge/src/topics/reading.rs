@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use edge_site::{LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
+use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
 
 use super::Topics;
 use crate::message::{MqttRecord, produced};
@@ -26,6 +26,8 @@ impl MqttTopics<'_> {
 pub(crate) struct Opened<'b> {
     unpacked: Unpacked<'b>,
     first: LogPosition,
+    /// Site time of its frame.
+    arrived_ms: i64,
     /// Only a Kafka client's batch has them.
     mqtt_topics: Option<MqttTopics<'b>>,
 }
@@ -38,6 +40,7 @@ impl Topics {
     pub(crate) fn open<'b>(
         &'b self,
         table: &'b TopicTable,
+        frame: &CommittedFrame,
         first: LogPosition,
         batch: &'b RecordBatch,
     ) -> Opened<'b> {
@@ -46,6 +49,7 @@ impl Topics {
         Opened {
             unpacked: Unpacked::new(batch, first.offset),
             first,
+            arrived_ms: frame.site_time_ms,
             mqtt_topics: batch.is_of_client().then(|| self.mqtt_topics(name)),
         }
     }
@@ -71,9 +75,13 @@ impl Opened<'_> {
         })
     }
 
-    fn message<'r>(&'r self, record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+    fn message<'r>(&'r self, mut record: RecordView<'r>) -> Option<MqttRecord<'r>> {
         match &self.mqtt_topics {
-            Some(topics) => MqttRecord::produced(record, topics.of(&record)?),
+            Some(topics) => {
+                // Expiry counts from the arrival. The producer's stamp may be any time.
+                record.timestamp_ms = self.arrived_ms;
+                MqttRecord::produced(record, topics.of(&record)?)
+            }
             None => MqttRecord::new(record),
         }
     }
