@@ -1,5 +1,6 @@
 //! `import mosquitto`; what it stored is the business of `take_over`.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -17,10 +18,19 @@ pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
 }
 
 fn configuration(file: &Path) -> Result<ExitCode, Failure> {
-    let made = import::mosquitto(file);
-    print(&made.map_err(|error| {
+    let made = import::mosquitto(file).map_err(|error| {
         Failure::new(Exit::IO, format!("cannot read the configuration: {error}"))
             .fix("name its file: edge-broker import mosquitto FILE")
             .fix("files of other users: sudo edge-broker import mosquitto")
-    })?)
+    })?;
+    if made.closed > 0 {
+        // The configuration usually goes into a file, and a closed stderr leaves nobody to tell.
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: listeners that would grant more than Mosquitto did are closed: {}\n  \
+             see \"need you\" at the end of the configuration",
+            made.closed
+        );
+    }
+    print(&made.text)
 }

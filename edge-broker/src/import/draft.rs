@@ -2,24 +2,52 @@
 
 use std::fmt::Write;
 
+use door::escape;
+pub use door::toml_string as quoted;
+
 use super::source::Line;
 
-/// Settings of one section, in order: name, value as TOML, and the lines that it comes from.
+/// Settings of one section, in order.
 #[derive(Default)]
-pub struct Section(Vec<(&'static str, String, String)>);
+pub struct Section {
+    settings: Vec<Setting>,
+    /// It is written as a comment, for a person to open.
+    pub is_closed: bool,
+}
+
+struct Setting {
+    key: &'static str,
+    /// As TOML.
+    value: String,
+    /// The line that it comes from.
+    place: String,
+    is_comment: bool,
+}
 
 impl Section {
     /// Sets a key; a later line replaces an earlier one, as in the file that it comes from.
     pub fn add(&mut self, key: &'static str, value: String, line: Option<&Line>) {
-        let place = line.map_or(String::new(), |line| line.place.clone());
-        self.0.retain(|(other, ..)| *other != key);
-        self.0.push((key, value, place));
+        self.settings.retain(|other| other.key != key);
+        self.settings.push(Setting {
+            key,
+            value,
+            place: line.map_or(String::new(), |line| line.place.clone()),
+            is_comment: false,
+        });
+    }
+
+    /// Writes a key as a comment, because only a closed listener needs it.
+    pub fn suggest(&mut self, key: &'static str, value: String, line: &Line) {
+        self.add(key, value, Some(line));
+        if let Some(added) = self.settings.last_mut() {
+            added.is_comment = true;
+        }
     }
 
     /// The value of a key, if it is set.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let setting = self.0.iter().find(|(other, ..)| *other == key);
-        setting.map(|(_, value, _)| value.as_str())
+        let setting = self.settings.iter().find(|setting| setting.key == key);
+        setting.map(|setting| setting.value.as_str())
     }
 }
 
@@ -30,6 +58,8 @@ pub struct Draft {
     pub sections: Vec<(&'static str, Section)>,
     /// `[[mqtt.listener]]`
     pub listeners: Vec<Section>,
+    /// `[[kafka.listener]]`, where the default one would grant too much.
+    pub kafka: Option<Section>,
     /// Lines that need somebody, each with what to do.
     missing: Vec<Remark>,
     /// Lines that need nothing here.
@@ -43,11 +73,6 @@ struct Remark {
     /// Each with its place.
     options: Vec<String>,
     text: String,
-}
-
-/// A text as TOML writes it. JSON's escapes are among those of TOML.
-pub fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
 }
 
 impl Draft {
@@ -73,16 +98,20 @@ impl Draft {
 
     /// The file.
     pub fn text(&self, head: &str) -> String {
-        let mut text = format!("# {head}\n");
+        let mut text = format!("# {}\n", escape(head));
         for (name, settings) in &self.sections {
             write_section(&mut text, &format!("[{name}]"), settings);
         }
         for settings in &self.listeners {
             write_section(&mut text, "[[mqtt.listener]]", settings);
         }
+        if let Some(settings) = &self.kafka {
+            write_section(&mut text, "[[kafka.listener]]", settings);
+        }
         let _ = writeln!(text, "\n# Whatever the file says, this is different here:");
         for difference in &self.differences {
-            let _ = writeln!(text, "#\n# {}", difference.replace('\n', "\n# "));
+            text.push_str("#\n");
+            write_comment(&mut text, "", difference);
         }
         write_remarks(
             &mut text,
@@ -99,9 +128,10 @@ impl Draft {
 }
 
 fn remark(remarks: &mut Vec<Remark>, line: &Line, text: &str) {
-    let Line { place, key, value } = line;
-    let option = format!("{place}: {key} {value}").replace(char::is_control, "?");
+    let option = format!("{}: {} {}", line.place, line.key, line.value);
+    let option = escape(&option).into_owned();
     match remarks.iter_mut().find(|remark| remark.text == text) {
+        Some(known) if known.options.contains(&option) => {}
         Some(known) => known.options.push(option),
         None => remarks.push(Remark {
             options: vec![option],
@@ -110,15 +140,32 @@ fn remark(remarks: &mut Vec<Remark>, line: &Line, text: &str) {
     }
 }
 
+const CLOSED: &str = "\
+CLOSED, because it would grant more than Mosquitto did; the end of this file says why.
+To open it, remove the # before its lines, and before any file in [mqtt].";
+
 // Writing to a String cannot fail.
-fn write_section(text: &mut String, header: &str, settings: &Section) {
-    let _ = writeln!(text, "\n{header}");
-    for (key, value, place) in &settings.0 {
-        let setting = format!("{key} = {value}");
-        let _ = match place.is_empty() {
+fn write_section(text: &mut String, header: &str, section: &Section) {
+    text.push('\n');
+    if section.is_closed {
+        write_comment(text, "", CLOSED);
+    }
+    let mark = |is_comment: bool| if is_comment { "# " } else { "" };
+    let _ = writeln!(text, "{}{header}", mark(section.is_closed));
+    for one in &section.settings {
+        let mark = mark(section.is_closed || one.is_comment);
+        let setting = format!("{mark}{} = {}", one.key, one.value);
+        let _ = match one.place.is_empty() {
             true => writeln!(text, "{setting}"),
-            false => writeln!(text, "{setting:<48} # {place}"),
+            false => writeln!(text, "{setting:<48} # {}", escape(&one.place)),
         };
+    }
+}
+
+/// Writes each line as a comment, whatever characters it holds.
+fn write_comment(text: &mut String, indent: &str, lines: &str) {
+    for line in lines.lines() {
+        let _ = writeln!(text, "# {indent}{}", escape(line));
     }
 }
 
@@ -133,8 +180,6 @@ fn write_remarks(text: &mut String, head: &str, remarks: &[Remark]) {
         for option in &remark.options {
             let _ = writeln!(text, "# {}", option.trim_end());
         }
-        for line in remark.text.lines() {
-            let _ = writeln!(text, "#     {line}");
-        }
+        write_comment(text, "    ", &remark.text);
     }
 }

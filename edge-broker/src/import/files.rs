@@ -6,12 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use door::filters_overlap;
 use door::mosquitto::{AccessFile, Mistake, read_passwords};
-
-use super::source::Line;
+use door::rights::Rules;
 
 /// Remedies for all that would differ with this `password_file` or `acl_file`.
-pub fn look(line: &Line) -> Vec<String> {
-    let path = &line.value;
+pub fn look(option: &str, path: &str) -> Vec<String> {
     let mut remedies = Vec::new();
     if path.starts_with("/etc/mosquitto/") {
         remedies.push(GOES_WITH_PACKAGE.to_owned());
@@ -22,7 +20,7 @@ pub fn look(line: &Line) -> Vec<String> {
             if mode & 0o004 == 0 {
                 remedies.push(NOT_FOR_OTHERS.to_owned());
             }
-            remedies.extend(look_into(&line.key, &String::from_utf8_lossy(&text)));
+            remedies.extend(look_into(option, &String::from_utf8_lossy(&text)));
         }
         Err(error) => remedies.push(format!(
             "It cannot be read: {error}. Until it can, nobody has anything by it."
@@ -43,12 +41,37 @@ fn look_into(option: &str, text: &str) -> Vec<String> {
     let mistakes = match option {
         "password_file" => read_passwords(text).1,
         _ => match AccessFile::read(text) {
-            Ok(file) => return overruled(&file).into_iter().collect(),
+            Ok(file) => {
+                let remedies = overruled(&file).into_iter();
+                return remedies.chain(misleading(&file)).collect();
+            }
             Err(mistakes) => mistakes,
         },
     };
     let told = |Mistake { line, what }: &Mistake| format!("Mend its line {line}: {what}.");
     mistakes.iter().map(told).collect()
+}
+
+/// Lines that mean something else than they seem to, in Mosquitto as well as here.
+fn misleading(file: &AccessFile) -> Vec<String> {
+    let filters = |rules: &Rules| [&*rules.publish, &rules.subscribe, &rules.deny_publish].concat();
+    let users = file.users.values().chain([&file.anonymous]);
+    let topics: Vec<String> = users.flat_map(filters).collect();
+    let patterns = filters(&file.patterns);
+    let named = topics
+        .iter()
+        .find(|one| one.contains("%c") || one.contains("%u"));
+    let named = named.map(|filter| {
+        format!("In `topic {filter}`, %c and %u are plain letters. Only `pattern` puts names in.")
+    });
+    let tabbed = topics
+        .iter()
+        .chain(&patterns)
+        .find(|one| one.contains('\t'));
+    let tabbed = tabbed.map(|filter| {
+        format!("In `{filter}` the tab is a part of the topic. Write a space after read or write.")
+    });
+    named.into_iter().chain(tabbed).collect()
 }
 
 /// There a `topic` that allows wins over a `pattern` that denies, here a denial always wins.

@@ -1,6 +1,7 @@
 //! A listener of Mosquitto as `[[mqtt.listener]]`.
 
-use super::draft::{Draft, Section, quoted};
+use super::access::Access;
+use super::draft::{Section, quoted};
 use super::source::Line;
 
 /// A listener with its own options.
@@ -8,76 +9,89 @@ use super::source::Line;
 pub struct Listener {
     /// In the order of the file.
     pub lines: Vec<Line>,
+    /// A line that one version of Mosquitto gives to this listener, and another one does not.
+    pub ambiguous: Option<Line>,
 }
 
-/// Options that become settings here. Others of a listener are only spoken of.
-const TAKEN: [&str; 14] = [
-    "acl_file",
-    "allow_anonymous",
-    "bind_address",
-    "cafile",
-    "certfile",
-    "keyfile",
-    "listener",
-    "max_connections",
-    "password_file",
-    "port",
-    "protocol",
-    "require_certificate",
-    "socket_domain",
-    "use_identity_as_username",
-];
-
 impl Listener {
+    /// The listener that a `listener` line opens.
+    pub fn of(line: Line) -> Listener {
+        Listener {
+            lines: vec![line],
+            ambiguous: None,
+        }
+    }
+
     /// The last line of an option: it replaces those before.
     pub fn line(&self, key: &str) -> Option<&Line> {
         self.lines.iter().rfind(|line| line.key == key)
     }
 
-    fn value(&self, key: &str) -> Option<&str> {
-        self.line(key).map(|line| line.value.as_str())
+    /// The last line of an option, if it says true.
+    pub fn flag(&self, key: &str) -> Option<&Line> {
+        self.line(key).filter(|line| line.flag() == Some(true))
     }
 
-    /// Lines that become no setting.
-    pub fn others(&self) -> impl Iterator<Item = &Line> {
-        let is_taken = |line: &&Line| TAKEN.contains(&line.key.as_str());
-        self.lines.iter().filter(move |line| !is_taken(line))
+    /// The line that says where it listens.
+    pub fn opened(&self) -> Option<&Line> {
+        let mut keys = ["listener", "port", "bind_address"].into_iter();
+        keys.find_map(|key| self.line(key))
     }
 
-    /// Its settings. `general` = the options of all listeners. `is_local` = the file has none, so
-    /// that only this machine connects.
-    pub fn section(&self, general: &Listener, is_local: bool, draft: &mut Draft) -> Section {
-        let opened = self.line("listener").or_else(|| self.line("port"));
+    /// Its settings. `is_local` says that only this machine connects.
+    pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
         match self.address(is_local) {
-            Address::Socket(path) => section.add("socket", quoted(&path), opened),
-            Address::Port(address) => section.add("address", quoted(&address), opened),
+            Address::Socket(path) => section.add("socket", quoted(&path), self.opened()),
+            Address::Port(address) => section.add("address", quoted(&address), self.opened()),
         }
-        if self.value("protocol") == Some("websockets") {
-            section.add("websocket", "true".into(), self.line("protocol"));
+        if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
+            section.add("websocket", "true".into(), Some(line));
         }
-        self.take_certificates(draft, &mut section);
-        let anonymous = self.line("allow_anonymous");
-        let anonymous = anonymous.or_else(|| general.line("allow_anonymous"));
-        let allowed = match anonymous {
-            Some(line) if line.value == "true" => "yes",
-            None if is_local => "loopback",
-            _ => "no",
-        };
-        section.add("allow_anonymous", quoted(allowed), anonymous);
+        let authority = access
+            .needs_certificate
+            .then_some(("client_ca_file", "cafile"));
+        let files = [("cert_file", "certfile"), ("key_file", "keyfile")];
+        for (key, option) in files.into_iter().chain(authority) {
+            if let Some(line) = self.line(option) {
+                section.add(key, quoted(&line.value), Some(line));
+            }
+        }
+        let anonymous = quoted(access.anonymous.as_str());
+        section.add("allow_anonymous", anonymous, access.anonymous_line);
         section
     }
 
-    fn address(&self, is_local: bool) -> Address {
-        let (port, host) = match self.value("listener") {
-            Some(value) => value.split_once([' ', '\t']).unwrap_or((value, "")),
-            None => {
-                let host = self.value("bind_address").unwrap_or("");
-                (self.value("port").unwrap_or("1883"), host)
+    /// Whether it is a Unix socket, which only some users of this machine may reach.
+    pub fn is_socket(&self) -> bool {
+        self.port_and_host().0 == "0"
+    }
+
+    /// The line that has it listen on every IPv6 address and on no IPv4 address.
+    pub fn ipv6_only(&self) -> Option<&Line> {
+        match self.port_and_host() {
+            (_, "::" | "[::]" | "::0") => self.opened(),
+            (_, "") if self.opened().is_some() => {
+                self.line("socket_domain").filter(|l| l.word() == "ipv6")
             }
-        };
-        let host = match (host.trim(), self.value("socket_domain")) {
-            (path, _) if port == "0" && !path.is_empty() => return Address::Socket(path.into()),
+            _ => None,
+        }
+    }
+
+    fn port_and_host(&self) -> (&str, &str) {
+        match self.line("listener") {
+            Some(line) => (line.word(), line.second_word()),
+            None => (
+                self.line("port").map_or("1883", Line::word),
+                self.line("bind_address").map_or("", Line::word),
+            ),
+        }
+    }
+
+    fn address(&self, is_local: bool) -> Address {
+        let (port, host) = self.port_and_host();
+        let host = match (host, self.line("socket_domain").map(Line::word)) {
+            (path, _) if port == "0" => return Address::Socket(path.into()),
             _ if is_local => "localhost".to_owned(),
             ("", Some("ipv4")) => "0.0.0.0".to_owned(),
             (host, _) if host.contains(':') && !host.starts_with('[') => format!("[{host}]"),
@@ -85,30 +99,7 @@ impl Listener {
         };
         Address::Port(format!("{host}:{port}"))
     }
-
-    fn take_certificates(&self, draft: &mut Draft, section: &mut Section) {
-        let mut file = |key, option: &str| {
-            if let Some(line) = self.line(option) {
-                section.add(key, quoted(&line.value), Some(line));
-            }
-        };
-        file("cert_file", "certfile");
-        file("key_file", "keyfile");
-        let required = self.line("require_certificate");
-        let Some(required) = required.filter(|line| line.value == "true") else {
-            return;
-        };
-        file("client_ca_file", "cafile");
-        let names = ["use_identity_as_username", "use_subject_as_username"];
-        if !names.iter().any(|name| self.value(name) == Some("true")) {
-            draft.miss(required, ALSO_PASSWORD);
-        }
-    }
 }
-
-const ALSO_PASSWORD: &str = "\
-Mosquitto also asks these clients for a user name and a password. Here the common name in the
-certificate is the user, and no password is asked for.";
 
 enum Address {
     Port(String),

@@ -1,18 +1,22 @@
 //! Configurations of other brokers, and what they stored, told in the words of this one.
 //!
 //! ```text
-//!  mosquitto.conf ─▶ source: lines and includes ─▶ mosquitto: their meaning here ─▶ draft: TOML
-//!                                                       └─ words: options without a counterpart
+//!  mosquitto.conf ─▶ source: lines and includes ─▶ scopes: the lines of each listener
+//!                 ─▶ access: whom it lets in ─▶ mosquitto: the meaning here ─▶ draft: TOML
+//!                                                  └─ words: options without a counterpart
 //!  mosquitto.db ─▶ database: its parts ─▶ stored: messages and sessions ─▶ a running gateway
 //! ```
 //! Changes nothing. A person reads the configuration and starts a gateway with it; the command
 //! `import mosquitto-db` hands over what is stored.
 
+mod access;
 mod database;
 mod draft;
 mod files;
 mod listeners;
 mod mosquitto;
+mod plugins;
+mod scopes;
 mod source;
 mod stored;
 mod summary;
@@ -25,15 +29,27 @@ pub use database::read as read_database;
 pub use stored::{Stored, Waiting, stored};
 pub use summary::{Kind, Summary};
 
-/// The configuration that serves the clients of a Mosquitto with this file.
-pub fn mosquitto(file: &Path) -> io::Result<String> {
+/// A configuration that was made from one of Mosquitto.
+pub struct Imported {
+    /// The file, as TOML.
+    pub text: String,
+    /// The number of listeners that are closed in it, because they would grant more than before.
+    pub closed: usize,
+}
+
+/// The configuration that serves the clients of a Mosquitto with this file, and nobody else.
+pub fn mosquitto(file: &Path) -> io::Result<Imported> {
     let lines = source::read(file)?;
     let head = format!(
         "Made from {} by edge-broker {}.",
         file.display(),
         env!("CARGO_PKG_VERSION")
     );
-    Ok(mosquitto::translate(lines).text(&head))
+    let draft = mosquitto::translate(&lines);
+    Ok(Imported {
+        text: draft.text(&head),
+        closed: draft.listeners.iter().filter(|one| one.is_closed).count(),
+    })
 }
 
 /// The file in which a Mosquitto with this command line stores messages and sessions.

@@ -1,80 +1,75 @@
 //! The meaning of each option of Mosquitto in the words of this gateway. Pure, but for a look at
 //! the files with users and rights.
-//!
-//! Options belong to the listener above them, or to the one that Mosquitto has by itself. That one
-//! is on port 1883 for this machine alone, unless the file says something about listening.
 
 use std::path::{Path, PathBuf};
 
+use door::{Anonymous, escape};
 use settings::{Kind, Settings};
 
-use super::draft::{Draft, quoted};
+use super::access::Access;
+use super::draft::{Draft, Section, quoted};
 use super::files;
 use super::listeners::Listener;
+use super::scopes::Scopes;
 use super::source::Line;
-use super::words::{BRIDGE, DIFFERENCES, MISSING, NEEDLESS, OF_BRIDGES, STORED, names};
+use super::words::{self, BRIDGE, DIFFERENCES, MISSING, NEEDLESS, STORED, names};
 
-/// Options of one listener.
-const OF_LISTENERS: [&str; 26] = [
-    "bind_address",
-    "bind_interface",
-    "cafile",
-    "capath",
-    "certfile",
-    "ciphers*",
-    "crlfile",
-    "dhparamfile",
-    "http_dir",
-    "keyfile",
-    "max_connections",
-    "max_qos",
-    "max_topic_alias",
-    "mount_point",
-    "port",
-    "protocol",
-    "psk_hint",
-    "require_certificate",
-    "socket_domain",
-    "tls_*",
-    "use_identity_as_username",
-    "use_subject_as_username",
-    "use_username_as_clientid",
-    "websockets_*",
-    "listener",
-    "accept_protocol_versions",
-];
-
-/// Options that belong to a listener where `per_listener_settings` is true.
-const OF_SECURITY: [&str; 3] = ["allow_anonymous", "password_file", "acl_file"];
-
-/// The configuration that does the same.
-pub fn translate(lines: Vec<Line>) -> Draft {
+/// The configuration that does the same, or less where it cannot do the same.
+pub fn translate(lines: &[Line]) -> Draft {
     let mut draft = Draft::default();
-    let is_per_listener = |line: &Line| line.key == "per_listener_settings" && line.value == "true";
-    let per_listener = lines.iter().any(is_per_listener);
-    draft.differences = differences(database(&lines));
-    let (general, mut listeners) = sort(lines, per_listener);
-    let is_local = listeners.len() == 1 && listeners[0].lines.is_empty();
-    if listeners.len() > 1 && listeners[0].lines.iter().all(|line| !is_address(line)) {
-        // The listener that is there by itself gives way to others.
-        let lines = listeners.remove(0).lines;
-        lines.iter().for_each(|line| remark(&mut draft, line));
-    }
-    for listener in &listeners {
-        let section = listener.section(&general, is_local, &mut draft);
-        draft.listeners.push(section);
-        let others = listener.others();
-        others.for_each(|line| remark(&mut draft, line));
-    }
-    limit_connections(&mut draft, &listeners);
-    let security = listeners.iter().flat_map(|listener| &listener.lines);
-    let security = security.filter(|line| OF_SECURITY.contains(&line.key.as_str()));
-    take_files(&mut draft, security.chain(&general.lines));
-    general
-        .lines
-        .iter()
-        .for_each(|line| take_general(&mut draft, line));
+    draft.differences = differences(database(lines));
+    let scopes = Scopes::of(lines);
+    let listeners = scopes.listeners.iter();
+    let mut accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();
+    take_files(&mut draft, &scopes, &mut accesses);
+    let mqtt = draft.section("mqtt");
+    mqtt.add("refuse_control_characters", "true".into(), None);
+    take_listeners(&mut draft, &scopes, &accesses);
+    take_kafka_door(&mut draft, &scopes, &accesses);
+    limit_connections(&mut draft, &scopes.listeners);
+    (scopes.orphans.iter()).for_each(|line| draft.miss(line, words::ORPHAN));
+    let obstacles: Vec<_> = accesses.iter().flat_map(|one| &one.obstacles).collect();
+    let is_untold = |line: &&Line| obstacles.iter().all(|(told, _)| told != line);
+    let of_listeners = scopes.listeners.iter().flat_map(|listener| &listener.lines);
+    (of_listeners.filter(is_untold)).for_each(|line| remark(&mut draft, line));
+    let general = scopes.general.lines.iter().filter(is_untold);
+    general.for_each(|line| take_general(&mut draft, line));
     draft
+}
+
+fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
+    for (listener, access) in scopes.listeners.iter().zip(accesses) {
+        let mut section = listener.section(access, scopes.is_local);
+        section.is_closed = !access.is_open();
+        draft.listeners.push(section);
+        for (line, remedy) in &access.obstacles {
+            draft.miss(line, &format!("{}\n{remedy}", words::CLOSES));
+        }
+    }
+    if !accesses.iter().any(Access::is_open) {
+        // Without any listener, the gateway would open its default one to this machine.
+        let mut section = Section::default();
+        section.add("address", quoted("localhost:1883"), None);
+        section.add("allow_anonymous", quoted("no"), None);
+        draft.listeners.push(section);
+        draft.differences.push(words::ALL_CLOSED.to_owned());
+    }
+}
+
+/// The Kafka door stays open to this machine only where anybody here could use every topic.
+fn take_kafka_door(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
+    let open = || (scopes.listeners.iter().zip(accesses)).filter(|(_, access)| access.is_open());
+    let takes_anybody = open().any(|(listener, access)| {
+        access.anonymous != Anonymous::No && !access.needs_certificate && !listener.is_socket()
+    });
+    if takes_anybody && open().all(|(_, access)| access.rights.is_none()) {
+        return draft.differences.push(words::KAFKA_OPEN.to_owned());
+    }
+    let mut section = Section::default();
+    section.add("address", quoted(""), None);
+    section.add("allow_anonymous", quoted("no"), None);
+    draft.kafka = Some(section);
+    draft.differences.push(words::KAFKA_OFF.to_owned());
 }
 
 /// The file in which it stores messages and sessions; `None` = it stores none.
@@ -83,45 +78,24 @@ pub fn database(lines: &[Line]) -> Option<PathBuf> {
         let last = lines.iter().rfind(|line| line.key == key);
         last.map(|line| line.value.as_str())
     };
-    value("persistence").filter(|value| matches!(*value, "true" | "1"))?;
+    let is_switch = |line: &&Line| ["persistence", "retained_persistence"].contains(&&*line.key);
+    lines
+        .iter()
+        .rfind(is_switch)?
+        .flag()
+        .filter(|is_on| *is_on)?;
     let folder = Path::new(value("persistence_location").unwrap_or_default());
     Some(folder.join(value("persistence_file").unwrap_or("mosquitto.db")))
 }
 
 fn differences(database: Option<PathBuf>) -> Vec<String> {
     let stored = database.map(|file| {
-        let file = file.display().to_string().replace(char::is_control, "?");
+        let file = escape(&file.to_string_lossy()).into_owned();
         let quote = if file.contains(' ') { "'" } else { "" };
         format!("{STORED}\n    edge-broker import mosquitto-db {quote}{file}{quote}")
     });
     let always = DIFFERENCES.iter().map(ToString::to_string);
     always.chain(stored).collect()
-}
-
-/// Options of the whole broker, and listeners; the first is the one that it has by itself.
-fn sort(lines: Vec<Line>, per_listener: bool) -> (Listener, Vec<Listener>) {
-    let mut general = Listener::default();
-    let mut listeners = vec![Listener::default()];
-    for line in lines {
-        let is_of = |list: &[&str]| list.iter().any(|name| names(name, &line.key));
-        if line.key == "listener" {
-            listeners.push(Listener::default());
-        }
-        let last = listeners.len() - 1;
-        match () {
-            // They are said of the first one, wherever they stand.
-            () if is_address(&line) => listeners[0].lines.push(line),
-            () if is_of(&OF_LISTENERS) || per_listener && is_of(&OF_SECURITY) => {
-                listeners[last].lines.push(line);
-            }
-            () => general.lines.push(line),
-        }
-    }
-    (general, listeners)
-}
-
-fn is_address(line: &Line) -> bool {
-    matches!(line.key.as_str(), "port" | "bind_address")
 }
 
 /// Mosquitto counts clients for each listener, the gateway for all together.
@@ -132,7 +106,7 @@ fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
     let limits: Vec<&Line> = limits.flatten().collect();
     let counts = limits
         .iter()
-        .filter_map(|line| line.value.parse::<u32>().ok());
+        .filter_map(|line| line.word().parse::<u32>().ok());
     let counts: Vec<u32> = counts.filter(|count| *count > 0).collect();
     if counts.len() == listeners.len() {
         let sum = counts.iter().map(|count| i64::from(*count)).sum();
@@ -141,36 +115,74 @@ fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
             .iter()
             .for_each(|line| draft.number("connections_max", sum, line));
     } else {
-        let limited = limits.into_iter().filter(|line| line.value != "-1");
+        let limited = limits.into_iter().filter(|line| line.word() != "-1");
         let remedy = "Clients are counted for all listeners together: mqtt.connections_max.";
         limited.for_each(|line| draft.miss(line, remedy));
     }
 }
 
-/// There is one file with users and one with rights, for all listeners.
-fn take_files<'l>(draft: &mut Draft, lines: impl Iterator<Item = &'l Line>) {
-    let lines: Vec<&Line> = lines.collect();
-    for key in ["password_file", "acl_file"] {
-        let mut files = lines.iter().filter(|line| line.key == key);
-        let Some(first) = files.next() else { continue };
-        let mqtt = draft.section("mqtt");
-        mqtt.add(key, quoted(&first.value), Some(first));
-        if key == "acl_file" {
-            // Mosquitto tells its clients nothing, and they may rely on that.
-            mqtt.add("not_permitted", quoted("ignore"), Some(first));
-        }
-        let remedies = files::look(first).join("\n");
-        if !remedies.is_empty() {
-            draft.miss(first, &remedies);
-        }
-        let others = files.filter(|other| other.value != first.value);
-        others.for_each(|other| draft.miss(other, ONE_FILE));
+/// There is one file with users and one with rights: those of the first open listener with one.
+fn take_files<'l>(draft: &mut Draft, scopes: &Scopes, accesses: &mut [Access<'l>]) {
+    let first = |accesses: &[Access<'l>], file: fn(&Access<'l>) -> Option<&'l Line>| {
+        accesses.iter().filter(|one| one.is_open()).find_map(file)
+    };
+    let passwords = first(accesses, |one| one.passwords);
+    let rights = first(accesses, |one| one.rights);
+    (accesses.iter_mut()).for_each(|one| one.share(passwords, rights));
+    // A file whose only listener has just been closed is not in use.
+    let passwords = first(accesses, |one| one.passwords);
+    let rights = first(accesses, |one| one.rights);
+    let of_closed = accesses.iter().find_map(|one| one.passwords);
+    take_file(draft, "password_file", passwords, of_closed);
+    let of_closed = accesses.iter().find_map(|one| one.rights);
+    take_file(draft, "acl_file", rights, of_closed);
+    let is_narrowed = name_narrowed(draft, scopes, accesses, [passwords, rights]);
+    if rights.is_some() && !is_narrowed {
+        // Mosquitto tells its clients nothing, and they may rely on that.
+        (draft.section("mqtt")).add("not_permitted", quoted("ignore"), rights);
     }
 }
 
-const ONE_FILE: &str = "\
-There is one such file, for all listeners. Write the lines of this one into the other, or add its
-users with `edge-broker user add`.";
+fn take_file(draft: &mut Draft, key: &'static str, used: Option<&Line>, unused: Option<&Line>) {
+    let Some(line) = used.or(unused) else { return };
+    match used {
+        Some(_) => draft.section("mqtt").add(key, quoted(&line.value), used),
+        None => draft
+            .section("mqtt")
+            .suggest(key, quoted(&line.value), line),
+    }
+    let remedies = files::look(key, &line.value).join("\n");
+    if !remedies.is_empty() {
+        draft.miss(line, &remedies);
+    }
+}
+
+/// Names the open listeners that allow less here. True if one of them had no file with rights.
+fn name_narrowed(
+    draft: &mut Draft,
+    scopes: &Scopes,
+    accesses: &[Access],
+    [passwords, rights]: [Option<&Line>; 2],
+) -> bool {
+    let mut is_narrowed = false;
+    for (listener, access) in scopes.listeners.iter().zip(accesses) {
+        let line = listener.opened().or(rights).filter(|_| access.is_open());
+        let Some(line) = line else { continue };
+        if rights.is_some() && access.rights.is_none() {
+            draft.miss(line, words::GETS_RIGHTS);
+            is_narrowed = true;
+        }
+        let took_any_name = access.anonymous != Anonymous::No
+            && !access.needs_certificate
+            && access.passwords.is_none();
+        if took_any_name && passwords.is_some() {
+            draft.miss(line, words::GETS_PASSWORDS);
+        } else if took_any_name && access.rights.is_some() {
+            draft.miss(line, words::UNPROVED_NAMES);
+        }
+    }
+    is_narrowed
+}
 
 /// Numbers that have another name here. 0 means no limit there, but for the first.
 const NUMBERS: [(&str, &str); 5] = [
@@ -182,12 +194,15 @@ const NUMBERS: [(&str, &str); 5] = [
 ];
 
 fn take_general(draft: &mut Draft, line: &Line) {
-    let number = line.value.parse::<i64>().ok().filter(|number| *number >= 0);
+    let number = line
+        .word()
+        .parse::<i64>()
+        .ok()
+        .filter(|number| *number >= 0);
     let known = NUMBERS.iter().find(|(option, _)| *option == line.key);
     match (line.key.as_str(), number) {
-        ("per_listener_settings" | "allow_anonymous" | "password_file" | "acl_file", _) => {}
         ("log_type", _) => take_log_type(draft, line),
-        ("persistent_client_expiration", _) => match seconds(&line.value) {
+        ("persistent_client_expiration", _) => match seconds(line.word()) {
             Some(seconds) => draft.number("session_expiry_s_max", seconds, line),
             None => draft.miss(line, "This is no time."),
         },
@@ -227,6 +242,7 @@ impl Draft {
 fn seconds(time: &str) -> Option<i64> {
     let (number, unit) = time.split_at_checked(time.len().checked_sub(1)?)?;
     let days = match unit {
+        "s" => return number.parse().ok(),
         "h" => return number.parse::<i64>().ok()?.checked_mul(3600),
         "d" => 1,
         "w" => 7,
@@ -240,7 +256,7 @@ fn seconds(time: &str) -> Option<i64> {
 /// Types of lines are summed up there; here a level has all that are more important.
 fn take_log_type(draft: &mut Draft, line: &Line) {
     const LEVELS: [&str; 5] = ["off", "error", "warn", "info", "debug"];
-    let level = match line.value.as_str() {
+    let level = match line.word() {
         "none" => 0,
         "error" => 1,
         "warning" => 2,
@@ -261,14 +277,14 @@ fn remark(draft: &mut Draft, line: &Line) {
     if line.key == "connection" {
         return draft.miss(line, BRIDGE);
     }
-    if OF_BRIDGES.iter().any(|name| names(name, &line.key)) {
+    if words::is_among(words::TAKEN, &line.key) {
         return;
     }
     if let Some((_, why)) = NEEDLESS.iter().find(|(name, _)| names(name, &line.key)) {
         return draft.spare(line, why);
     }
     match MISSING.iter().find(|missing| names(missing.key, &line.key)) {
-        Some(missing) if missing.same == line.value => {}
+        Some(missing) if missing.is_same(line) => {}
         Some(missing) => draft.miss(line, missing.remedy),
         None => draft.miss(line, "This option is not known here."),
     }

@@ -10,20 +10,60 @@ use std::path::Path;
 pub struct Line {
     /// `mosquitto.conf:12`
     pub place: String,
+    /// The file that it stands in: 0 is the main one, and the included ones follow.
+    pub file: usize,
+    /// Its number in that file.
+    pub number: usize,
     /// Name of the option.
     pub key: String,
     /// Everything behind it.
     pub value: String,
 }
 
+impl Line {
+    /// The first word of the value. Of numbers, flags and choices Mosquitto reads no more, so a
+    /// comment may follow them. A path is the whole value.
+    pub fn word(&self) -> &str {
+        self.value.split_ascii_whitespace().next().unwrap_or("")
+    }
+
+    /// The second word of the value, unless it begins a comment.
+    pub fn second_word(&self) -> &str {
+        let word = self.value.split_ascii_whitespace().nth(1);
+        word.filter(|word| !word.starts_with('#')).unwrap_or("")
+    }
+
+    /// The value as true or false; none if Mosquitto takes it for neither.
+    pub fn flag(&self) -> Option<bool> {
+        match self.word() {
+            "true" | "1" => Some(true),
+            "false" | "0" => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Whether the value of a `listener` or a `port` is a port, or 0 and the path of a socket.
+    pub fn names_a_place(&self) -> bool {
+        match self.word() {
+            "0" => self.key == "listener" && !self.second_word().is_empty(),
+            // 2.1 reads a number that begins with 0 as octal, and 2.0 as decimal.
+            port => !port.starts_with(['0', '+']) && port.parse::<u16>().is_ok(),
+        }
+    }
+}
+
 /// Reads the file; folders are included where the line stands that names them.
 pub fn read(file: &Path) -> io::Result<Vec<Line>> {
     let mut lines = Vec::new();
+    let mut included_count = 0;
     for line in lines_of(file)? {
         match line.key.as_str() {
             "include_dir" => {
                 for included in files_in(Path::new(&line.value))? {
-                    lines.extend(lines_of(&included)?);
+                    included_count += 1;
+                    let file = included_count;
+                    let more = lines_of(&included)?.into_iter();
+                    lines.extend(more.map(|line| Line { file, ..line }));
                 }
             }
             _ => lines.push(line),
@@ -41,27 +81,31 @@ fn lines_of(file: &Path) -> io::Result<Vec<Line>> {
 
 /// The options of one text.
 pub fn parse(name: &str, text: &str) -> Vec<Line> {
-    let lines = (1..).zip(text.lines().map(str::trim));
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let lines = (1..).zip(text.lines().map(str::trim_ascii));
     let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let line = |(number, line): (usize, &str)| {
         let (key, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
         Line {
             place: format!("{name}:{number}"),
+            file: 0,
+            number,
             key: key.to_owned(),
-            value: value.trim_start().to_owned(),
+            value: value.trim_ascii_start().to_owned(),
         }
     };
     lines.map(line).collect()
 }
 
-/// `00.conf 01.conf A.conf a.conf B.conf`
+/// In Mosquitto's order, letter by letter: `00.conf A2.conf a1.conf B.conf _.conf`.
 fn files_in(folder: &Path) -> io::Result<Vec<std::path::PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|error| named(folder, &error))?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|file| file.extension().is_some_and(|end| end == "conf"));
     files.sort_by_key(|file| {
-        let name = file.to_string_lossy().into_owned();
-        (name.to_lowercase(), name)
+        let bytes = file.as_os_str().as_encoded_bytes().iter();
+        let ranks = bytes.map(|byte| (byte.to_ascii_uppercase(), *byte));
+        ranks.collect::<Vec<_>>()
     });
     Ok(files)
 }

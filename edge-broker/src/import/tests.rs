@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod access;
+
 use std::fs;
 use std::path::Path;
 
@@ -21,7 +23,7 @@ fn import(text: &str, files: &[(&str, &str)]) -> String {
     files.iter().for_each(|(name, text)| write(name, text));
     write("mosquitto.conf", text);
     let made = mosquitto(&folder.path().join("mosquitto.conf")).unwrap();
-    made.replace(&place, "HERE")
+    made.text.replace(&place, "HERE")
 }
 
 fn accepted(made: &str) -> Config {
@@ -173,7 +175,7 @@ fn whatever_stands_in_a_configuration_becomes_a_file_that_can_be_read() {
             format!("{option} {}\n", values[random.usize(..values.len())])
         });
         let lines = source::parse("x", &lines.collect::<String>());
-        let made = mosquitto::translate(lines.clone()).text("");
+        let made = mosquitto::translate(&lines).text("");
         if let Err(refused) = Config::from_text(&made, &Source::BuiltIn, &ServeArgs::default()) {
             let is_value = |problem: &crate::config::Problem| problem.message.contains("cannot be");
             let known = refused.problems.iter().all(|problem| {

@@ -1,5 +1,61 @@
 //! Options of Mosquitto that become no setting here, and what to do about each.
 
+use super::source::Line;
+use crate::config::nearest::nearest;
+
+/// Options that become settings, or that close a listener where they cannot.
+pub const TAKEN: &[&str] = &[
+    "accept_protocol_versions",
+    "acl_file",
+    "allow_anonymous",
+    "bind_address",
+    "bind_interface",
+    "cafile",
+    "certfile",
+    "clientid_prefixes",
+    "enable_proxy_protocol",
+    "keyfile",
+    "listener",
+    "listener_allow_anonymous",
+    "max_connections",
+    "mount_point",
+    "password_file",
+    "per_listener_settings",
+    "plugin_opt_acl_file",
+    "plugin_opt_password_file",
+    "port",
+    "protocol",
+    "proxy_protocol_v2_require_tls",
+    "psk_hint",
+    "require_certificate",
+    "socket_domain",
+    "use_identity_as_username",
+    "use_username_as_clientid",
+    "websockets_origin",
+];
+
+/// Parts of a name that suggest an option about access.
+const OF_ACCESS: &str = "\
+access acl allow anon auth bind cert client crl deny key listen login origin pass pattern permi \
+plugin port proxy psk requir secur ssl tls topic user verif";
+
+/// Whether an option with a word about access in its name is one that is understood here.
+pub fn is_known(option: &str) -> bool {
+    is_among(TAKEN, option)
+        || option == "persistent_client_expiration"
+        || MISSING.iter().any(|missing| names(missing.key, option))
+        || NEEDLESS.iter().any(|(name, _)| names(name, option))
+}
+
+/// Whether an unknown option may be about access: by a word in its name, as a slip of the pen, or
+/// because it is no name at all, as in a file of another encoding.
+pub fn may_be_about_access(option: &str) -> bool {
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.');
+    !option.bytes().all(is_plain)
+        || OF_ACCESS.split(' ').any(|word| option.contains(word))
+        || nearest(option, TAKEN.iter().copied().chain(["include_dir"])).is_some()
+}
+
 /// Options that a bridge to another broker has; its line `connection` is spoken of instead.
 pub const OF_BRIDGES: [&str; 18] = [
     "address*",
@@ -24,9 +80,53 @@ pub const OF_BRIDGES: [&str; 18] = [
 
 /// Defaults that differ.
 pub const DIFFERENCES: &[&str] = &[
-    "Packets have up to 1 MB here, 256 MB there: mqtt.packet_bytes_max.",
+    "Packets have up to 1 MB here, 256 MB in 2.0 and 2 MB in 2.1: mqtt.packet_bytes_max.",
+    "Clients need MQTT 3.1.1 or 5. MQTT 3.1 and the subprotocol mqttv3.1 are refused.",
+    "A TLS client that asks for small records (max_fragment_length) still gets large ones.",
+    "A topic of one level that begins with _, such as _status, is the gateway's own.",
+    "A pattern grants nothing by a user name or client id that contains a /.",
+    "Everybody on this machine can read the gateway's figures and alarms: admin.http.",
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",
 ];
+
+/// Said of a configuration that lets anybody on this machine use every topic.
+pub const KAFKA_OPEN: &str = "\
+Programs on this machine can also read, write and delete topics as Kafka clients, at
+localhost:9092. To turn that off, set address = \"\" in [[kafka.listener]].";
+
+/// Said of every other configuration.
+pub const KAFKA_OFF: &str = "\
+The door for Kafka clients is off, because it would grant more than Mosquitto did. To open it to
+users, set address = \"localhost:9092\" in [[kafka.listener]].";
+
+/// Said if no listener could be opened.
+pub const ALL_CLOSED: &str = "\
+Every listener is closed, so localhost:1883 stands in for them and lets nobody in. Remove it when
+you open one of them.";
+
+/// The first sentence about a line that closes a listener.
+pub const CLOSES: &str = "Every listener that this line applies to is closed.";
+
+/// Remedy for an option of a listener that stands where there is none.
+pub const ORPHAN: &str = "\
+This line belongs to no `listener`, since none stands above it in its own file, and it is left out.
+Move it below its listener and import again.";
+
+/// Remedy for a listener without an `acl_file` beside one that has it.
+pub const GETS_RIGHTS: &str = "\
+This listener allowed every topic, but mqtt.acl_file applies to all listeners. Give its clients
+their rights in that file. So that no message is acknowledged and then dropped, clients are told
+what they may not do; mqtt.not_permitted = \"ignore\" keeps quiet about it as Mosquitto does.";
+
+/// Remedy for a listener without a `password_file` beside one that has it.
+pub const GETS_PASSWORDS: &str = "\
+This listener took any user name, but mqtt.password_file applies to all listeners. Its clients have
+to give no name, or a user and a password from that file.";
+
+/// Remedy for a listener with an `acl_file` and no `password_file`.
+pub const UNPROVED_NAMES: &str = "\
+Without passwords, Mosquitto gave a client the rights of any user name that it claimed. Here it has
+those of a client without a name. Add its user to a password file.";
 
 /// How everything that is stored comes along; the command follows.
 pub const STORED: &str = "\
@@ -48,13 +148,27 @@ pub struct Missing {
     pub remedy: &'static str,
 }
 
+impl Missing {
+    /// Whether a line with this option says what holds here, too.
+    pub fn is_same(&self, line: &Line) -> bool {
+        let is_flag = line
+            .flag()
+            .is_some_and(|flag| flag.to_string() == self.same);
+        is_flag || !self.same.is_empty() && line.word() == self.same
+    }
+}
+
 const fn missing(key: &'static str, same: &'static str, remedy: &'static str) -> Missing {
     Missing { key, same, remedy }
 }
 
-const PLUGINS: &str = "\
+/// Remedy for a plugin.
+pub const PLUGINS: &str = "\
 No plugins run here. Bring its users over with `edge-broker user add`, and rights that many share
 with `edge-broker group set`.";
+
+const NO_PLUGINS: &str = "No plugins run here.";
+const KEY_IN_FILE: &str = "The private key has to be in a PEM file here: key_file.";
 
 /// Options without a counterpart.
 pub const MISSING: &[Missing] = &[
@@ -63,55 +177,54 @@ pub const MISSING: &[Missing] = &[
         "true",
         "A client without an id is given one.",
     ),
-    missing("auth_opt_*", "", PLUGINS),
-    missing("auth_plugin", "", PLUGINS),
-    missing(
-        "bind_interface",
-        "",
-        "Give the listener an address of that interface: address = \"192.168.7.2:1883\".",
-    ),
+    missing("auth_plugin", "", NO_PLUGINS),
     missing(
         "capath",
         "",
         "Put the certificates into one file (cat *.pem > ca.pem), and name it: client_ca_file.",
     ),
     missing(
-        "clientid_prefixes",
-        "",
-        "Client ids are no secret. Give the clients users: `edge-broker user add`.",
-    ),
-    missing(
         "crlfile",
         "",
-        "Lock the names in certificates that were revoked: `edge-broker user add NAME --no-password`
-and `edge-broker user set NAME --lock`.",
+        "Lists of revoked certificates are not read here.",
     ),
-    missing("global_plugin", "", PLUGINS),
+    missing(
+        "disable_client_cert_date_checks",
+        "false",
+        "Client certificates that have expired are refused.",
+    ),
+    missing(
+        "enable_control_api",
+        "false",
+        "There are no $CONTROL topics. Use the commands of edge-broker.",
+    ),
+    missing(
+        "global_max_*",
+        "-1",
+        "The limits are mqtt.connections_max and mqtt.sessions_max.",
+    ),
+    missing("global_plugin", "", NO_PLUGINS),
+    missing(
+        "include_dir",
+        "",
+        "Mosquitto includes folders only from its main file, so this one was not read.",
+    ),
     missing(
         "http_dir",
         "",
         "Let a web server offer these files; only MQTT is spoken here.",
     ),
+    missing("max_qos", "2", "The QoS of a listener cannot be limited."),
+    missing("max_topic_alias", "10", "Clients may use 10 topic aliases."),
     missing(
-        "max_qos",
+        "maximum_qos",
         "2",
         "The QoS of a listener cannot be limited.",
     ),
+    missing("plugin", "", NO_PLUGINS),
+    missing("plugin_use", "", NO_PLUGINS),
     missing(
-        "max_topic_alias",
-        "10",
-        "Clients may use 10 topic aliases.",
-    ),
-    missing(
-        "mount_point",
-        "",
-        "Topics have no prefix here. Give its clients rights to topics of their own instead, as in
-`edge-broker group set`, and let them use the whole topic.",
-    ),
-    missing("plugin", "", PLUGINS),
-    missing("plugin_*", "", PLUGINS),
-    missing(
-        "psk_*",
+        "psk_file",
         "",
         "There are no pre-shared keys. Use passwords over TLS, or certificates.",
     ),
@@ -125,6 +238,9 @@ and `edge-broker user set NAME --lock`.",
         "true",
         "Retained messages cannot be turned off.",
     ),
+    missing("tls_engine", "", KEY_IN_FILE),
+    missing("tls_engine_kpass_sha1", "", KEY_IN_FILE),
+    missing("tls_keyform", "pem", KEY_IN_FILE),
     missing(
         "upgrade_outgoing_qos",
         "false",
@@ -134,11 +250,6 @@ and `edge-broker user set NAME --lock`.",
         "use_subject_as_username",
         "false",
         "The user is the common name of the certificate, not its whole subject.",
-    ),
-    missing(
-        "use_username_as_clientid",
-        "false",
-        "Each client has to give an id of its own.",
     ),
 ];
 
@@ -171,21 +282,36 @@ pub const NEEDLESS: &[(&str, &str)] = &[
     ("ciphers*", SAFE),
     ("connection_messages", LOGGED),
     ("dhparamfile", SAFE),
+    (
+        "listener_auto_id_prefix",
+        "Ids that the gateway gives begin with edge-.",
+    ),
     ("log_dest", LOGGED),
     ("log_facility", LOGGED),
     ("log_timestamp*", LOGGED),
     ("max_inflight_bytes", FLOWS),
     ("max_inflight_messages", FLOWS),
+    (
+        "max_topic_alias_broker",
+        "Clients say how many aliases they take.",
+    ),
     ("persistence*", ON_DISK),
     ("pid_file", "systemd knows the process."),
     (
         "set_tcp_nodelay",
         "Messages are never held back to fill a packet.",
     ),
-    ("tls_*", SAFE),
+    ("retained_persistence", ON_DISK),
+    ("tls_version", SAFE),
     ("user", "The package brings a user of its own."),
-    ("websockets_*", "There is nothing to set."),
+    ("websockets_headers_size", "There is nothing to set."),
+    ("websockets_log_level", LOGGED),
 ];
+
+/// Whether a list has a name that means this option.
+pub fn is_among(list: &[&str], option: &str) -> bool {
+    list.iter().any(|name| names(name, option))
+}
 
 /// Whether a name in these lists means this option.
 pub fn names(name: &str, option: &str) -> bool {

@@ -1,0 +1,241 @@
+//! The clients that a listener of Mosquitto lets in, and whether this gateway can keep to that.
+//!
+//! The import never grants more than the file did. A line that restricts access in a way that has
+//! no counterpart here, or that cannot be understood, is an obstacle: its listener stays closed
+//! until a person has decided. Pure.
+
+use door::Anonymous;
+
+use super::listeners::Listener;
+use super::plugins;
+use super::scopes::Scopes;
+use super::source::Line;
+use super::words::{self, PLUGINS};
+
+/// A line that keeps a listener closed, and what to do about it.
+pub type Obstacle<'l> = (&'l Line, &'static str);
+
+/// The rules of one listener.
+pub struct Access<'l> {
+    /// Whether clients without a user name may connect.
+    pub anonymous: Anonymous,
+    /// The line that says so.
+    pub anonymous_line: Option<&'l Line>,
+    /// The line that names the file with passwords, if clients are asked for them.
+    pub passwords: Option<&'l Line>,
+    /// The line that names the file with rights.
+    pub rights: Option<&'l Line>,
+    /// Whether every client needs a certificate.
+    pub needs_certificate: bool,
+    /// The listener is open if there is none.
+    pub obstacles: Vec<Obstacle<'l>>,
+}
+
+impl<'l> Access<'l> {
+    /// The rules that follow from the lines of a listener and those of the whole broker.
+    pub fn of(listener: &'l Listener, scopes: &'l Scopes) -> Access<'l> {
+        let lines = || scopes.general.lines.iter().chain(&listener.lines);
+        let anonymous_line = lines().rfind(|line| ANONYMOUS.contains(&line.key.as_str()));
+        let mut access = Access {
+            anonymous: match anonymous_line {
+                Some(line) if line.flag() != Some(true) => Anonymous::No,
+                _ if scopes.is_local => Anonymous::Loopback,
+                Some(_) => Anonymous::Yes,
+                None => Anonymous::No,
+            },
+            anonymous_line,
+            passwords: None,
+            rights: None,
+            needs_certificate: listener.flag("require_certificate").is_some(),
+            obstacles: lines().filter_map(obstacle).collect(),
+        };
+        access.passwords = access.file(lines(), "password_file", plugins::PASSWORD_FILE);
+        access.rights = access.file(lines(), "acl_file", plugins::ACL_FILE);
+        access.check_certificates(listener);
+        access.check_scope(listener, &scopes.general);
+        access
+    }
+
+    /// Whether the listener can be opened here.
+    pub fn is_open(&self) -> bool {
+        self.obstacles.is_empty()
+    }
+
+    /// Closes the listener if the gateway's two files, which serve all listeners, could let in
+    /// somebody or allow something that its own did not.
+    pub fn share(&mut self, passwords: Option<&'l Line>, rights: Option<&'l Line>) {
+        for (own, shared) in [(self.passwords, passwords), (self.rights, rights)] {
+            let differs = |own: &&Line| shared.is_some_and(|shared| shared.value != own.value);
+            self.close(own.filter(differs), ONE_FILE);
+        }
+        let takes_nobody =
+            self.anonymous == Anonymous::No && !self.needs_certificate && self.passwords.is_none();
+        self.close(passwords.filter(|_| takes_nobody), TOOK_NOBODY);
+    }
+
+    fn close(&mut self, line: Option<&'l Line>, remedy: &'static str) {
+        self.obstacles.extend(line.map(|line| (line, remedy)));
+    }
+
+    /// The one file of a kind. An option replaces those before it, while plugins add up.
+    fn file(
+        &mut self,
+        lines: impl Iterator<Item = &'l Line> + Clone,
+        option: &str,
+        of_plugin: &str,
+    ) -> Option<&'l Line> {
+        let last = lines.clone().filter(|line| line.key == option).last();
+        let of_plugins = lines.filter(|line| line.key == of_plugin);
+        let mut files = last.into_iter().chain(of_plugins);
+        let first = files.next()?;
+        self.close(files.find(|other| other.value != first.value), ONE_FILE);
+        Some(first).filter(|line| !line.value.is_empty())
+    }
+
+    fn check_certificates(&mut self, listener: &'l Listener) {
+        let by_name = listener.flag("use_identity_as_username");
+        let by_subject = listener.flag("use_subject_as_username");
+        let required = listener.flag("require_certificate");
+        if listener.line("certfile").is_none() {
+            let of_tls = ["cafile", "capath", "keyfile"].map(|key| listener.line(key));
+            self.close(of_tls.into_iter().flatten().next().or(required), NO_TLS);
+        } else if required.is_none() {
+            self.close(by_name.or(by_subject), NOBODY_ASKED);
+        }
+        if required.is_none() {
+            return;
+        }
+        self.close(listener.line("crlfile"), REVOKED);
+        if listener.line("cafile").is_none() {
+            self.close(listener.line("capath").or(required), NO_AUTHORITY);
+        }
+        let allows_all = self.rights.is_none();
+        match (by_name, by_subject) {
+            (Some(_), _) => {}
+            (None, Some(_)) => self.close(by_subject.filter(|_| !allows_all), SUBJECT),
+            (None, None) if allows_all && self.anonymous != Anonymous::No => {}
+            (None, None) => return self.close(required, ALSO_PASSWORD),
+        }
+        self.passwords = None;
+    }
+
+    fn check_scope(&mut self, listener: &'l Listener, general: &'l Listener) {
+        self.close(listener.ambiguous.as_ref(), AMBIGUOUS);
+        self.close(listener.ipv6_only(), IPV6_ONLY);
+        let settings = general.lines.iter();
+        let settings = settings.filter(|line| line.key == "per_listener_settings");
+        let mut settings = settings.skip_while(|line| line.flag() != Some(true));
+        let undone = settings.find(|line| line.flag() == Some(false));
+        self.close(undone, AMBIGUOUS);
+    }
+}
+
+const ANONYMOUS: [&str; 2] = ["allow_anonymous", "listener_allow_anonymous"];
+
+/// Options about access whose value is true or false.
+const FLAGS: [&str; 8] = [
+    "allow_anonymous",
+    "listener_allow_anonymous",
+    "per_listener_settings",
+    "proxy_protocol_v2_require_tls",
+    "require_certificate",
+    "use_identity_as_username",
+    "use_subject_as_username",
+    "use_username_as_clientid",
+];
+
+/// Options about access whose value is a file or an address.
+const TEXTS: [&str; 8] = [
+    "acl_file",
+    "bind_address",
+    "cafile",
+    "certfile",
+    "keyfile",
+    "password_file",
+    plugins::ACL_FILE,
+    plugins::PASSWORD_FILE,
+];
+
+/// The obstacle that a line is by itself, whatever the others say.
+fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
+    let (key, word) = (line.key.as_str(), line.word());
+    let remedy = match key {
+        _ if FLAGS.contains(&key) && line.flag().is_none() => NO_FLAG,
+        _ if TEXTS.contains(&key) && line.value.is_empty() => NO_VALUE,
+        _ if plugins::is_foreign(line) => PLUGINS,
+        "listener" | "port" if !line.names_a_place() => NO_PORT,
+        "protocol" if !["mqtt", "websockets"].contains(&word) => NO_MQTT,
+        "socket_domain" if !["ipv4", "ipv6"].contains(&word) => NO_DOMAIN,
+        "tls_version" if !["tlsv1", "tlsv1.1", "tlsv1.2"].contains(&word) => TLS_VERSION,
+        "accept_protocol_versions" if !takes_both_versions(line) => MQTT_VERSIONS,
+        "use_username_as_clientid" if line.flag() == Some(true) => OWN_ID,
+        "proxy_protocol_v2_require_tls" if line.flag() == Some(true) => PROXY,
+        "enable_proxy_protocol" => PROXY,
+        "bind_interface" => INTERFACE,
+        "clientid_prefixes" => PREFIXES,
+        "mount_point" => MOUNT_POINT,
+        "psk_hint" => PSK,
+        "websockets_origin" => ORIGIN,
+        _ if !words::is_known(key) && words::may_be_about_access(key) => UNKNOWN,
+        _ => return None,
+    };
+    Some((line, remedy))
+}
+
+fn takes_both_versions(line: &Line) -> bool {
+    let versions = || line.value.split([',', ' ', '\t']);
+    let versions = || versions().take_while(|word| !word.starts_with('#'));
+    versions().any(|word| word == "4") && versions().any(|word| word == "5")
+}
+
+const NO_FLAG: &str = "Mosquitto takes true or false here. Correct the line and import again.";
+const NO_VALUE: &str = "This option needs a value. Correct the line and import again.";
+const NO_PORT: &str = "\
+This needs a port up to 65535, or 0 and the path of a socket. Correct the line and import again.";
+const NO_DOMAIN: &str = "Mosquitto takes ipv4 or ipv6 here. Correct the line and import again.";
+const NO_MQTT: &str = "\
+Only mqtt and websockets are spoken on a listener. For figures over HTTP there is admin.http.";
+const UNKNOWN: &str = "\
+This option is not known here, and it may restrict access. Correct or remove it, and import again.";
+const AMBIGUOUS: &str = "\
+Mosquitto 2.0 and 2.1 apply this line differently. Write each port as a `listener` with its options
+below it, set per_listener_settings at most once, and import again.";
+const IPV6_ONLY: &str = "\
+A listener on every IPv6 address also takes IPv4 clients here. Name one address, or use \":PORT\".";
+const TLS_VERSION: &str = "Clients may use TLS 1.2 as well as 1.3 here.";
+const MQTT_VERSIONS: &str = "Every listener takes both MQTT 3.1.1 and MQTT 5 here.";
+const OWN_ID: &str = "\
+Each client chooses its own id here, so a rule with %c no longer follows the user. Write %u.";
+const PROXY: &str =
+    "The PROXY protocol is not spoken here. Let the proxy pass connections on as is.";
+const INTERFACE: &str = "\
+Give the listener an address of that interface: address = \"192.168.7.2:1883\".";
+const PREFIXES: &str = "\
+A client may have any id here, and ids are no secret. Give the clients users: `edge-broker user add`.";
+const MOUNT_POINT: &str = "\
+Topics have no prefix here. Give its clients rights to topics of their own instead, as in
+`edge-broker group set`, and let them use the whole topic.";
+const PSK: &str = "There are no pre-shared keys. Use passwords over TLS, or certificates.";
+const ORIGIN: &str = "\
+The origin of a web page is not checked here. Give the clients users: `edge-broker user add`.";
+const NO_TLS: &str = "This needs TLS, and the listener has no certfile. Add one and import again.";
+const NOBODY_ASKED: &str = "\
+Without `require_certificate true` Mosquitto lets no client in here. Add it and import again.";
+const NO_AUTHORITY: &str = "\
+Put the certificates of the authorities into one file (cat *.pem > ca.pem), and name it as
+client_ca_file. Without that no client would be asked for a certificate.";
+const REVOKED: &str = "\
+Revoked certificates would be accepted. Lock the names in them first:
+`edge-broker user add NAME --no-password` and `edge-broker user set NAME --lock`.";
+const SUBJECT: &str = "\
+The user is the common name of the certificate here, not its whole subject. Name the users in the
+file with rights by their common names.";
+const ALSO_PASSWORD: &str = "\
+Mosquitto also asks these clients for a user name and a password. Here the common name in the
+certificate would be the user, and no password would be asked for.";
+const ONE_FILE: &str = "\
+There is one such file here, for all listeners. Write the lines of this one into the other, or add
+its users with `edge-broker user add`.";
+const TOOK_NOBODY: &str = "\
+The users of this file could log in at every listener here, also at one where Mosquitto let nobody
+in because it had neither passwords nor anonymous clients.";

@@ -1,0 +1,73 @@
+//! Mosquitto's plugins. Two of them read the usual files with users and rights; what any other
+//! one allows cannot be known here.
+
+use std::path::Path;
+
+use super::source::Line;
+
+/// The option that names the file of the plugin for passwords.
+pub const PASSWORD_FILE: &str = "plugin_opt_password_file";
+/// The option that names the file of the plugin for rights.
+pub const ACL_FILE: &str = "plugin_opt_acl_file";
+
+/// Options that put a plugin to work.
+pub const USES: [&str; 4] = ["plugin", "auth_plugin", "global_plugin", "plugin_use"];
+
+/// Plugins of Mosquitto's own that have no say about access.
+const HARMLESS: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkplug_aware"];
+
+/// Whether a line only describes a plugin. Such lines are never printed: they may hold passwords.
+pub fn is_description(line: &Line) -> bool {
+    line.key == "plugin_load" || option_name(line).is_some()
+}
+
+/// Whether a line uses a plugin that may decide about access in a way of its own.
+pub fn is_foreign(line: &Line) -> bool {
+    USES.contains(&line.key.as_str()) && !HARMLESS.contains(&library(line))
+}
+
+/// The meaning of the line at `at`, which uses a plugin: the option with its file if it is one of
+/// the two known plugins, and else the line itself.
+pub fn resolve(lines: &[Line], at: usize) -> Line {
+    let used = &lines[at];
+    let is_named = |line: &Line| line.key == "plugin_load" && line.word() == used.word();
+    let loaded = match used.key.as_str() {
+        "plugin_use" => lines[..at].iter().position(is_named),
+        _ => Some(at),
+    };
+    let file = loaded.and_then(|at| file_of(&lines[at], &lines[at + 1..]));
+    file.unwrap_or_else(|| used.clone())
+}
+
+fn file_of(loaded: &Line, following: &[Line]) -> Option<Line> {
+    let (key, wanted) = match library(loaded) {
+        "mosquitto_password_file" => (PASSWORD_FILE, "password_file"),
+        "mosquitto_acl_file" => (ACL_FILE, "acl_file"),
+        _ => return None,
+    };
+    let loads = |line: &Line| line.key.ends_with("plugin") || line.key == "plugin_load";
+    let same_file = following.iter().filter(|line| line.file == loaded.file);
+    let options = same_file.take_while(|line| !loads(line));
+    let mut named = options.filter(|line| option_name(line) == Some(wanted));
+    let only = named.next().filter(|_| named.next().is_none())?;
+    Some(Line {
+        key: key.to_owned(),
+        ..only.clone()
+    })
+}
+
+/// The name of the library that a line loads, without its folder and `.so`.
+fn library(line: &Line) -> &str {
+    let path = match line.key.as_str() {
+        "plugin_use" => "",
+        "plugin_load" => line.value[line.word().len()..].trim_start(),
+        _ => &line.value,
+    };
+    let name = Path::new(path).file_name().and_then(|name| name.to_str());
+    name.and_then(|name| name.strip_suffix(".so")).unwrap_or("")
+}
+
+fn option_name(line: &Line) -> Option<&str> {
+    let name = line.key.strip_prefix("plugin_opt_");
+    name.or_else(|| line.key.strip_prefix("auth_opt_"))
+}

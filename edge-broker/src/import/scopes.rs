@@ -1,0 +1,126 @@
+//! The listener that each line of a Mosquitto configuration belongs to. Pure.
+//!
+//! An option of a listener belongs to the `listener` above it in the same file. Without one it
+//! belongs to the default listener, which `port` and `bind_address` describe. If the configuration
+//! has none of these three, the default listener serves this machine alone.
+
+use super::listeners::Listener;
+use super::plugins;
+use super::source::Line;
+use super::words::{OF_BRIDGES, is_among};
+
+/// Options of one listener.
+const OF_LISTENERS: &[&str] = &[
+    "accept_protocol_versions",
+    "bind_interface",
+    "cafile",
+    "capath",
+    "certfile",
+    "ciphers*",
+    "crlfile",
+    "dhparamfile",
+    "disable_client_cert_date_checks",
+    "enable_proxy_protocol",
+    "http_dir",
+    "keyfile",
+    "listener",
+    "listener_allow_anonymous",
+    "listener_auto_id_prefix",
+    "max_connections",
+    "max_qos",
+    "max_topic_alias*",
+    "maximum_qos",
+    "mount_point",
+    "plugin_use",
+    "protocol",
+    "proxy_protocol_v2_require_tls",
+    "psk_hint",
+    "require_certificate",
+    "socket_domain",
+    "tls_engine",
+    "tls_engine_kpass_sha1",
+    "tls_keyform",
+    "tls_version",
+    "use_identity_as_username",
+    "use_subject_as_username",
+    "use_username_as_clientid",
+    "websockets_origin",
+];
+
+/// Options that belong to a listener where `per_listener_settings` is true.
+const OF_SECURITY: &[&str] = &[
+    "acl_file",
+    "allow_anonymous",
+    "auth_plugin",
+    "password_file",
+    "plugin",
+];
+
+/// The lines of a configuration, by what they belong to.
+#[derive(Default)]
+pub struct Scopes {
+    /// Options of the whole broker.
+    pub general: Listener,
+    /// The listeners that Mosquitto opens.
+    pub listeners: Vec<Listener>,
+    /// Options of the default listener, where that is not opened.
+    pub orphans: Vec<Line>,
+    /// Whether only this machine can connect.
+    pub is_local: bool,
+}
+
+impl Scopes {
+    /// Sorts the lines. Those that describe a bridge or a plugin are left out.
+    pub fn of(lines: &[Line]) -> Scopes {
+        let is_on = |line: &Line| line.key == "per_listener_settings" && line.flag() == Some(true);
+        let per_listener = lines.iter().any(is_on);
+        let mut scopes = Scopes::default();
+        scopes.listeners.push(Listener::default());
+        let mut has_bridge = false;
+        for (at, line) in lines.iter().enumerate() {
+            has_bridge |= line.key == "connection";
+            if plugins::is_description(line) || has_bridge && is_among(&OF_BRIDGES, &line.key) {
+                continue;
+            }
+            let is_of_listener = is_among(OF_LISTENERS, &line.key)
+                || per_listener && is_among(OF_SECURITY, &line.key);
+            let meant = match plugins::USES.contains(&line.key.as_str()) {
+                true => plugins::resolve(lines, at),
+                false => line.clone(),
+            };
+            scopes.add(meant, is_of_listener);
+        }
+        scopes.is_local = scopes.listeners.len() == 1 && scopes.listeners[0].opened().is_none();
+        if !scopes.is_local && scopes.listeners[0].opened().is_none() {
+            scopes.orphans = scopes.listeners.remove(0).lines;
+        }
+        scopes
+    }
+
+    fn add(&mut self, line: Line, is_of_listener: bool) {
+        if line.key == "listener" {
+            return self.listeners.push(Listener::of(line));
+        }
+        if matches!(line.key.as_str(), "port" | "bind_address") {
+            return self.listeners[0].lines.push(line);
+        }
+        if !is_of_listener {
+            return self.general.lines.push(line);
+        }
+        let is_above = |listener: &Listener| {
+            let opened = listener.line("listener");
+            opened.is_some_and(|opened| opened.file == line.file)
+        };
+        let at = self.listeners.iter().rposition(is_above).unwrap_or(0);
+        // After a `port` below a `listener`, 2.1 goes on with the default listener; 2.0 does not.
+        let number = self.listeners[at].line("listener").map(|line| line.number);
+        let is_between = |other: &Line| {
+            other.file == line.file && number.is_some_and(|number| number < other.number)
+        };
+        if self.listeners[0].lines.iter().any(is_between) {
+            self.listeners[0].ambiguous = Some(line.clone());
+            self.listeners[at].ambiguous = Some(line.clone());
+        }
+        self.listeners[at].lines.push(line);
+    }
+}
