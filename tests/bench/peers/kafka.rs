@@ -16,6 +16,13 @@ use crate::raw_kafka::Client;
 const VERSION: &str = "4.3.1";
 const START_MAX: Duration = Duration::from_secs(60);
 
+/// Records in one round of the warm-up. Kafka's rate still rises in its third round of this size.
+const WARM_UP_RECORDS: u64 = 1_500_000;
+const WARM_UP_ROUNDS_MIN: u32 = 4;
+const WARM_UP_ROUNDS_MAX: u32 = 8;
+/// A round that beats the best one before it by this factor shows that Kafka is not warm yet.
+const STILL_RISING: f64 = 1.05;
+
 /// A running Kafka.
 #[derive(Debug)]
 pub struct Kafka {
@@ -111,6 +118,24 @@ fn answers(address: SocketAddr) -> bool {
 }
 
 impl Kafka {
+    /// Loads Kafka in rounds until its rate stops rising, so that the JVM has compiled the hot code
+    /// before anything is measured.
+    pub fn warm_up(&self) -> io::Result<()> {
+        self.create("warm-up", 16)?;
+        let mut best = 0.0;
+        for round in 1..=WARM_UP_ROUNDS_MAX {
+            let rate = self.producer_perf(self.address, "warm-up", WARM_UP_RECORDS, 200)?;
+            eprintln!("   warming Kafka up, round {round}: {rate:.0} records/s");
+            if round >= WARM_UP_ROUNDS_MIN && rate < best * STILL_RISING {
+                break;
+            }
+            best = rate.max(best);
+        }
+        self.topics(&["--delete", "--topic", "warm-up"])?;
+        rustix::fs::sync();
+        Ok(())
+    }
+
     /// Runs `kafka-topics`.
     pub fn topics(&self, args: &[&str]) -> io::Result<String> {
         let address = self.address.to_string();

@@ -16,8 +16,6 @@ use crate::table::Table;
 
 const RECORD_BYTES: usize = 200;
 const RECORDS: u64 = 1_000_000;
-/// Before anything is measured, so that the broker's code is compiled for everybody.
-const RECORDS_WARM: u64 = 200_000;
 /// One-record batches take a sync for every few records.
 const SMALL_SHORT: u64 = 50_000;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
@@ -27,7 +25,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(600);
 pub fn local(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("drain");
     let kafka = kafka::start(options)?;
-    warm(&kafka)?;
+    kafka.warm_up()?;
     let records = RECORDS;
     for partitions in [1, 16] {
         let name = format!("drain-{partitions}");
@@ -53,7 +51,7 @@ pub fn local(options: &Options) -> io::Result<Table> {
 pub fn far(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("drain-far");
     let kafka = kafka::start(options)?;
-    warm(&kafka)?;
+    kafka.warm_up()?;
     let _relay = Relay::start(kafka.relay_port, kafka.behind_relay, ROUND_TRIP)?;
     let bootstrap = SocketAddr::from(([127, 0, 0, 1], kafka.relay_port));
     let records = if options.full { RECORDS } else { SMALL_SHORT };
@@ -69,13 +67,6 @@ pub fn far(options: &Options) -> io::Result<Table> {
     table.row("edge-broker, round trip 100 ms", ours, "rec/s", more);
     compare(&mut table, &kafka, bootstrap, partitions, records, ours)?;
     Ok(table)
-}
-
-fn warm(kafka: &Kafka) -> io::Result<()> {
-    kafka.create("warm", 4)?;
-    kafka
-        .producer_perf(kafka.address, "warm", RECORDS_WARM, RECORD_BYTES)
-        .map(drop)
 }
 
 fn config(partitions: u32, central: &str) -> String {

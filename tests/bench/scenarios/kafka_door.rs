@@ -2,6 +2,7 @@
 //!
 //! Kafka is measured twice in one process: with its defaults, by which it acknowledges from
 //! memory, and with topics that have `flush.messages=1`. The gateway always syncs first.
+//! Kafka is warmed up before it is measured, because a JVM starts out slow.
 
 use std::io;
 use std::net::SocketAddr;
@@ -84,6 +85,7 @@ fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Tab
     };
     let (gateway, folder) = fresh(options, "kafka-door", &setup)?;
     let run = Run::new("edge-broker", address, options, syncs)?;
+    run.at_rest(&mut table, &gateway.server, gateway.ready_after);
     let ours = run.all(&mut table, &gateway.server, gateway.ready_after)?;
     drop((gateway, folder));
     if options.alone {
@@ -91,6 +93,9 @@ fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Tab
     }
     let peer = kafka::start_with(options, syncs)?;
     let run = Run::new("Kafka", peer.address, options, syncs)?;
+    run.at_rest(&mut table, &peer.server, peer.ready_after);
+    peer.warm_up()?;
+    run.rehearse()?;
     let theirs = run.all(&mut table, &peer.server, peer.ready_after)?;
     let run = Run {
         name: "Kafka, flushed",
@@ -159,10 +164,26 @@ impl Run {
         })
     }
 
-    fn all(&self, table: &mut Table, server: &Server, start: Duration) -> io::Result<Figures> {
-        let start_s = start.as_secs_f64();
-        self.row(table, "start", start_s, "s");
+    fn at_rest(&self, table: &mut Table, server: &Server, start: Duration) {
+        self.row(table, "start", start.as_secs_f64(), "s");
         self.row(table, "memory at rest", megabytes(server.resident()), "MB");
+    }
+
+    /// Runs every load once without keeping its figure, which warms up the paths for small batches
+    /// and for consumers as well.
+    fn rehearse(&self) -> io::Result<()> {
+        eprintln!("   rehearsing every load; these figures are discarded");
+        let mut discarded = Table::new("rehearsal");
+        self.produce(&mut discarded)?;
+        if !self.is_slow {
+            self.consume(&mut discarded)?;
+        }
+        self.latency(&mut discarded, "end to end")?;
+        eprintln!("   measuring");
+        Ok(())
+    }
+
+    fn all(&self, table: &mut Table, server: &Server, start: Duration) -> io::Result<Figures> {
         let produced = self.produce(table)?;
         let consumed = (!self.is_slow).then(|| self.consume(table)).transpose()?;
         self.latency(table, "end to end")?;
@@ -173,7 +194,7 @@ impl Run {
             produced,
             consumed,
             memory_mb,
-            start_s,
+            start_s: start.as_secs_f64(),
         })
     }
 
