@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod pages;
+
 use clap::CommandFactory;
 
 use super::*;
@@ -9,12 +11,18 @@ use super::*;
 /// Commands in indented lines, without their comments.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
     let indented = text.lines().filter(|line| line.starts_with("  "));
-    let commands = indented.filter(|line| line.trim_start().starts_with("edge-broker "));
-    commands.map(|line| {
-        // A filter may have a # of its own.
-        let end = [" #", " >"].into_iter().filter_map(|end| line.find(end));
-        line[..end.min().unwrap_or(line.len())].trim()
-    })
+    indented.filter_map(command_of)
+}
+
+/// The call of this program in a line of shell, without `sudo`, a comment or a redirection.
+fn command_of(line: &str) -> Option<&str> {
+    let line = line.trim_start().trim_start_matches("sudo ");
+    // A filter may have a # of its own.
+    let end = [" #", " >", " | "]
+        .into_iter()
+        .filter_map(|end| line.find(end));
+    let command = line[..end.min().unwrap_or(line.len())].trim();
+    command.starts_with("edge-broker ").then_some(command)
 }
 
 /// The words of a command as a shell takes them apart; quotes are the only thing it knows.
