@@ -1,21 +1,66 @@
-//! A data folder that an earlier version wrote is opened and served, all of it.
+//! Data folders that earlier versions wrote are opened and served, all of them.
 //!
-//! `tests/fixtures/data-0.1.tar.xz` was killed with -9 while it ran. It has an open slice, sealed
-//! ones, one that retention rewrote (topic `big`), three checkpoint files, a deleted topic, a
-//! compacted topic and retained messages. A version that changes the format adds a fixture.
+//! Each release leaves fixtures in `tests/fixtures/`, which are never written again. This records
+//! them with the program of the checkout, or with the one that `EDGE_BROKER_PROGRAM` names:
+//!
+//! ```text
+//! EDGE_RECORD=0.3 cargo test --workspace --test fast old_data::this_version
+//! ```
+//!
+//! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
+//! as its clients would.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+#[path = "old_data/accounts.rs"]
+mod accounts;
+#[path = "old_data/archive.rs"]
+pub mod archive;
+#[path = "old_data/devices.rs"]
+mod devices;
+#[path = "old_data/gateway.rs"]
+pub mod gateway;
+#[path = "old_data/kafka.rs"]
+mod kafka;
+#[path = "old_data/mqtt.rs"]
+mod mqtt;
+#[path = "old_data/pair.rs"]
+pub mod pair;
 
-use crate::support::gateway::Gateway;
 use crate::support::mqtt::{Client, Hello};
 use crate::support::scratch;
 
 #[test]
+fn a_gateway_of_version_0_2_is_opened_with_all_its_state() {
+    gateway::check(archive::unpack("gateway-0.2").path());
+}
+
+#[test]
+fn a_pair_of_version_0_2_meets_again_and_hands_in_its_spool() {
+    pair::check(archive::unpack("pair-0.2").path());
+}
+
+#[test]
+fn this_version_can_record_a_gateway() {
+    let folder = scratch();
+    gateway::write(folder.path());
+    archive::keep_if_asked("gateway", folder.path());
+    gateway::check(folder.path());
+}
+
+#[test]
+fn this_version_can_record_a_pair() {
+    let folder = scratch();
+    pair::write(folder.path());
+    archive::keep_if_asked("pair", folder.path());
+    pair::check(folder.path());
+}
+
+/// The gateway was killed with -9 while it ran. Its folder has an open slice, sealed ones, one that
+/// retention rewrote (topic `big`), three checkpoint files, a deleted topic, a compacted topic and
+/// retained messages.
+#[test]
 fn the_data_of_version_0_1_are_opened_and_served() {
-    let scratch = scratch();
-    let data = unpack("data-0.1.tar.xz", scratch.path());
-    let gateway = Gateway::start(&data);
+    let folder = archive::unpack("data-0.1");
+    let gateway = archive::after_a_boot(&folder.path().join("d")).start();
 
     let values = gateway.log("mqtt").into_iter().map(|record| record.value);
     let messages: Vec<String> = values.filter(|v| v.starts_with("message ")).collect();
@@ -41,15 +86,4 @@ fn the_data_of_version_0_1_are_opened_and_served() {
     let status = gateway.status();
     assert_eq!(status["ledger"]["lost"], 0, "{status:#}");
     assert!(!gateway.ask(&["topic", "list"]).contains("gone"));
-}
-
-/// Unpacks a fixture below `into` and tells where its data folder is.
-fn unpack(name: &str, into: &Path) -> PathBuf {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../tests/fixtures")
-        .join(name);
-    let mut tar = Command::new("tar");
-    let unpacked = tar.arg("-xJf").arg(archive).arg("-C").arg(into).status();
-    assert!(unpacked.expect("tar").success(), "tar needs xz");
-    into.join("d")
 }

@@ -1,0 +1,118 @@
+//! The fixture of a pair: the leader was killed, and the other gateway spooled until it was, too.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::archive::{after_a_boot, notes, save_notes};
+use super::mqtt::{connect_with_will, expect_will};
+use crate::support::eventually;
+use crate::support::gateway::Gateway;
+use crate::support::mqtt::{Client, Hello};
+
+const NAMES: [&str; 2] = ["gw1", "gw2"];
+
+/// How long a site may take to agree on something.
+const AGREED: Duration = Duration::from_secs(60);
+
+/// Messages in the log of both gateways, and as many in the spool of the second one.
+const SHARED: usize = 20;
+
+/// Starts both gateways at the addresses by which they know each other.
+pub fn start(folder: &Path) -> [Gateway; 2] {
+    let network = notes(folder)["network"].as_str().unwrap().to_owned();
+    [1, 2].map(|number| {
+        let config = format!(
+            "[site]\nname = \"plant-north\"\nlisten = \"{network}.{number}:4883\"\n\
+             referee = \"none\"\nspool_after_ms = 200\n[topics]\n\"retention.ms\" = -1\n\
+             [mqtt]\nwill_after_s = 3\nsession_expiry_s_max = 4_294_967_295"
+        );
+        after_a_boot(&folder.join(NAMES[number - 1]))
+            .config(&config)
+            .start()
+    })
+}
+
+pub fn write(folder: &Path) {
+    let network = format!("127.{}.{}", fastrand::u8(1..), fastrand::u8(..));
+    save_notes(folder, &json!({ "network": network }));
+    let [first, second] = start(folder);
+    let invitation = first.ask(&["site", "invite", "--name", NAMES[0]]);
+    let token = invitation.split_whitespace().last().unwrap();
+    second.ask(&["site", "join", token, "--name", NAMES[1]]);
+    assert_eq!(leader_of_both(&first), 0);
+    // The second gateway has started again to join, and has other ports now.
+    second.stop();
+    first.stop();
+    let mut both = Vec::from(start(folder));
+    let leader = leader_of_both(&both[0]);
+    let _connected = [0, 1].map(|at| connect_with_will(&both[at], NAMES[at]));
+    let (leader, follower) = (both.remove(leader), both.remove(0));
+
+    let mut reader = Client::connect(follower.mqtt(), &Hello::v3("reader").persistent());
+    reader.subscribe(&[("plant/#", 1)]);
+    reader.disconnect();
+    let mut device = Client::connect(follower.mqtt(), &Hello::v3("press"));
+    for number in 0..SHARED {
+        device.publish_acked("plant/count", number.to_string().as_bytes());
+    }
+    has_messages(&leader, SHARED);
+    leader.kill9();
+    for number in SHARED..2 * SHARED {
+        device.publish_acked("plant/count", number.to_string().as_bytes());
+    }
+    device.retain_acked("state/press", b"spooled");
+    has_messages(&follower, SHARED);
+    follower.kill9();
+}
+
+pub fn check(folder: &Path) {
+    let mut both = Vec::from(start(folder));
+    for gateway in &both {
+        has_messages(gateway, 2 * SHARED);
+        assert_eq!(gateway.status()["ledger"]["lost"], 0);
+    }
+    let at = leader_of_both(&both[0]);
+    let (leader, follower) = (both.remove(at), both.remove(0));
+
+    let mut reader = Client::connect(leader.mqtt(), &Hello::v3("reader").persistent());
+    let got = (0..2 * SHARED).map(|_| String::from_utf8(reader.receive().1).unwrap());
+    assert_eq!(got.collect::<Vec<_>>(), numbers(2 * SHARED));
+    reader.subscribe(&[("state/press", 1)]);
+    assert_eq!(
+        reader.receive(),
+        ("state/press".into(), "spooled".into(), true)
+    );
+
+    follower.kill9();
+    expect_will(&leader, NAMES[1 - at], AGREED);
+}
+
+fn numbers(count: usize) -> Vec<String> {
+    (0..count).map(|number| number.to_string()).collect()
+}
+
+/// Waits until the log of this gateway has so many messages, each once and in order.
+fn has_messages(gateway: &Gateway, count: usize) {
+    let stored = eventually("all messages are in the log", AGREED, || {
+        let stored = gateway.log_now("mqtt")?.into_iter();
+        let stored = stored.filter(|record| record.key == "plant/count");
+        let stored: Vec<String> = stored.map(|record| record.value).collect();
+        (stored.len() >= count).then_some(stored)
+    });
+    assert_eq!(stored, numbers(count));
+}
+
+/// Waits until both gateways vote, and gives the place of the leader in [`NAMES`].
+pub fn leader_of_both(gateway: &Gateway) -> usize {
+    eventually("both vote and one leads", AGREED, || {
+        let said = gateway.run(&["site", "status", "--json"]).stdout;
+        let status: Value = serde_json::from_slice(&said).ok()?;
+        let members = status["members"].as_array()?;
+        let voters = members.iter().filter(|member| member["votes"] == true);
+        let leader = members.iter().find(|member| member["leads"] == true)?;
+        let at = NAMES.iter().position(|name| leader["name"] == *name);
+        at.filter(|_| voters.count() == 2)
+    })
+}
