@@ -28,6 +28,8 @@ mod first_minutes;
 mod half_open;
 #[path = "fast/hostile.rs"]
 mod hostile;
+#[path = "fast/interface.rs"]
+mod interface;
 #[path = "fast/kafka_hostile.rs"]
 mod kafka_hostile;
 #[path = "fast/kafka_rules.rs"]
