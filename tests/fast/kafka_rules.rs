@@ -9,6 +9,8 @@ mod consumers;
 mod groups;
 #[path = "kafka_rules/metrics.rs"]
 mod metrics;
+#[path = "kafka_rules/quotas.rs"]
+mod quotas;
 #[path = "kafka_rules/records.rs"]
 mod records;
 #[path = "kafka_rules/served.rs"]

@@ -281,7 +281,8 @@ impl Control {
             Control::Founded { .. } | Control::Member { .. } => Level::FOURTH,
             Control::Line { .. } => Level::FOURTH,
             Control::Reached { .. } => Level::FIFTH,
-            Control::TopicSettings { .. } | Control::Decided { .. } => Level::SIXTH,
+            Control::TopicSettings { .. } => Level::SIXTH,
+            Control::Decided { decision, .. } => decision.level(),
             Control::Dropped { .. } | Control::Overwritten { .. } => Level::SEVENTH,
         }
     }

@@ -20,27 +20,22 @@ mod consumers;
 mod group;
 mod groups;
 mod offsets;
+mod quota;
 mod subscription;
 mod transactions;
 
 use std::collections::BTreeMap;
 
 use edge_log::TopicPartition;
-use kafka_wire::protocol::ErrorCode;
 
 pub use self::call::{
     Assigned, Beat, Call, Description, Fetched, GroupCall, GroupPhase, Join, Joined, Listed,
     Outcome, Reply, Share, Sync, TransactionCall, Who,
 };
 use self::group::Group;
+use self::quota::Quota;
 pub use self::transactions::TIMEOUT_MS_MAX;
-use crate::state::{Committed, Coordinated, Decision, GroupMember, ProducerEpoch, Transactions};
-
-/// With more memory than this in groups and transactions, nothing new is let in.
-const ROOM_BYTES: usize = 6 << 20;
-
-/// With more than this, those that are there may not grow either.
-const BYTES_MAX: usize = 8 << 20;
+use crate::state::{Coordinated, Decision, Owner, ProducerEpoch, Transactions};
 
 /// Memory of a group or a transactional id beside its rows, about.
 const ENTRY_BYTES: usize = 1024;
@@ -88,8 +83,7 @@ pub struct Coordinator {
     now_ms: u64,
     begun_ms: u64,
     look_at_ms: u64,
-    /// Memory in use: as last counted, and all that may have been added since.
-    bytes: usize,
+    quota: Quota,
     is_counted: bool,
     /// Aborted transactions that readers have to know of.
     aborted: usize,
@@ -110,7 +104,7 @@ impl Coordinator {
             now_ms,
             begun_ms: now_ms,
             look_at_ms: now_ms,
-            bytes: 0,
+            quota: Quota::default(),
             is_counted: false,
             aborted: 0,
             out: Outputs::default(),
@@ -129,6 +123,12 @@ impl Coordinator {
             Call::ListGroups => Some(Ok(Reply::Groups(self.list_groups()))),
             Call::Group(id, call) => self.call_group(number, &id, call),
             Call::Transaction(id, call) => Some(self.call_transaction(&id, call)),
+            Call::Of(user, call) => {
+                self.quota.caller = user;
+                self.handle_call(now_ms, number, *call);
+                self.quota.caller = Owner::default();
+                None
+            }
         };
         self.out.replies.extend(outcome.map(|one| (number, one)));
     }
@@ -145,7 +145,7 @@ impl Coordinator {
         self.expire_transactions();
         self.aborted = partitions.aborted_count();
         if !std::mem::replace(&mut self.is_counted, true) {
-            self.bytes = self.count_bytes();
+            self.count_bytes();
         }
     }
 
@@ -189,39 +189,14 @@ impl Coordinator {
     ) {
         self.decided.apply(self.now_ms, decision.clone());
         self.is_counted = false;
+        let owned = self.owner_of(&decision);
         let decision = Some((self.now_ms, decision));
         self.out.decided.push(Decided { decision, markers });
-    }
-
-    /// Takes memory for something that is new, or for more of something that is there.
-    fn take_room(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
-        let bytes_max = if is_new { ROOM_BYTES } else { BYTES_MAX };
-        if bytes > 0 && self.bytes + bytes > bytes_max {
-            return Err(ErrorCode::POLICY_VIOLATION);
+        match owned {
+            Some(owned) if self.quota.writes_owners => self.decide(owned),
+            Some(owned) => self.decided.apply(self.now_ms, owned),
+            None => {}
         }
-        self.bytes += bytes;
-        self.is_counted &= bytes == 0;
-        Ok(())
-    }
-
-    fn count_bytes(&self) -> usize {
-        let stored = self.decided.groups.iter().map(|(id, group)| {
-            let offsets = group.offsets.values().map(Committed::bytes);
-            ENTRY_BYTES + id.len() + offsets.sum::<usize>() + group.consumers.bytes()
-        });
-        let live = self.live.iter().map(|(id, group)| {
-            let members = group.generation().members.values().map(GroupMember::bytes);
-            let invited = group.invited_count() * ENTRY_BYTES;
-            ENTRY_BYTES + id.len() + members.sum::<usize>() + invited
-        });
-        let transactions = self.decided.transactions.iter().map(|(id, transaction)| {
-            let groups = transaction.groups.iter().map(|(id, offsets)| {
-                ENTRY_BYTES + id.len() + offsets.values().map(Committed::bytes).sum::<usize>()
-            });
-            let partitions = transaction.partitions.len() * transactions::PARTITION_BYTES;
-            ENTRY_BYTES + 2 * id.len() + partitions + groups.sum::<usize>()
-        });
-        stored.chain(live).chain(transactions).sum()
     }
 }
 

@@ -42,9 +42,10 @@ pub use self::clients::{
 };
 pub use self::coordinated::{
     Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
-    GroupChange, GroupMember, GroupState, Offsets, PLACE_BYTES, Partitions, ProducerEpoch,
+    GroupChange, GroupMember, GroupState, Offsets, Owner, PLACE_BYTES, Partitions, ProducerEpoch,
     Subscription, Topics, Transaction, TransactionChange, TransactionPhase,
 };
+pub(crate) use self::coordinated::{map_bytes, row_bytes};
 pub use self::error::ApplyError;
 pub use self::losses::INCARNATION_JUMP;
 pub use self::members::{Member, Members, Reached, Role};

@@ -10,6 +10,7 @@ use door::accounts::Access;
 use door::parse_address;
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
+use edge_site::state::Owner;
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
 use super::connection::{Answer, Closed};
@@ -65,12 +66,17 @@ impl Client {
             access: None,
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
-            consumer: Consumer::new(door.kept.nothing()),
+            consumer: Consumer::new(door.kept.share_of(Owner::default())),
         }
     }
 
     pub fn site(&self) -> &Site {
         &self.door.site
+    }
+
+    /// The user who is charged for what the client makes the gateway keep.
+    pub fn owner(&self) -> Owner {
+        Owner::of(self.access.as_ref().and_then(|access| access.user()))
     }
 
     /// Takes the client id of a request, until the client is logged in under one.
@@ -120,12 +126,19 @@ impl Client {
     where
         R: TryFrom<Reply, Error = ErrorCode>,
     {
+        let call = Call::Of(self.owner(), Box::new(call));
         let (door, peer, called) = (self.door.clone(), self.peer, self.site().call(call));
         async move {
-            let what = "there are too many groups or transactions; delete old groups, or topics \
-                        with many aborted transactions";
+            let what = "its user has used up its share of the memory for groups and transactions; \
+                        delete old groups, or topics with many aborted transactions";
             called.await.inspect_err(|code| {
-                if *code == ErrorCode::POLICY_VIOLATION && door.may_say("", what) {
+                if *code != ErrorCode::POLICY_VIOLATION {
+                    return;
+                }
+                door.site
+                    .memory()
+                    .note_refusal("a Kafka group or transaction");
+                if door.may_say("", what) {
                     log::warn!("Kafka client from {peer} refused: {what}");
                 }
             })

@@ -46,7 +46,7 @@ use crate::users::Users;
 const NODE: i32 = 1;
 
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
-const KEPT_BYTES_MAX: usize = 8 << 20;
+const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// Clients make no topic and no partition beyond so many partitions of all topics together.
 const PARTITIONS_MAX: usize = 10_000;
@@ -96,7 +96,7 @@ pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) 
         settings: config.kafka.clone(),
         requests: Room::new(half),
         answers: Room::new(half),
-        kept: Room::new(KEPT_BYTES_MAX),
+        kept: Room::kept(KEPT_BYTES_MAX, site),
         creating: Room::new(PARTITIONS_MAX),
         guests: Guests::default(),
         connections: AtomicUsize::new(0),

@@ -7,11 +7,17 @@
 //! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and
 //! no ordinary batch waiting. Holders see that others wait: see `connection`, which closes those
 //! that stall then.
+//!
+//! What clients keep between their requests is never waited for. A user gets more of it only while
+//! it then holds no more than is still free, so there is always some left for the others.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
+
+use edge_site::state::Owner;
+use edge_site::{Held, Site};
 
 /// More than this is a large amount.
 const USUAL_BYTES_MAX: usize = 2 << 20;
@@ -26,6 +32,16 @@ struct State {
     /// By urgency, bytes and number.
     waiting: BTreeMap<Place, Waker>,
     last: u64,
+    kept: Option<Kept>,
+}
+
+/// More about memory that clients keep between their requests.
+struct Kept {
+    site: Site,
+    /// All of it, in the gateway's budget.
+    held: Held,
+    /// The users that have any.
+    by_owner: BTreeMap<Owner, usize>,
 }
 
 type Place = (Need, usize, u64);
@@ -45,6 +61,7 @@ pub struct Taken {
     bytes: usize,
     /// Its place in the line, while it waits.
     place: Option<Place>,
+    owner: Owner,
 }
 
 impl State {
@@ -56,6 +73,20 @@ impl State {
             // One that is larger than the room gets it when it is almost empty.
             Need::Usual => self.used + bytes <= 3 * quarter || self.used <= quarter / 2,
         }
+    }
+
+    /// Whether a user may keep so much more. A refusal is noted.
+    fn admits(&self, owner: Owner, more: usize) -> bool {
+        let Some(kept) = &self.kept else {
+            return false;
+        };
+        let (memory, own) = (kept.site.memory(), kept.by_owner.get(&owner).unwrap_or(&0));
+        let free = self.bytes_max.saturating_sub(self.used + more);
+        let fits = own + more <= free && more <= memory.kept_room();
+        if !fits {
+            memory.note_refusal("a fetch session");
+        }
+        fits
     }
 
     fn wake_first(&self) {
@@ -75,15 +106,33 @@ impl Room {
             bytes_max,
             waiting: BTreeMap::new(),
             last: 0,
+            kept: None,
         })))
+    }
+
+    /// The same for what clients keep: it is charged to their users and to the site's budget.
+    pub fn kept(bytes_max: usize, site: &Site) -> Room {
+        let room = Room::new(bytes_max);
+        room.lock().kept = Some(Kept {
+            site: site.clone(),
+            held: Held::of(site.memory().kept()),
+            by_owner: BTreeMap::new(),
+        });
+        room
     }
 
     /// Nothing yet.
     pub fn nothing(&self) -> Taken {
+        self.share_of(Owner::default())
+    }
+
+    /// Nothing yet, for a client of this user.
+    pub fn share_of(&self, owner: Owner) -> Taken {
         Taken {
             room: self.clone(),
             bytes: 0,
             place: None,
+            owner,
         }
     }
 
@@ -134,19 +183,21 @@ impl Taken {
     /// Holds so much from now on, whether there is room or not: it is in use already.
     pub fn set(&mut self, bytes: usize) {
         let mut state = self.room.lock();
-        state.used = state.used + bytes - std::mem::replace(&mut self.bytes, bytes);
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        state.used = state.used + bytes - before;
+        if let Some(kept) = state.kept.as_mut().filter(|_| bytes != before) {
+            kept.held.set(kept.held.bytes() + bytes - before);
+            let own = kept.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
+            kept.by_owner.extend((own > 0).then_some((self.owner, own)));
+        }
         state.wake_first();
     }
 
     /// The same if there is room; if not, it holds nothing and says so.
     pub fn try_set(&mut self, bytes: usize) -> bool {
-        self.set(bytes);
-        let state = self.room.lock();
-        let fits = bytes == 0 || state.used <= state.bytes_max;
-        drop(state);
-        if !fits {
-            self.set(0);
-        }
+        let more = bytes.saturating_sub(self.bytes);
+        let fits = more == 0 || self.room.lock().admits(self.owner, more);
+        self.set(if fits { bytes } else { 0 });
         fits
     }
 }

@@ -10,8 +10,8 @@ use kafka_wire::protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::state::{
-    Assignor, Consumers, Generation, GroupMember, Offsets, Partitions, ProducerEpoch, Subscription,
-    Topics,
+    Assignor, Consumers, Generation, GroupMember, Offsets, Owner, Partitions, ProducerEpoch,
+    Subscription, Topics,
 };
 
 /// The end of a call. `COORDINATOR_NOT_AVAILABLE` says that nobody knows whether it was done.
@@ -28,6 +28,8 @@ pub enum Call {
     Group(String, GroupCall),
     /// About this transactional id.
     Transaction(String, TransactionCall),
+    /// A call of a user, who is charged for what it makes. Sent to others only from level 7 on.
+    Of(Owner, Box<Call>),
 }
 
 /// A call about one group.
@@ -284,10 +286,18 @@ replies! {
 }
 
 impl Call {
+    /// The call, whoever makes it.
+    fn inner(&self) -> &Call {
+        match self {
+            Call::Of(_, call) => call,
+            call => call,
+        }
+    }
+
     /// Whether its reply counts without the log: it tells nothing that could be taken back.
     pub fn is_passing(&self) -> bool {
         matches!(
-            self,
+            self.inner(),
             Call::CatchUp | Call::Group(_, GroupCall::Heartbeat(_))
         )
     }
@@ -296,7 +306,7 @@ impl Call {
     pub fn writes(&self) -> bool {
         use GroupCall::{Describe, DescribeConsumers, Fetch};
         let reads = matches!(
-            self,
+            self.inner(),
             Call::ListGroups | Call::Group(_, Fetch | Describe | DescribeConsumers)
         );
         !reads && !self.is_passing()

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use kafka_wire::protocol::ErrorCode;
 
 use super::{Assigned, GroupPhase, Outcome, Reply, Sync, Who};
-use crate::state::Generation;
+use crate::heap::block_bytes;
+use crate::state::{Generation, Owner, map_bytes};
 
 /// A group with its members.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub(super) struct Group {
     waiting: BTreeMap<String, u64>,
     /// Ids that were given to clients that have to come again, and until when they count.
     invited: BTreeMap<String, u64>,
+    /// The user who is charged for it while the state names none.
+    pub(super) owner: Owner,
     /// The last call about it.
     pub(super) used_ms: u64,
     /// The generation is complete, and the log does not have it yet.
@@ -53,6 +56,7 @@ impl Group {
             heard_ms: members.map(|id| (id.clone(), now_ms)).collect(),
             waiting: BTreeMap::new(),
             invited: BTreeMap::new(),
+            owner: Owner::default(),
             used_ms: now_ms,
             is_new: false,
             replies: Vec::new(),
@@ -65,6 +69,13 @@ impl Group {
 
     pub(super) fn phase(&self) -> GroupPhase {
         self.phase
+    }
+
+    /// Memory that it points to, without what it shares with its stored generation.
+    pub(super) fn heap_bytes(&self, stored: Option<&Generation>) -> usize {
+        let maps = [&self.heard_ms, &self.waiting, &self.invited].map(|map| map_bytes(map, |_| 0));
+        let replies = block_bytes(self.replies.capacity() * size_of::<(u64, Outcome)>());
+        self.generation.heap_bytes(stored) + maps.iter().sum::<usize>() + replies
     }
 
     pub(super) fn invited_count(&self) -> usize {

@@ -20,6 +20,7 @@ impl Coordinator {
         if id.len() > ID_BYTES_MAX {
             return Some(Err(ErrorCode::INVALID_GROUP_ID));
         }
+        self.quota.payer = self.group_owner(id).unwrap_or(self.quota.caller);
         let outcome = match call {
             GroupCall::Join(join) => self.join(number, id, join).err().map(Err),
             GroupCall::Sync(sync) => self.sync(number, id, sync).err().map(Err),
@@ -56,7 +57,8 @@ impl Coordinator {
             )?;
             let stored = self.decided.groups.get(id);
             let generation = stored.map(|group| group.generation.clone());
-            let group = Group::of(&generation.unwrap_or_default(), self.now_ms);
+            let mut group = Group::of(&generation.unwrap_or_default(), self.now_ms);
+            group.owner = self.quota.payer;
             self.live.insert(id.to_owned(), group);
         }
         let group = self.live.get_mut(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?;

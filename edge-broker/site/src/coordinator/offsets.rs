@@ -37,7 +37,7 @@ impl Coordinator {
     }
 
     /// Memory that offsets take beyond those that they replace.
-    fn growth(&self, id: &str, offsets: &Offsets) -> usize {
+    pub(super) fn growth(&self, id: &str, offsets: &Offsets) -> usize {
         let known = self.decided.groups.get(id).map(|group| &group.offsets);
         let before = |tp| known.and_then(|known| known.get(tp));
         let more = offsets.iter().map(|(tp, new)| {

@@ -3,8 +3,10 @@
 
 use bytes::Bytes;
 
+use kafka_wire::protocol::ErrorCode;
+
 use super::*;
-use crate::state::{Offsets, TransactionPhase};
+use crate::state::{Committed, GroupMember, Offsets, TransactionPhase};
 
 mod consumers;
 

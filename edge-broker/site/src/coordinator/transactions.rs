@@ -18,7 +18,7 @@ use crate::state::{
 pub const TIMEOUT_MS_MAX: i32 = 900_000;
 
 /// Memory of a partition in a transaction, about.
-pub(super) const PARTITION_BYTES: usize = 48;
+const PARTITION_BYTES: usize = 48;
 
 /// With so many aborted transactions in the log no new one begins: readers have to know them all.
 /// They go with their records.
@@ -29,6 +29,8 @@ impl Coordinator {
         if id.is_empty() || id.len() > ID_BYTES_MAX {
             return Err(ErrorCode::INVALID_REQUEST);
         }
+        let owner = self.decided.owners.transactions.get(id);
+        self.quota.payer = owner.copied().unwrap_or(self.quota.caller);
         let done = match call {
             TransactionCall::Init {
                 timeout_ms,
@@ -150,7 +152,13 @@ impl Coordinator {
         if who.generation >= 0 || !who.member.is_empty() {
             self.check_stager(&group, who, &offsets)?;
         }
-        self.take_room(offsets.values().map(Committed::bytes).sum(), false)?;
+        let bytes = offsets.values().map(Committed::bytes).sum();
+        // They are the group's once the transaction commits.
+        if let Some(owner) = self.group_owner(&group) {
+            self.quota
+                .check(owner, self.growth(&group, &offsets), false)?;
+        }
+        self.take_room(bytes, false)?;
         let change = TransactionChange::Added(Vec::new(), Some((group, offsets)));
         self.decide(Decision::Transaction(id.to_owned(), change));
         Ok(())

@@ -57,6 +57,10 @@ impl<T> SiteCore<T> {
         let Some(to) = leader.filter(|_| may_ask && self.calling.open.len() < CALLS_MAX) else {
             return self.carry_out_call(now, Caller::Here(ticket), call);
         };
+        let call = match call {
+            Call::Of(_, call) if self.state.level < Level::SEVENTH => *call,
+            call => call,
+        };
         self.calling.last += 1;
         let open = Open {
             ticket,

@@ -18,12 +18,16 @@ use crate::append::Now;
 use crate::control::{Control, Level};
 use crate::coordinator::{Call, Coordinator, Decided, Outcome};
 use crate::error::Refused;
+use crate::state::Aborted;
 
 /// Nobody knows what became of the call: the client asks again.
 pub(super) const UNAVAILABLE: Outcome = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
 
 /// Calls that wait for their replies, at one gateway.
 pub(super) const CALLS_MAX: usize = 8192;
+
+/// The memory of the state is counted no more often.
+const COUNT_MS: u64 = 1000;
 
 /// A marker with its place in a frame, about.
 const MARKER_BYTES: usize = 128;
@@ -52,6 +56,18 @@ pub(super) struct Coordinating<T> {
     index: u64,
     /// Replies with the index that they wait for; none = their frame is not made yet.
     held: VecDeque<(Option<u64>, u64, Outcome)>,
+    /// The gateway's budget for what clients keep, and what is left of it.
+    budget: Option<(usize, usize)>,
+    counted: Counted,
+}
+
+/// The memory that Kafka clients take in the state, as it was last counted.
+#[derive(Default)]
+struct Counted {
+    /// The time since boot and the applied index at that moment.
+    at: (u64, u64),
+    groups_bytes: usize,
+    producers_bytes: usize,
 }
 
 impl<T> Default for Coordinating<T> {
@@ -65,6 +81,8 @@ impl<T> Default for Coordinating<T> {
             since_ms: None,
             index: 0,
             held: VecDeque::new(),
+            budget: None,
+            counted: Counted::default(),
         }
     }
 }
@@ -102,6 +120,7 @@ impl<T> SiteCore<T> {
             return;
         }
         let (state, moment, is_broken) = (&self.state, self.moment(now), self.is_broken());
+        let budget = self.coordinating.budget;
         self.coordinating.coordinator.get_or_insert_with(|| {
             let ran_ms = state.ages.ran_ms(moment).max(state.coordinated.at_ms);
             let decided = state.coordinated.clone();
@@ -109,12 +128,43 @@ impl<T> SiteCore<T> {
             (coordinator, ran_ms, now.mono_ms)
         });
         if let Some((coordinator, now_ms)) = self.coordinating.at(now) {
+            if let Some(budget) = budget {
+                coordinator.handle_budget(budget, state.level >= Level::SEVENTH);
+            }
             if is_broken {
                 coordinator.handle_standstill(now_ms);
             }
             coordinator.handle_tick(now_ms, &state.transactions);
         }
         self.collect_decided(now);
+    }
+
+    /// Takes the size of the budget for what clients keep, and what is left of it.
+    pub(crate) fn handle_budget(&mut self, now: Now, bytes_max: usize, left: usize) {
+        let (state, coordinating) = (&self.state, &mut self.coordinating);
+        coordinating.budget = Some((bytes_max, left));
+        let counted = &mut coordinating.counted;
+        if now.mono_ms >= counted.at.0 + COUNT_MS && counted.at.1 != state.applied_index {
+            // Readers have a copy of the aborted transactions.
+            let aborted = 2 * state.transactions.aborted_count() * size_of::<Aborted>();
+            let groups = state.coordinated.charges().map(|(_, bytes)| bytes);
+            *counted = Counted {
+                at: (now.mono_ms, state.applied_index),
+                groups_bytes: groups.sum(),
+                producers_bytes: state.writers.heap_bytes() + aborted,
+            };
+        }
+    }
+
+    /// The memory of groups, transactions and producers.
+    pub(crate) fn kafka_bytes(&self) -> usize {
+        let Coordinating {
+            coordinator,
+            counted,
+            ..
+        } = &self.coordinating;
+        let groups_bytes = coordinator.as_ref().map(|(one, ..)| one.bytes());
+        groups_bytes.unwrap_or(counted.groups_bytes) + counted.producers_bytes
     }
 
     /// The disk takes no writes.

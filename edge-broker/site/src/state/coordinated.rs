@@ -9,6 +9,7 @@
 
 mod consumers;
 mod group;
+mod memory;
 mod transaction;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,10 @@ pub use self::consumers::{
     Assignor, Consumer, Consumers, ConsumersChange, PLACE_BYTES, Partitions, Subscription, Topics,
 };
 pub use self::group::{Committed, Generation, GroupChange, GroupMember, GroupState, Offsets};
+pub use self::memory::Owner;
+pub(crate) use self::memory::{Owners, map_bytes, row_bytes};
 pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};
+use crate::control::Level;
 
 /// A decision of the coordinator, as a control entry has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,10 @@ pub enum Decision {
     Group(String, GroupChange),
     /// About this transactional id.
     Transaction(String, TransactionChange),
+    /// The group of this id is charged to this user. Only from level 7 on.
+    GroupOwner(String, Owner),
+    /// The same for a transactional id.
+    TransactionOwner(String, Owner),
 }
 
 /// Part of the state; kept from level 6 on.
@@ -42,6 +50,18 @@ pub struct Coordinated {
     ids: BTreeMap<i64, String>,
     /// Time of the last decision, in milliseconds that the site has run.
     pub at_ms: u64,
+    #[serde(skip)]
+    pub(crate) owners: Owners,
+}
+
+impl Decision {
+    /// The level of the log from which it may be written.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Decision::Group(..) | Decision::Transaction(..) => Level::SIXTH,
+            Decision::GroupOwner(..) | Decision::TransactionOwner(..) => Level::SEVENTH,
+        }
+    }
 }
 
 impl Coordinated {
@@ -51,6 +71,8 @@ impl Coordinated {
         match decision {
             Decision::Group(id, change) => self.change_group(id, change),
             Decision::Transaction(id, change) => self.change_transaction(id, change),
+            Decision::GroupOwner(id, owner) => _ = self.owners.groups.insert(id, owner),
+            Decision::TransactionOwner(id, owner) => _ = self.owners.transactions.insert(id, owner),
         }
     }
 

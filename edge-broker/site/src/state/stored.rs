@@ -65,6 +65,7 @@ impl State {
         }
         if self.level >= Level::SEVENTH {
             out = postcard::to_extend(&self.ledger.recent, out).unwrap_or_default();
+            out = postcard::to_extend(&self.coordinated.owners, out).unwrap_or_default();
         }
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
@@ -97,6 +98,7 @@ impl State {
         let given: Vec<BTreeMap<String, String>>;
         (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
         state.ledger.recent = take_later(&mut rest)?;
+        state.coordinated.owners = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::add_span;
 use crate::error::Refused;
+use crate::heap::{block_bytes, tree_bytes};
 
 /// Writers remembered.
 const WRITERS_MAX: usize = 30_000;
@@ -155,6 +156,21 @@ impl Writers {
     /// The row of a writer, if it is known.
     pub fn get(&self, writer: &Writer) -> Option<&Written> {
         self.0.get(writer)
+    }
+
+    /// The memory of the table.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let rows = self.0.iter().map(|(writer, row)| {
+            let name = match writer {
+                Writer::Producer(..) => 0,
+                Writer::Device(name, _) => name.len(),
+            };
+            let batches = row.batches.capacity() * size_of::<(i32, i32, i64)>();
+            let ranges = row.ranges.capacity() * size_of::<(i64, i64)>();
+            let partitions = row.partitions.capacity() * size_of::<TopicPartition>();
+            [name, batches, ranges, partitions].map(block_bytes)
+        });
+        tree_bytes::<(Writer, Written)>(self.0.len()) + rows.flatten().sum::<usize>()
     }
 
     /// The producers of a partition, by id.

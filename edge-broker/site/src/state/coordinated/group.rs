@@ -119,6 +119,7 @@ impl Coordinated {
     pub(super) fn change_group(&mut self, id: String, change: GroupChange) {
         if change == GroupChange::Deleted {
             self.groups.remove(&id);
+            self.owners.groups.remove(&id);
             return;
         }
         let group = self.groups.entry(id).or_default();

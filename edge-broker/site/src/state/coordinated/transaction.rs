@@ -113,7 +113,10 @@ impl Coordinated {
             }
             TransactionChange::Added(partitions, group) => self.add(&id, partitions, group),
             TransactionChange::Ended { commits } => self.end(&id, commits),
-            TransactionChange::Forgotten => self.forget_transaction(&id),
+            TransactionChange::Forgotten => {
+                self.forget_transaction(&id);
+                self.owners.transactions.remove(&id);
+            }
         }
     }
 
@@ -148,6 +151,9 @@ impl Coordinated {
         transaction.partitions.clear();
         for (group, offsets) in std::mem::take(&mut transaction.groups) {
             if commits && !offsets.is_empty() {
+                if let Some(&owner) = self.owners.transactions.get(id) {
+                    self.owners.groups.entry(group.clone()).or_insert(owner);
+                }
                 self.change_group(group, GroupChange::Committed(offsets));
             }
         }

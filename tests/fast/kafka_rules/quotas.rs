@@ -1,0 +1,178 @@
+//! One user takes all the memory that it can get, and another one is served all the same.
+
+use kafka_wire::Bytes;
+use kafka_wire::protocol::*;
+
+use super::metrics::{committing, limited};
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
+use crate::support::raw_kafka::topics::fetching;
+use crate::support::raw_kafka::{Client, PATIENCE, text};
+use crate::support::{eventually, scratch};
+
+const REFUSED: ErrorCode = ErrorCode::POLICY_VIOLATION;
+
+/// A user with all rights, as the bytes of its login.
+struct User(Bytes);
+
+impl User {
+    fn add(gateway: &Gateway, name: &str) -> User {
+        let added = gateway.ask(&["user", "add", name, "--json"]);
+        let added: serde_json::Value = serde_json::from_str(&added).unwrap();
+        User(format!("\0{name}\0{}", added["password"].as_str().unwrap()).into())
+    }
+
+    fn connect(&self, gateway: &Gateway) -> Client {
+        let mut client = Client::connect(gateway.kafka_address());
+        client.ask(
+            1,
+            &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")),
+        );
+        let login = SaslAuthenticateRequest::default().with_auth_bytes(self.0.clone());
+        assert_eq!(client.ask(2, &login).error_code, 0);
+        client
+    }
+}
+
+/// Makes one thing of a size between 0 and 100, under an id.
+type Make = fn(&mut Client, &str, usize) -> ErrorCode;
+
+fn offsets(client: &mut Client, id: &str, size: usize) -> ErrorCode {
+    client.commit(&committing(id, size.max(1) as i32, &"m".repeat(40 * size)))
+}
+
+fn member(client: &mut Client, id: &str, size: usize) -> ErrorCode {
+    let join = joining(id, &["range"], &vec![7; 4000 * size].into());
+    ErrorCode(
+        client
+            .ask(3, &join.with_session_timeout_ms(1_800_000))
+            .error_code,
+    )
+}
+
+fn consumer(client: &mut Client, id: &str, size: usize) -> ErrorCode {
+    let names: Vec<String> = (0..10 * size).map(|at| format!("{at:0240}")).collect();
+    let names = Vec::from_iter(names.iter().map(String::as_str).chain(["wide"]));
+    ErrorCode(client.ask(1, &subscribing(id, "m", &names)).error_code)
+}
+
+/// A transactional id with offsets for a new group, which is made when the transaction commits.
+fn transaction(client: &mut Client, id: &str, size: usize) -> ErrorCode {
+    let begun = client.ask(4, &initing(Some(id)));
+    if begun.error_code != 0 {
+        return ErrorCode(begun.error_code);
+    }
+    let (name, epoch) = (text(id), begun.producer_epoch);
+    let producer = Transactor {
+        name,
+        id: begun.producer_id,
+        epoch,
+    };
+    let added = client.ask(3, &producer.adding_group(id)).error_code;
+    let mut commit = producer.committing(id, "wide", 0);
+    let first = commit.topics[0].partitions[0].clone();
+    let first = first.with_committed_metadata(Some(text(&"m".repeat(40 * size))));
+    let all = (0..=size as i32).map(|at| first.clone().with_partition_index(at));
+    commit.topics[0].partitions = all.collect();
+    match (
+        added,
+        client.ask(3, &commit).topics[0].partitions[0].error_code,
+    ) {
+        (0, 0) => client.end(&producer, true),
+        (0, code) | (code, _) => ErrorCode(code),
+    }
+}
+
+/// Makes things until not even a small one is taken.
+fn fill(client: &mut Client, make: Make, round: &str) {
+    for size in [100, 10, 0] {
+        let mut codes = (0..2000).map(|at| make(client, &format!("{round}-{size}-{at}"), size));
+        assert_eq!(codes.find(|code| *code != ErrorCode::NONE), Some(REFUSED));
+    }
+}
+
+#[track_caller]
+fn assert_pressure(gateway: &Gateway) {
+    let alarms = gateway.status()["alarms"].to_string();
+    assert!(alarms.contains("memory.pressure"), "{alarms}");
+}
+
+const KINDS: [Make; 4] = [offsets, member, consumer, transaction];
+
+#[test]
+fn one_user_cannot_take_the_memory_of_all_groups_and_transactions() {
+    for greed in KINDS {
+        let dir = scratch();
+        let gateway = limited(Setup::on(dir.path())).start();
+        let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
+        let (mut greedy, mut modest) = (greedy.connect(&gateway), modest.connect(&gateway));
+        greedy.create("wide", 101, &[]);
+        fill(&mut greedy, greed, "greedy");
+        for (number, make) in KINDS.into_iter().enumerate() {
+            assert_eq!(
+                make(&mut modest, &format!("modest-{number}"), 100),
+                ErrorCode::NONE
+            );
+        }
+        assert_pressure(&gateway);
+    }
+}
+
+#[test]
+fn a_user_is_charged_for_its_groups_after_a_restart_until_it_deletes_them() {
+    let dir = scratch();
+    let setup = limited(Setup::on(dir.path()));
+    let mut gateway = setup.start();
+    let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
+    greedy.connect(&gateway).create("wide", 100, &[]);
+    fill(&mut greedy.connect(&gateway), offsets, "greedy");
+    // First from the log, then from a checkpoint.
+    for (round, stop) in [Gateway::kill9, |gateway| _ = Gateway::stop(gateway)]
+        .iter()
+        .enumerate()
+    {
+        stop(gateway);
+        gateway = setup.start();
+        assert_eq!(
+            offsets(&mut greedy.connect(&gateway), "greedy-more", 100),
+            REFUSED
+        );
+        let id = format!("modest-{round}");
+        assert_eq!(
+            offsets(&mut modest.connect(&gateway), &id, 100),
+            ErrorCode::NONE
+        );
+    }
+    let mut greedy = greedy.connect(&gateway);
+    let ids = (0..15).map(|at| text(&format!("greedy-100-{at}")));
+    greedy.ask(
+        2,
+        &DeleteGroupsRequest::default().with_groups_names(ids.collect()),
+    );
+    eventually("room again", PATIENCE, || {
+        (offsets(&mut greedy, "greedy-more", 100) == ErrorCode::NONE).then_some(())
+    });
+}
+
+#[test]
+fn one_user_cannot_take_the_memory_of_all_fetch_sessions() {
+    let dir = scratch();
+    let gateway = limited(Setup::on(dir.path())).start();
+    let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
+    greedy.connect(&gateway).create("wide", 1000, &[]);
+    let session = |user: &User, partitions: i32| {
+        let mut fetch = fetching("wide", 0).with_session_epoch(0);
+        let first = fetch.topics[0].partitions[0].clone();
+        let all = (0..partitions).map(|at| first.clone().with_partition(at));
+        fetch.topics[0].partitions = all.collect();
+        let mut client = user.connect(&gateway);
+        (client.ask(12, &fetch).session_id != 0).then_some(client)
+    };
+    let mut held = Vec::new();
+    for partitions in [5000, 500] {
+        held.extend(std::iter::from_fn(|| session(&greedy, partitions)).take(100));
+    }
+    assert!((10..100).contains(&held.len()), "{} sessions", held.len());
+    assert!(session(&modest, 1000).is_some());
+    assert_pressure(&gateway);
+}
