@@ -51,6 +51,8 @@ pub use error::BatchError;
 pub use header::{BATCH_HEADER_BYTES, BatchHeader, Producer};
 pub use merge::{Merger, merge};
 pub use murmur2::{murmur2, partition_for_key};
-pub use record::{Header, HeaderViews, Record, RecordParts, RecordView, record_bytes};
+pub use record::{
+    Header, HeaderViews, Record, RecordParts, RecordView, key_and_value, record_bytes,
+};
 pub use records::{DECOMPRESSED_BYTES_MAX, RecordViews, Records, RecordsBytes};
 pub use validate::{BatchRules, InvalidBatch, Validated};

@@ -95,6 +95,13 @@ where
     }
 }
 
+/// The key and the value of parts that [`RecordParts::put`] wrote; `None` if they are cut short.
+#[must_use]
+pub fn key_and_value(parts: &[u8]) -> Option<[Option<&[u8]>; 2]> {
+    let mut parts = Cursor::new(parts);
+    Some([parts.nullable()?, parts.nullable()?])
+}
+
 #[inline]
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())

@@ -49,6 +49,9 @@ settings::settings! {
         when_full: WhenFull = WhenFull::DropOldest, Choice(WhenFull::NAMES),
             "drop-oldest = delete the oldest messages and count them | refuse = take no new ones; \
              a route may choose for its topic";
+        compacted_percent_max: u64 = 25, Int(1, 40),
+            "share of bytes_max for compacted topics and retained messages; beyond it their new \
+             keys are refused";
         #[serde(with = "settings::number")]
         wear_gb_per_day: Option<f64> = None, NumberAuto(0.0, 100_000.0),
             "bytes that may be written to the disk in a day, to spare a card: writes wait up to \
@@ -200,6 +203,8 @@ pub struct SiteConfig {
     pub topics_count_max: usize,
     /// The rule for topics that say `inherit`.
     pub when_full: WhenFull,
+    /// The share of the store for compacted topics, in percent.
+    pub compacted_percent_max: u64,
     /// Whether a central cluster is configured: without one nobody misses what expires.
     pub forwarding: bool,
     /// How far the wall clock can be believed when it shows so many milliseconds since 1970;
@@ -265,6 +270,7 @@ impl SiteConfig {
             auto_create: topics.auto_create,
             topics_count_max: topics.count_max,
             when_full: storage.when_full,
+            compacted_percent_max: storage.compacted_percent_max,
             forwarding: true,
             clock_trust: |_| ClockTrust::Right,
         }

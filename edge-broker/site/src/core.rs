@@ -19,6 +19,7 @@ mod asking;
 mod calling;
 mod checkpoints;
 mod clock;
+mod compacted;
 mod controls;
 mod coordinating;
 mod copying;
@@ -63,6 +64,7 @@ use self::asking::{Asker, Asking};
 use self::calling::Calling;
 use self::checkpoints::Checkpoints;
 use self::clock::SiteClock;
+pub(crate) use self::compacted::KeysWanted;
 use self::controls::PendingControl;
 use self::coordinating::Coordinating;
 use self::copying::Copying;
@@ -204,7 +206,9 @@ impl<T> SiteCore<T> {
         let settled = kept || self.intake.is_empty() && self.inflight.is_empty();
         let commits = waits || writes || !settled;
         // On a read-only filesystem it would wait in vain.
-        (!commits || self.disk.read_only) && !self.checkpoints.saving
+        (!commits || self.disk.read_only)
+            && !self.checkpoints.saving
+            && !self.disk.compacted.is_reading
     }
 
     /// Time passes.

@@ -6,15 +6,21 @@ use std::fmt;
 use edge_log::TopicPartition;
 use serde::{Deserialize, Serialize};
 
+use crate::compacted::COMPACTED_PERCENT_MAX;
+
 /// Bytes of the disk for other programs. With no more free, raising it makes matters worse.
 pub(crate) const FREE_BYTES_MIN: &str = "storage.free_bytes_min";
+
+/// The limits that the bridge names when it cannot keep a retained message.
+const RETAINED_INDEX: &str = "mqtt.retained_index_bytes_max";
+const MEMORY: &str = "memory.bytes_max";
 
 /// Why records were not taken. Nothing of the request is in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
     /// No room on disk for this topic.
     Full {
-        /// The limit that was reached: `storage.bytes_max` or `storage.free_bytes_min`.
+        /// The setting whose limit was reached, such as `storage.bytes_max`.
         limit: Cow<'static, str>,
     },
     /// The disk fails syncs; tried again by itself.
@@ -69,6 +75,12 @@ impl fmt::Display for Refused {
             Refused::Full { limit } => {
                 let what = match &**limit {
                     FREE_BYTES_MIN => "the filesystem is full; free space on it, left to others",
+                    COMPACTED_PERCENT_MAX => {
+                        "compacted topics have used up their share of the store; delete keys, or \
+                         raise"
+                    }
+                    RETAINED_INDEX => "no more topics can be retained; clear some, or raise",
+                    MEMORY => "the gateway has no memory to keep more; delete something, or raise",
                     _ => "the store is full; lower retention, let central catch up, or raise",
                 };
                 write!(f, "{what}: {limit}")

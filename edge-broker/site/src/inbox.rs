@@ -71,6 +71,8 @@ pub(crate) enum Event {
     /// So many parcels of the spool are lost.
     SpoolLost(u64),
     Asked(Question),
+    /// The keys of a compacted partition that the core wanted.
+    Keys(Box<crate::compacted::ReadKeys>),
     /// A reader did not find these records.
     Missing(crate::holes::Span),
     /// Somebody copies the log from here.

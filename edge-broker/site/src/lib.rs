@@ -15,6 +15,7 @@ mod append;
 mod bell;
 mod clock;
 mod committed;
+mod compacted;
 mod compaction;
 mod config;
 pub mod control;
@@ -58,6 +59,7 @@ pub use append::{
 };
 pub use clock::{ClockTrust, Mend, Mends, mended_ms};
 pub use committed::Committed;
+pub use compacted::{COMPACTED_PERCENT_MAX, CompactedFill};
 pub use config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings, WhenFull};
 pub use control::Level;
 pub use damage::{Reading, next_readable, read_up_to_damage};

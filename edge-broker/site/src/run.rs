@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 use smol::channel::Sender;
 
 use crate::append::Now;
-use crate::core::{Output, PeerMessage, SiteCore};
+use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
 use crate::inbox::{Begun, Drained, Event, Waiter};
 use crate::link::LinkMonth;
 use crate::referee::Question;
@@ -76,8 +76,12 @@ impl SiteLoop {
                 None => deadline,
             };
             let drained = self.shared.inbox.drain(deadline);
-            self.handle(drained);
+            let now = read_clocks();
+            self.handle(now, drained);
             self.carry_out();
+            if let Some(wanted) = self.core.poll_keys_wanted(now) {
+                self.read_keys(wanted);
+            }
             if self.has_stopped() {
                 if let Some(left) = self.core.wear_left_bytes(read_clocks()) {
                     self.jobs.post(Job::WearNote(left));
@@ -95,8 +99,10 @@ impl SiteLoop {
             .is_some_and(|since| self.core.is_idle() || too_long(since))
     }
 
-    fn handle(&mut self, drained: Drained) {
-        let now = read_clocks();
+    fn handle(&mut self, now: Now, drained: Drained) {
+        let memory = &self.shared.memory;
+        self.core
+            .handle_budget(now, memory.kept().bytes_max(), memory.kept_room());
         self.look_at_clock(now);
         for (spender, request) in drained.appends {
             self.core
@@ -154,6 +160,10 @@ impl SiteLoop {
             Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
+            Event::Keys(read) => {
+                self.core.handle_keys(now, *read);
+                self.publish_fill();
+            }
             Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {
@@ -180,10 +190,33 @@ impl SiteLoop {
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
         self.core.handle_disk_report(now, usage);
+        self.publish_fill();
         self.shared.turned.ring_now();
         if let Some(left) = self.core.take_wear_note(now) {
             self.jobs.post(Job::WearNote(left));
         }
+    }
+
+    /// Reads keys of a compacted partition on a blocking thread; they come back as an event.
+    fn read_keys(&self, KeysWanted { tp, from, sampler }: KeysWanted) {
+        const BYTES_MAX: usize = 256 << 10;
+        let shared = self.shared.clone();
+        let read = move || {
+            let recent = shared.recent().read(tp, from, BYTES_MAX);
+            let stored = || shared.reader()?.read(tp, from, BYTES_MAX).ok();
+            let mut batches = recent.or_else(stored).unwrap_or_default();
+            let end = shared.marks(tp).map_or(0, |marks| marks.committed_end);
+            batches.retain(|batch| batch.next_offset() <= end);
+            shared
+                .inbox
+                .post(Event::Keys(Box::new(sampler.read(tp, &batches))));
+        };
+        smol::unblock(read).detach();
+    }
+
+    fn publish_fill(&self) {
+        let fill = self.shared.compacted_fill.lock();
+        *fill.unwrap_or_else(PoisonError::into_inner) = self.core.compacted_fill();
     }
 
     /// Publishes first, spends tickets then, wakes last: who wakes sees what was committed.
@@ -254,7 +287,7 @@ impl SiteLoop {
         wakers.extend(self.shared.watchers.ring(&readable));
         let memory = &self.shared.memory;
         memory.window.set(self.core.window_bytes());
-        memory.set_state_bytes(self.core.state().clients.held_bytes());
+        memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
         if committed {
             memory.recent.set(self.shared.recent().bytes());
         }

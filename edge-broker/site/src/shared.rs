@@ -10,6 +10,7 @@ use kafka_wire::RecordBatch;
 
 use crate::bell::Bell;
 use crate::clock::Mends;
+use crate::compacted::CompactedFill;
 use crate::config::SiteConfig;
 use crate::copy::{self, CopyAnswer};
 use crate::core::Lack;
@@ -123,6 +124,7 @@ pub(crate) struct Shared {
     /// Aborted transactions of the partitions that have any; published before their marks.
     pub aborted: RwLock<HashMap<TopicPartition, Vec<Aborted>>>,
     pub watchers: Watchers,
+    pub compacted_fill: Mutex<CompactedFill>,
     pub topics: RwLock<Arc<TopicTable>>,
     pub mends: RwLock<Arc<Mends>>,
     pub members: RwLock<Arc<Members>>,

@@ -29,6 +29,7 @@ use self::start::{boot_id, check, replay, report_of, spawn, text_of};
 use crate::append::{AckLevel, AppendRequest};
 use crate::bell::{Bell, Listener};
 use crate::clock::{ClockTrust, Mend};
+use crate::compacted::CompactedFill;
 use crate::config::SiteConfig;
 use crate::control::Control;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
@@ -123,6 +124,7 @@ impl Site {
             marks: RwLock::default(),
             aborted: RwLock::default(),
             watchers: Default::default(),
+            compacted_fill: Mutex::default(),
             topics: RwLock::default(),
             mends: RwLock::default(),
             members: RwLock::default(),
@@ -441,6 +443,12 @@ impl Site {
     fn note(&self, entry: Control) {
         let inbox = &self.shared().inbox;
         inbox.add(|waiting| entry.add_to(&mut waiting.notes));
+    }
+
+    /// How much of their share of the store the compacted topics keep.
+    pub fn compacted_fill(&self) -> CompactedFill {
+        let fill = self.shared().compacted_fill.lock();
+        *fill.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The bytes in all big buffers, and which messages to shed.

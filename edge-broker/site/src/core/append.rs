@@ -2,15 +2,23 @@
 //!
 //! `forming` makes the frame, `refusing` tells those who are not let in.
 
+use std::borrow::Cow;
+
 use edge_log::TopicPartition;
 
 use super::intake::{Next, Sender};
 use super::room::NO_ROOM;
 use super::{FRAME_BYTES_MAX, Output, SiteCore, Waiting};
 use crate::append::{AckLevel, AppendRequest, Appended, Now, RefusedRecord};
+use crate::compacted::COMPACTED_PERCENT_MAX;
 use crate::config::WhenFull;
 use crate::error::Refused;
 use crate::topics::Topic;
+
+/// The refusal of a record that compacted topics have no room for.
+const NO_SHARE: Refused = Refused::Full {
+    limit: Cow::Borrowed(COMPACTED_PERCENT_MAX),
+};
 
 impl<T> SiteCore<T> {
     /// Takes records. The ticket is spent when they reached their level, or are refused.
@@ -141,6 +149,7 @@ impl<T> SiteCore<T> {
         let items = request.items.iter();
         let items = items.map(|item| (&item.partition, item.bytes()));
         let (mut last, mut refused) = (None, Vec::new());
+        let beyond_share = self.beyond_share(request);
         for (item, (tp, bytes)) in items.chain(batches).enumerate() {
             // Neighbours mostly go to one topic: it is looked up once.
             let topic = match last {
@@ -148,7 +157,8 @@ impl<T> SiteCore<T> {
                 _ => self.table.by_id(tp.topic).map(|topic| &**topic),
             };
             last = Some((tp.topic, topic));
-            if let Some(why) = self.why_not_there(topic, *tp, bytes) {
+            let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
+            if let Some(why) = self.why_not_there(topic, *tp, bytes).or_else(no_share) {
                 if !request.apart {
                     return Err(why);
                 }

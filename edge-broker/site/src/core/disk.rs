@@ -36,6 +36,7 @@ pub(super) struct Disk {
     pub(super) tightened_at_ms: u64,
     /// As the store was told last.
     pub(super) compaction: BTreeMap<TopicPartition, CompactTo>,
+    pub(super) compacted: super::compacted::Compacted,
     pub(super) full: bool,
     /// Somebody misses what goes, or is refused, because it is full.
     pub(super) harms: bool,
@@ -73,6 +74,7 @@ impl<T> SiteCore<T> {
         let of_tightest = tightest.map(|usage| self.plan(now, &usage, 2 * wanted_bytes));
         self.propose_moves(now, &of_tightest.unwrap_or(planned));
         self.tell_compaction(now);
+        self.look_at_compacted();
         if let Some(refused) = self.refusal() {
             self.refuse_pending(now, &refused);
         }

@@ -111,8 +111,8 @@ impl<'b> Request<'b> {
                 Err(refused) => return Err(failure(refused.to_string())),
             };
             if refused > 0 {
-                let (cause, to) = (LossCause::TooLarge, Some(self.to.partition(0)));
-                self.site.shed(cause, to, refused as u64).await;
+                let (cause, to) = (LossCause::TooLarge, Some(self.to.id));
+                self.site.count_dropped(cause, to, refused as u64);
                 let name = &self.to.name;
                 log::error!("{refused} messages are larger than topic {name} of the site takes");
             }

@@ -1,0 +1,191 @@
+//! Keeps compacted topics within their share: which keys to read next, whom to refuse, the alarm.
+//!
+//! The keys are read in rounds, one read at a time. A round reaches the ends that the partitions
+//! had when it began, and then the verdict is renewed. Nothing is refused before the first one ends.
+
+use std::collections::BTreeMap;
+
+use edge_log::TopicPartition;
+use kafka_wire::{DECOMPRESSED_BYTES_MAX, key_and_value};
+
+use super::SiteCore;
+use crate::append::{AppendRequest, Now};
+use crate::compacted::{COMPACTED_PERCENT_MAX, CompactedFill, Keys, ReadKeys, Sampler};
+
+/// The shortest time from the beginning of a round to that of the next.
+const ROUND_MS: u64 = 25;
+
+/// The longest one: a deleted topic, or central's progress, frees room without a new record.
+const ROUND_MS_MAX: u64 = 1000;
+
+const ALARM: &str = "storage.compacted";
+
+/// What this gateway knows of the compacted topics.
+#[derive(Default)]
+pub(super) struct Compacted {
+    /// None while they are far below their share.
+    keys: Option<Keys>,
+    fill: CompactedFill,
+    /// The offset up to which each partition was read.
+    read: BTreeMap<TopicPartition, i64>,
+    /// The partitions that this round still has to read, each with its end.
+    round: Vec<(TopicPartition, i64)>,
+    /// The time and the applied index at which the round began.
+    begun: (u64, u64),
+    pub(super) is_reading: bool,
+}
+
+/// A read that the shell is to make, and to answer by `handle_keys`.
+pub(crate) struct KeysWanted {
+    pub tp: TopicPartition,
+    pub from: i64,
+    pub sampler: Sampler,
+}
+
+impl<T> SiteCore<T> {
+    /// How much of their share the compacted topics keep.
+    pub(crate) fn compacted_fill(&self) -> CompactedFill {
+        self.disk.compacted.fill
+    }
+
+    fn compacted_share_bytes(&self) -> u64 {
+        let site = &self.config.site;
+        site.store.bytes_max / 100 * site.compacted_percent_max
+    }
+
+    /// Begins or ends following the keys, by the size that compacted topics have on disk.
+    pub(super) fn look_at_compacted(&mut self) {
+        let (share_bytes, disk) = (self.compacted_share_bytes(), &mut self.disk);
+        let spans = disk.usage.slices.iter().flat_map(|slice| &slice.partitions);
+        let spans = spans.filter(|span| disk.compaction.contains_key(&span.partition));
+        let stored_bytes: u64 = spans.map(|span| span.bytes).sum();
+        let compacted = &mut disk.compacted;
+        compacted
+            .read
+            .retain(|tp, _| disk.compaction.contains_key(tp));
+        if stored_bytes >= share_bytes / 8 {
+            let new = || Keys::new(self.config.seed, share_bytes);
+            compacted.keys.get_or_insert_with(new);
+        } else if stored_bytes < share_bytes / 16 && !compacted.is_reading {
+            *compacted = Compacted::default();
+            self.clear(ALARM);
+        }
+    }
+
+    /// The next read of keys, if one is due.
+    pub(crate) fn poll_keys_wanted(&mut self, now: Now) -> Option<KeysWanted> {
+        let compacted = &self.disk.compacted;
+        let sampler = compacted.keys.as_ref()?.sampler;
+        if compacted.is_reading || self.stopping {
+            return None;
+        }
+        if compacted.round.is_empty() {
+            self.begin_round(now);
+        }
+        let compacted = &mut self.disk.compacted;
+        let &(tp, _) = compacted.round.last()?;
+        let start = self.state.partition(tp).map_or(0, |marks| marks.start);
+        let from = compacted
+            .read
+            .get(&tp)
+            .map_or(start, |read| start.max(*read));
+        compacted.is_reading = true;
+        Some(KeysWanted { tp, from, sampler })
+    }
+
+    fn begin_round(&mut self, now: Now) {
+        let (compacted, index) = (&mut self.disk.compacted, self.state.applied_index);
+        let pause_ms = match compacted.begun.1 == index {
+            true => ROUND_MS_MAX,
+            false => ROUND_MS,
+        };
+        if now.mono_ms < compacted.begun.0 + pause_ms {
+            return;
+        }
+        compacted.begun = (now.mono_ms, index);
+        let unread = self.disk.compaction.keys().filter_map(|&tp| {
+            let (marks, read) = (self.state.partition(tp)?, compacted.read.get(&tp));
+            (marks.end > marks.start.max(*read.unwrap_or(&0))).then_some((tp, marks.end))
+        });
+        compacted.round = unread.collect();
+        if compacted.round.is_empty() {
+            self.judge_compacted(now);
+        }
+    }
+
+    /// Takes the keys of the read that was wanted. After none, the next round tries again.
+    pub(crate) fn handle_keys(&mut self, now: Now, read: ReadKeys) {
+        let compacted = &mut self.disk.compacted;
+        compacted.is_reading = false;
+        let (Some(keys), Some(&(tp, end))) = (&mut compacted.keys, compacted.round.last()) else {
+            return;
+        };
+        compacted
+            .read
+            .extend(read.next_offset.map(|next| (tp, next)));
+        if read.next_offset.is_none_or(|next| next >= end) {
+            compacted.round.pop();
+        }
+        keys.add(read);
+        if compacted.round.is_empty() {
+            self.judge_compacted(now);
+        }
+    }
+
+    fn judge_compacted(&mut self, now: Now) {
+        let (share_bytes, disk) = (self.compacted_share_bytes(), &mut self.disk);
+        let Some(keys) = &mut disk.compacted.keys else {
+            return;
+        };
+        let kept_bytes = keys.kept_bytes(&self.state, &disk.usage, &disk.compaction);
+        disk.compacted.fill = CompactedFill::of(kept_bytes, share_bytes);
+        let refused = match disk.compacted.fill {
+            CompactedFill::Room => return self.clear(ALARM),
+            CompactedFill::Full => "new keys",
+            CompactedFill::Overfull => "new keys and new values",
+        };
+        let (kept, share) = (kept_bytes / 1_000_000, share_bytes / 1_000_000);
+        let text = format!(
+            "compacted topics and retained messages keep {kept} MB, and their share of the store \
+             is {share} MB: {refused} are refused"
+        );
+        let fix = format!(
+            "delete keys or topics (edge-broker topic list), let central catch up, or raise \
+             storage.bytes_max or {COMPACTED_PERCENT_MAX}"
+        );
+        self.raise(now, ALARM, text, &fix);
+    }
+
+    /// The numbers of the records and batches of a request that the share has no room for.
+    ///
+    /// The gateway's own topics are never refused here. The bridge asks before it retains.
+    pub(super) fn beyond_share(&self, request: &AppendRequest) -> Vec<usize> {
+        let Compacted { keys, fill, .. } = &self.disk.compacted;
+        let Some(keys) = keys.as_ref().filter(|_| *fill != CompactedFill::Room) else {
+            return Vec::new();
+        };
+        let is_limited = |tp: TopicPartition| {
+            let topic = self.table.by_id(tp.topic);
+            topic.is_some_and(|one| one.config.cleanup_policy.compacts() && !one.is_internal())
+        };
+        let refuses = |tp, [key, value]: [Option<&[u8]>; 2]| {
+            let is_known = key.is_some_and(|key| keys.has(tp, key));
+            !fill.admits(is_known, key.is_some() && value.is_none())
+        };
+        let items = request.items.written().map(|(item, parts)| {
+            let tp = item.partition;
+            is_limited(tp) && key_and_value(parts).is_some_and(|record| refuses(tp, record))
+        });
+        let batches = request.batches.iter().map(|&(tp, ref batch)| {
+            let plain = is_limited(tp).then(|| batch.decompress(DECOMPRESSED_BYTES_MAX).ok());
+            plain.flatten().is_some_and(|plain| {
+                let mut records = plain.views().flatten();
+                records.any(|record| refuses(tp, [record.key, record.value]))
+            })
+        });
+        let parts = (0..).zip(items.chain(batches));
+        parts
+            .filter_map(|(at, is_refused)| is_refused.then_some(at))
+            .collect()
+    }
+}
