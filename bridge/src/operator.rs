@@ -89,7 +89,8 @@ pub(crate) fn clients(
     count_max: usize,
 ) -> Listed<ClientInfo> {
     let now_ms = hub.notes.now_ms();
-    let mut first = First::new(count_max, |one, other| order.compare(one, other));
+    let mut first = First::new(count_max, |one, other| order.compare(one, other))
+        .sized_by(|one| one.client_id.len() + one.user.as_ref().map_or(0, String::len));
     for client in hub
         .clients
         .select(|client_id| stands_for(pattern, client_id))
@@ -109,7 +110,8 @@ pub(crate) fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<Ses
         let figures = |session: &SessionInfo| (Reverse(session.waiting), Reverse(away_ms(session)));
         let by_figures = figures(one).cmp(&figures(other));
         by_figures.then_with(|| one.client_id.cmp(&other.client_id))
-    });
+    })
+    .sized_by(|one| one.client_id.len());
     let found = hub
         .sessions
         .select(|client_id| stands_for(pattern, name_of(client_id)));
@@ -141,7 +143,8 @@ pub(crate) fn subscriptions(
         |one: &SubscriptionInfo, other: &SubscriptionInfo| {
             (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
         },
-    );
+    )
+    .sized_by(|one| one.filter.len() + one.client_id.len());
     // That of a group stands for those of its clients, which come below.
     let of_client = |filter: &[u8], client_id: &Bytes| {
         filter_of(client_id).is_none() && wanted(filter, filter, client_id)
