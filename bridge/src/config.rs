@@ -70,9 +70,9 @@ settings::settings! {
         topic_levels_max: usize = 64, Int(1, 1024),
             "levels of a topic or filter; a/b/c has three";
         #[serde(with = "settings::size")]
-        retained_index_bytes_max: usize = 8 << 20, Bytes(64 * KIB, 256 * MIB),
+        retained_index_bytes_max: usize = 64 << 20, Bytes(64 * KIB, 256 * MIB),
             "memory for the names of topics with a retained message; when it is full, one more is \
-             delivered but not kept";
+             refused (MQTT 5), or delivered but not kept";
         messages_per_s_max: u64 = 0, Int(0, 10_000_000),
             "messages that one client may send in a second, beyond that its socket waits; 0 = no \
              limit";

@@ -40,7 +40,7 @@ use self::retained::RetainedStream;
 use self::waiting::{AwaitedRoom, Waiting};
 use crate::catch_up::CatchUp;
 use crate::clients::{About, Registered};
-use crate::codec::packet::{Publish, QoS, Reason};
+use crate::codec::packet::{Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes};
 use crate::conversation::{Close, Conversation, Step};
 use crate::hub::Hub;
@@ -345,11 +345,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// to the log.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         let (hub, client_id) = (&self.hub, self.conversation.client_id());
-        hub.retained.limit(&mut publish, client_id);
         let counters = &hub.notes.counters;
         counters.publishes_in.add(1);
         counters.payload_bytes_in.add(publish.payload.len() as u64);
         self.mailbox.figures.received.add_one();
+        let can_be_told =
+            publish.qos > QoS::AtMostOnce && self.conversation.version() == Version::V5;
+        if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
+            return self.refuse(now_ms, &publish, &refused);
+        }
+        hub.retained.limit(&mut publish, client_id);
         if publish.qos == QoS::AtMostOnce {
             self.put_bytes += ENTRY_BYTES + publish.bytes();
         }

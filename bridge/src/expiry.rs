@@ -61,8 +61,12 @@ impl Expiry {
         let age_s = (now_ms - stored_ms).max(0) / 1000;
         let left_s = i64::from(expiry_s) - age_s;
         delivery.expiry_s = Some(left_s.clamp(1, i64::from(u32::MAX)) as u32);
-        let is_paused = notes.now_ms() < self.pause_until_ms.load(Ordering::Relaxed);
-        left_s > 0 || is_paused || self.has_leapt(notes)
+        left_s > 0 || !self.is_steady(notes)
+    }
+
+    /// Whether messages may expire now: the clock has not just leapt.
+    pub(crate) fn is_steady(&self, notes: &Notes) -> bool {
+        notes.now_ms() >= self.pause_until_ms.load(Ordering::Relaxed) && !self.has_leapt(notes)
     }
 }
 

@@ -157,7 +157,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     vec![
         site.spawn("bridge's housekeeping", keep_house(own())),
         site.spawn("delivery of messages that waited", release(own())),
-        site.spawn("loading of retained messages", complete(own())),
+        site.spawn("upkeep of retained messages", maintain_retained(own())),
         site.spawn("counting of waiting messages", look_back(own(), committed)),
         site.spawn("moves of sessions", roaming::follow(own())),
         site.spawn("founding of a site", roaming::announce(own())),
@@ -192,9 +192,9 @@ async fn release(hub: Arc<Hub>) {
     hub.turns.release_overdue().await;
 }
 
-/// Reads retained messages that could not be read at the start.
-async fn complete(hub: Arc<Hub>) {
-    hub.retained.complete().await;
+/// Reads retained messages that could not be read at the start, and removes expired ones.
+async fn maintain_retained(hub: Arc<Hub>) {
+    hub.retained.maintain().await;
 }
 
 /// Counts what waits for clients that were far behind.
@@ -380,6 +380,11 @@ impl Bridge {
     /// Retained messages that match an MQTT filter.
     pub async fn retained(&self, filter: &str, count_max: usize) -> Listed<RetainedInfo> {
         operator::retained(&self.hub, filter, count_max).await
+    }
+
+    /// While the index of retained messages is full, the setting that limits it.
+    pub fn retained_full_by(&self) -> Option<&'static str> {
+        self.hub.retained.full_by()
     }
 
     /// Clears retained messages that match an MQTT filter, as a client does; says how many.

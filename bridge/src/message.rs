@@ -370,6 +370,15 @@ impl<'r> MqttRecord<'r> {
         Some(found)
     }
 
+    /// The expiry interval of a message that came by MQTT, if it has one.
+    pub(crate) fn expiry_s(&self) -> Option<u32> {
+        let mut ours = self
+            .record
+            .headers()
+            .take_while(|(name, _)| *name != CLIENT_ID);
+        number(ours.find(|(name, _)| *name == EXPIRY_S)?.1?)
+    }
+
     /// Whether a client gets it, if it subscribed.
     pub(crate) fn is_for(&self, client_id: &[u8]) -> bool {
         let is_among = |ids: &[u8]| ids.split(|byte| *byte == 0).any(|id| id == client_id);

@@ -82,9 +82,8 @@ pub(crate) async fn retained(hub: &Arc<Hub>, messages: Vec<StoredMessage>) -> Ve
 async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<HandedIn, String> {
     let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
     publish.retain = true;
-    hub.retained.limit(&mut publish, &sender);
-    if !publish.retain {
-        return Err("mqtt.retained_index_bytes_max allows no more topics".to_owned());
+    if let Some(refused) = hub.retained.refusal(&publish) {
+        return Err(refused.to_string());
     }
     let handed_in = hand_in(hub, &publish, &sender, None, &mut false).await;
     handed_in.map_err(|error| error.to_string())

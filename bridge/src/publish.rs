@@ -100,6 +100,9 @@ pub(crate) async fn store(
     publish: &Publish,
     client_id: &Bytes,
 ) -> Result<Published, TopicError> {
+    if let Some(refused) = hub.retained.refusal(publish) {
+        return Err(TopicError::Refused(refused));
+    }
     let handed_in = hand_in(hub, publish, client_id, None, &mut false).await?;
     handed_in.stored().await
 }

@@ -19,11 +19,13 @@ mod index;
 mod listing;
 mod loading;
 mod record;
+mod room;
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use edge_site::{
-    CommittedFrame, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,
+    CommittedFrame, Held, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,
 };
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
@@ -33,6 +35,7 @@ pub(crate) use self::index::{Found, Moment, PageLimits, Source};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{level_of, refuse_together};
+use crate::expiry::Expiry;
 use crate::lock::lock;
 use crate::message::{Message, MqttRecord};
 use crate::notes::Notes;
@@ -44,6 +47,11 @@ pub(crate) struct Retained {
     notes: Arc<Notes>,
     index_bytes_max: usize,
     index: Mutex<RetainedIndex>,
+    /// The memory of the index in the gateway's budget.
+    held: Mutex<Held>,
+    /// The memory of the last entry that the index had no room for.
+    refused_bytes: AtomicUsize,
+    expiry: Expiry,
     /// Closes when a frame was taken in that somebody may wait for.
     next_frame: Mutex<(Sender<()>, Receiver<()>)>,
 }
@@ -52,6 +60,9 @@ impl Retained {
     /// Knows none yet; their topics may take so much memory.
     pub(crate) fn new(site: Site, notes: Arc<Notes>, index_bytes_max: usize) -> Retained {
         Retained {
+            held: Mutex::new(Held::of(site.memory().kept())),
+            refused_bytes: AtomicUsize::new(0),
+            expiry: Expiry::new(&notes),
             site,
             notes,
             index_bytes_max,
@@ -97,6 +108,9 @@ impl Retained {
         }
         found.iter().for_each(|one| index.apply(one, frame.index));
         index.pass(frame.index, frame.last_append);
+        if !found.is_empty() {
+            self.charge(&index);
+        }
         drop(index);
         let mut next_frame = lock(&self.next_frame);
         if next_frame.1.receiver_count() > 1 {
@@ -150,10 +164,15 @@ fn found_in(batch: &RecordBatch) -> Vec<Found> {
         return Vec::new();
     };
     let found = records.views().flatten().filter_map(|record| {
+        let message = MqttRecord::new(record);
+        let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
         Some(Found {
             offset: record.offset,
             is_message: record.value.is_some(),
-            was_live: MqttRecord::new(record).is_some_and(|record| record.was_live),
+            was_live: message.is_some_and(|message| message.was_live),
+            stored_ms: record.timestamp_ms,
+            expiry_s,
+            payload_bytes: record.value.map_or(0, <[u8]>::len) as u32,
             topic: records.bytes().slice_ref(record.key?),
         })
     });

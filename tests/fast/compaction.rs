@@ -1,5 +1,10 @@
 //! A compacted topic, written far beyond what the store may hold.
 
+#[path = "compaction/retained.rs"]
+mod retained;
+#[path = "compaction/share.rs"]
+mod share;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -9,14 +9,15 @@
 //! then a stalled disk would hold up every new subscriber.
 //!
 //! Records that could not be read yet are *missing*. They come later, out of order, so cleared
-//! topics are remembered until nothing is missing: an older message does not bring them back.
+//! topics behind them are remembered until then: an older message does not bring them back.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use edge_site::TopicId;
+use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
 
 use crate::message::Message;
@@ -53,9 +54,11 @@ impl Moment {
 pub(crate) struct RetainedIndex {
     /// The topic of the log that the offsets are of.
     pub(crate) log: Option<TopicId>,
-    entries: BTreeMap<Bytes, Entry>,
+    entries: BTreeMap<Box<[u8]>, Entry>,
     /// Memory of the entries.
-    bytes: usize,
+    pub(super) bytes: usize,
+    /// No message expires before this time; none = no message has an expiry.
+    next_expiry_ms: Option<i64>,
     /// Retained messages in the log.
     pub(crate) kept: usize,
     /// Publishes that are on their way to the log, and their appends.
@@ -77,12 +80,16 @@ struct Entry {
     /// The newest record.
     logged: Option<Logged>,
     /// The newest message at QoS 0, until its record is here.
-    ahead: Option<Ahead>,
+    ahead: Option<Box<Ahead>>,
 }
 
 struct Logged {
     offset: i64,
     since: Moment,
+    stored_ms: i64,
+    /// `u32::MAX` = it never expires.
+    expiry_s: u32,
+    payload_bytes: u32,
     /// False = the topic was cleared.
     is_message: bool,
 }
@@ -94,12 +101,16 @@ struct Ahead {
 }
 
 /// A record of `_retained`.
+#[derive(Default)]
 pub(crate) struct Found {
     pub(crate) topic: Bytes,
     pub(crate) offset: i64,
     pub(crate) is_message: bool,
     /// It was published at QoS 0.
     pub(crate) was_live: bool,
+    pub(crate) stored_ms: i64,
+    pub(crate) expiry_s: Option<u32>,
+    pub(crate) payload_bytes: u32,
 }
 
 /// The place of a retained message.
@@ -131,11 +142,24 @@ pub(crate) struct Page {
     pub(crate) rest_after: Option<Bytes>,
 }
 
-/// Memory of an entry beside its topic: itself, its publishes under way, its place in the tree.
-const ENTRY_BYTES: usize = 160;
+/// The shortest time between two looks for expired messages.
+const EXPIRY_PAUSE_MS: i64 = 250;
 
-fn bytes_of(topic: &Bytes) -> usize {
-    topic.len() + ENTRY_BYTES
+/// Memory of an entry: its place in a large tree, and its topic.
+pub(super) fn bytes_of(topic: &[u8]) -> usize {
+    const ENTRY_BYTES: usize = tree_bytes::<(Box<[u8]>, Entry)>(1024) / 1024;
+    ENTRY_BYTES + block_bytes(topic.len())
+}
+
+fn expires_ms(stored_ms: i64, expiry_s: u32) -> i64 {
+    stored_ms.saturating_add(i64::from(expiry_s) * 1000)
+}
+
+/// Whether records before this offset are still to come.
+fn lacks_older(missing: &[Range<i64>], offset: i64) -> bool {
+    missing
+        .iter()
+        .any(|range| range.start < offset.min(range.end))
 }
 
 impl RetainedIndex {
@@ -153,6 +177,13 @@ impl RetainedIndex {
         self.missing = missing;
         if self.missing.is_empty() {
             self.forget(|logged| !logged.is_message);
+        }
+    }
+
+    /// The first missing records are being read in their order, and have come up to an offset.
+    pub(super) fn pass_missing(&mut self, offset: i64) {
+        if let Some(first) = self.missing.first_mut() {
+            first.start = offset.min(first.end);
         }
     }
 
@@ -184,22 +215,67 @@ impl RetainedIndex {
     }
 
     /// Whether a topic may get a retained message: it has one, or there is room for its name.
-    pub(crate) fn has_room(&self, topic: &Bytes, bytes_max: usize) -> bool {
+    pub(crate) fn has_room(&self, topic: &[u8], bytes_max: usize) -> bool {
         self.bytes + bytes_of(topic) <= bytes_max || self.entries.contains_key(topic)
     }
 
-    /// The entry of a topic, made where there is none.
-    fn entry(&mut self, topic: &Bytes) -> &mut Entry {
-        if !self.entries.contains_key(topic) {
-            self.bytes += bytes_of(topic);
-            // A copy: a slice would keep all that was read with it.
-            let topic = Bytes::copy_from_slice(topic);
-            self.entries.insert(topic, Entry::default());
-        }
-        self.entries.entry(topic.clone()).or_default()
+    /// The size of the payload that the log has for a topic; none if the topic has no entry.
+    pub(super) fn payload_bytes(&self, topic: &[u8]) -> Option<usize> {
+        let logged = self.entries.get(topic)?.logged.as_ref();
+        Some(logged.map_or(0, |logged| logged.payload_bytes as usize))
     }
 
-    fn remove_if_empty(&mut self, topic: &Bytes) {
+    /// Takes out messages that are expired by now and returns their topics, which have about
+    /// `bytes_max` in the index at most. `mended` corrects the timestamp of the record at an offset.
+    ///
+    /// One whose topic has a publish under way is left for that to replace.
+    pub(super) fn expire(
+        &mut self,
+        now_ms: i64,
+        mended: impl Fn(i64, i64) -> i64,
+        bytes_max: usize,
+    ) -> Vec<Box<[u8]>> {
+        if self.next_expiry_ms.is_none_or(|at_ms| now_ms < at_ms) {
+            return Vec::new();
+        }
+        self.end_passed();
+        let busy: HashSet<&[u8]> = self.under_way.iter().map(|(topic, _)| &topic[..]).collect();
+        let (mut next_ms, mut bytes) = (i64::MAX, 0);
+        let expired = self.entries.extract_if(.., |topic, entry| {
+            let Some(logged) = entry.logged.as_ref().filter(|one| one.expiry_s < u32::MAX) else {
+                return false;
+            };
+            let at_ms = expires_ms(mended(logged.offset, logged.stored_ms), logged.expiry_s);
+            let must_stay = || busy.contains(&**topic) || lacks_older(&self.missing, logged.offset);
+            let goes = at_ms <= now_ms && bytes < bytes_max && !must_stay();
+            match goes {
+                true => bytes += bytes_of(topic),
+                false => next_ms = next_ms.min(at_ms),
+            }
+            goes
+        });
+        let topics: Vec<_> = expired.map(|(topic, _)| topic).collect();
+        (self.bytes, self.kept) = (self.bytes - bytes, self.kept - topics.len());
+        // Each look goes over all entries, so the next one waits unless this one was cut short.
+        let pause_ms = if bytes < bytes_max {
+            EXPIRY_PAUSE_MS
+        } else {
+            0
+        };
+        self.next_expiry_ms = (next_ms < i64::MAX).then_some(next_ms.max(now_ms + pause_ms));
+        topics
+    }
+
+    /// The entry of a topic, made where there is none.
+    fn entry(&mut self, topic: &[u8]) -> &mut Entry {
+        if !self.entries.contains_key(topic) {
+            self.bytes += bytes_of(topic);
+            return self.entries.entry(topic.into()).or_default();
+        }
+        self.entries.get_mut(topic).expect("it was just found")
+    }
+
+    fn remove_if_empty(&mut self, topic: &[u8]) {
         let entry = self.entries.get(topic);
         if entry.is_some_and(|entry| entry.logged.is_none() && entry.ahead.is_none()) {
             self.entries.remove(topic);
@@ -220,11 +296,16 @@ impl RetainedIndex {
         let logged = Logged {
             offset: found.offset,
             since,
+            stored_ms: found.stored_ms,
+            expiry_s: found.expiry_s.unwrap_or(u32::MAX),
+            payload_bytes: found.payload_bytes,
             is_message: found.is_message,
         };
         let was_message = entry.logged.replace(logged).is_some_and(|l| l.is_message);
         self.kept = self.kept + usize::from(found.is_message) - usize::from(was_message);
-        if !found.is_message && self.missing.is_empty() {
+        let at_ms = found.expiry_s.map(|s| expires_ms(found.stored_ms, s));
+        self.next_expiry_ms = self.next_expiry_ms.into_iter().chain(at_ms).min();
+        if !found.is_message && !lacks_older(&self.missing, found.offset) {
             self.entry(&found.topic).logged = None;
             self.remove_if_empty(&found.topic);
         }
@@ -255,7 +336,7 @@ impl RetainedIndex {
         let last = self.append;
         let is_passed = |(_, append): &mut (_, AppendNumber)| append.is_up_to(last);
         while let Some((topic, _)) = self.under_way.pop_front_if(is_passed) {
-            if let Some(entry) = self.entries.get_mut(&topic) {
+            if let Some(entry) = self.entries.get_mut(&topic[..]) {
                 entry.ahead.take_if(|ahead| ahead.append.is_up_to(last));
             }
             self.remove_if_empty(&topic);
@@ -274,11 +355,11 @@ impl RetainedIndex {
         let since = self.now(committed);
         // Held for long, it may come behind its record.
         if !append.is_up_to(self.append) {
-            self.entry(&message.publish.topic).ahead = Some(Ahead {
+            self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
                 since,
                 message: message.clone(),
                 append,
-            });
+            }));
         }
         since
     }
@@ -313,13 +394,14 @@ impl RetainedIndex {
                 && let Some(source) = entry.source(moment, self.append)
             {
                 page.topic_bytes += topic.len();
-                page.found.push((topic.clone(), source.offset()));
+                page.found
+                    .push((Bytes::copy_from_slice(topic), source.offset()));
             }
             let is_full = page.found.len() >= limits.count_max
                 || page.topic_bytes >= limits.topic_bytes_max
                 || looked_at >= limits.looked_at_max;
             if is_full {
-                page.rest_after = Some(topic.clone());
+                page.rest_after = Some(Bytes::copy_from_slice(topic));
                 break;
             }
         }
@@ -344,7 +426,7 @@ impl Source {
 impl Entry {
     /// The message at QoS 0 that has no record among appends up to `last`.
     fn ahead(&self, last: u64) -> Option<&Ahead> {
-        let ahead = self.ahead.as_ref();
+        let ahead = self.ahead.as_deref();
         ahead.filter(|ahead| !ahead.append.is_up_to(last))
     }
 

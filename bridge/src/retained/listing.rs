@@ -30,6 +30,8 @@ pub struct RetainedContent {
 
 /// So much of a payload is shown.
 const BEGIN_BYTES_MAX: usize = 200;
+/// A list ends with the topic that brings their names to this size.
+const TOPIC_BYTES_MAX: usize = 4 << 20;
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
 /// So much is looked up before others have their turn.
@@ -56,11 +58,16 @@ impl Retained {
         let moment = self.now();
         self.caught_up(moment).await;
         let (mut total, mut topics, mut after) = (0, Vec::new(), None);
+        let mut topic_bytes = 0;
         loop {
             let page = self.index().page(filter, moment, after.as_ref(), &PAGE);
             total += page.found.len() as u64;
-            let left = count_max - topics.len();
-            topics.extend(page.found.into_iter().map(|(topic, _)| topic).take(left));
+            for (topic, _) in page.found {
+                if topics.len() < count_max && topic_bytes < TOPIC_BYTES_MAX {
+                    topic_bytes += topic.len();
+                    topics.push(topic);
+                }
+            }
             after = page.rest_after;
             if after.is_none() {
                 break;

@@ -38,6 +38,7 @@ impl Retained {
         let all = marks.start..marks.committed_end;
         self.index().set_missing(vec![all]);
         self.read_missing().await;
+        while self.expire() {}
         for Range { start, end } in &self.index().missing {
             log::error!(
                 "retained messages cannot be read, they are missing until they can: \
@@ -47,7 +48,7 @@ impl Retained {
     }
 
     /// Tries again where something is missing; ends when nothing is.
-    pub(crate) async fn complete(&self) {
+    pub(super) async fn complete(&self) {
         while !self.index().missing.is_empty() {
             smol::Timer::after(RETRY).await;
             self.read_missing().await;
@@ -61,7 +62,11 @@ impl Retained {
         let log = self.index().log;
         let partition = self.topic().map(|topic| topic.partition(0));
         if let Some(partition) = partition.filter(|partition| Some(partition.topic) == log) {
-            let read = |at, bytes_max| self.site.read(partition, at, bytes_max);
+            let read = |at, bytes_max| {
+                // The log may have more expired messages than the index has room for.
+                while self.index().bytes > self.bytes_max().0 && self.expire() {}
+                self.site.read(partition, at, bytes_max)
+            };
             read_missing(&self.index, &read).await;
         }
     }
@@ -71,14 +76,18 @@ impl Retained {
 async fn read_missing<R: Reading>(index: &Mutex<RetainedIndex>, read: &impl Fn(i64, usize) -> R) {
     let missing = lock(index).missing.to_vec();
     let mut still_missing = Vec::new();
-    for Range { start, end } in missing {
-        let mut at = start;
+    for (number, Range { start, end }) in missing.into_iter().enumerate() {
+        let (mut at, is_first) = (start, number == 0);
         while at < end {
             at = match read_up_to_damage(read, at, READ_BYTES_MAX).await {
                 Ok(batches) => {
-                    apply(index, &batches, end);
                     // Nothing before the end: what was there is gone.
-                    batches.last().map_or(end, RecordBatch::next_offset)
+                    let next = batches.last().map_or(end, RecordBatch::next_offset);
+                    if is_first && still_missing.is_empty() {
+                        lock(index).pass_missing(next);
+                    }
+                    apply(index, &batches, end);
+                    next
                 }
                 Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
                 Err(error) => {

@@ -10,7 +10,7 @@
 //! not send it again for ever.
 
 use bytes::Bytes;
-use edge_site::{AckLevel, Appended, Refused, RefusedRecord, Topic, TopicId};
+use edge_site::{AckLevel, Appended, LossCause, Refused, RefusedRecord, Topic, TopicId};
 
 use super::Retained;
 use crate::codec::packet::Publish;
@@ -42,31 +42,6 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
 }
 
 impl Retained {
-    /// Takes the retain flag off a publish that there is no room for, and says so: it is delivered
-    /// and stored all the same.
-    pub(crate) fn limit(&self, publish: &mut Publish, client_id: &Bytes) {
-        if !publish.retain {
-            return;
-        }
-        let bytes = AsRecord::cleared(&publish.topic).bytes();
-        let has_room = || self.index().has_room(&publish.topic, self.index_bytes_max);
-        let (key, limit) = if self.topic().is_some_and(|topic| bytes > bytes_max(&topic)) {
-            let limit = "its topic is longer than max.message.bytes of _retained allows";
-            ("max.message.bytes", limit)
-        } else if publish.payload.is_empty() || has_room() {
-            return;
-        } else {
-            let limit = "the index has reached mqtt.retained_index_bytes_max";
-            ("mqtt.retained_index_bytes_max", limit)
-        };
-        publish.retain = false;
-        self.notes.count_limit(key, 1);
-        if self.notes.may_say(client_id, "retained") {
-            let name = name(client_id);
-            log::warn!("client {name}: a retained message is delivered, but not kept: {limit}");
-        }
-    }
-
     /// The record of a publish for the topic of retained messages.
     pub(crate) fn record<'a>(
         &self,
@@ -84,6 +59,8 @@ impl Retained {
             return record;
         }
         self.notes.count_limit("max.message.bytes", 1);
+        self.site
+            .count_dropped(LossCause::TooLarge, Some(topic.id), 1);
         if self.notes.may_say(client_id, "retained too large") {
             log::warn!(
                 "client {}: a retained message is delivered, but not kept, and the one before it \

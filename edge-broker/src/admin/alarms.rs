@@ -13,7 +13,7 @@ use crate::config::units::{show_bytes, show_count, show_day, show_time};
 use crate::failure::Failure;
 
 /// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 28] = [
+pub const CODES: [&str; 30] = [
     "central.unreachable",
     "central.degraded",
     "central.auth",
@@ -23,6 +23,7 @@ pub const CODES: [&str; 28] = [
     "messages.dropped",
     "storage.filling",
     "storage.full",
+    "storage.compacted",
     "storage.poisoned",
     "storage.readonly",
     "storage.quarantined",
@@ -31,6 +32,7 @@ pub const CODES: [&str; 28] = [
     "config.rejected",
     "accounts.file",
     "memory.pressure",
+    "retained.full",
     "link.budget",
     "mqtt.certificate",
     "site.away",
@@ -224,6 +226,16 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     let fix = "raise memory.bytes_max, connect fewer clients, or end sessions that nobody needs: \
                edge-broker sessions, then edge-broker kick --forget";
     Some(Alarm::new("memory.pressure", report.time_ms, message, fix))
+}
+
+/// The index of retained messages has reached the limit of this setting.
+pub fn of_retained(key: &str, now_ms: i64) -> Alarm {
+    Alarm::new(
+        "retained.full",
+        now_ms,
+        "the index of retained messages is full, so messages for new topics are not retained",
+        format!("clear some (edge-broker retained FILTER --clear), or raise {key}"),
+    )
 }
 
 fn of_clock(report: &Report) -> Option<Alarm> {

@@ -95,6 +95,7 @@ fn who_subscribes_to_what_is_not_there_lets_the_others_have_their_turn() {
             offset: n,
             is_message: true,
             was_live: false,
+            ..Found::default()
         };
         index.apply(&found, 0);
     }

@@ -18,6 +18,7 @@ fn apply(index: &mut RetainedIndex, name: &str, offset: i64, is_message: bool) {
         offset,
         is_message,
         was_live: false,
+        ..Found::default()
     };
     index.apply(&found, offset as u64 + 1);
     index.pass(offset as u64 + 1, 0);
@@ -65,6 +66,7 @@ fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: InLine, 
         offset,
         is_message: true,
         was_live: true,
+        ..Found::default()
     };
     index.apply(&found, offset as u64 + 1);
     index.pass(offset as u64 + 1, number);
@@ -251,4 +253,49 @@ fn another_topic_begins_without_what_was_in_the_one_before() {
     apply(&mut index, "a", 0, true);
     assert_eq!(found(&index, "#"), ["a Logged(0)"]);
     assert_eq!(index.kept, 1);
+}
+
+/// A message of the time 0 that expires after a second.
+fn apply_expiring(index: &mut RetainedIndex, name: &str, offset: i64) {
+    let (topic, expiry_s) = (topic(name), Some(1));
+    let found = Found {
+        topic,
+        offset,
+        is_message: true,
+        expiry_s,
+        ..Found::default()
+    };
+    index.apply(&found, 0);
+}
+
+#[test]
+fn expired_messages_go_unless_they_are_being_replaced_or_were_stamped_by_a_wrong_clock() {
+    let mut index = index(&[("for ever", true)]);
+    for (offset, name) in (1..).zip(["expired", "replaced", "being replaced", "mended"]) {
+        apply_expiring(&mut index, name, offset);
+    }
+    apply(&mut index, "replaced", 5, true);
+    let _under_way = expect(&mut index, "being replaced");
+    let mended = |offset, ms| if offset == 4 { ms + 9000 } else { ms };
+    assert_eq!(index.expire(999, mended, usize::MAX), []);
+    assert_eq!(
+        index.expire(1000, mended, usize::MAX),
+        [b"expired"[..].into()]
+    );
+    assert_eq!(
+        index.expire(10_000, mended, usize::MAX),
+        [b"mended"[..].into()]
+    );
+    let bytes = index.entries.keys().map(|topic| bytes_of(topic)).sum();
+    assert_eq!((index.kept, index.bytes), (3, bytes));
+}
+
+#[test]
+fn a_start_remembers_no_cleared_topic_before_which_nothing_is_missing() {
+    let mut index = index(&[]);
+    index.set_missing(vec![Range { start: 0, end: 100 }]);
+    index.pass_missing(10);
+    apply(&mut index, "a", 8, true);
+    apply(&mut index, "a", 9, false);
+    assert_eq!(index.bytes, 0);
 }
