@@ -35,7 +35,8 @@ typedef struct {
                     const uint8_t *payload, size_t payload_size);
 } fw_line;
 
-/* Makes a client. random: 8 random bytes, new at each start. Returns 0 or FW_FULL. */
+/* Makes a client. random: 8 random bytes, new at each start. Returns 0 or FW_FULL.
+ * Sealing needs fresh bytes: if they repeat, somebody on the line can read sealed messages. */
 int fw_init(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8]);
 
 /* Registers a topic and returns its number, or FW_FULL. */

@@ -112,8 +112,9 @@ pub struct Client<'a, O = Ram<1024>, const FRAME: usize = 256, const TOPICS: usi
 impl<'a> Client<'a> {
     /// A client of the usual size. `random` are 8 random bytes, new at each start.
     ///
-    /// If they are always the same, messages still arrive once, but somebody who records the line
-    /// can replay a session.
+    /// **Sealing needs fresh bytes.** If they repeat, messages still arrive once, but somebody who
+    /// records the line and writes to it can replay a session and read the sealed messages. Only
+    /// the outbox in flash guards against that, with a stored count of starts.
     pub const fn new(device: Device<'a>, random: [u8; 8]) -> Self {
         Self::with_outbox(device, random, Ram::new())
     }
@@ -121,7 +122,7 @@ impl<'a> Client<'a> {
 
 impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME, TOPICS> {
     /// A client with an outbox and sizes of your own. `random` are 8 random bytes, new at each
-    /// start.
+    /// start. Sealing needs them to be fresh: see [`Client::new`].
     pub const fn with_outbox(device: Device<'a>, random: [u8; 8], outbox: O) -> Self {
         const {
             assert!(FRAME >= 128 && FRAME <= crate::wire::FRAME_BYTES_MAX);

@@ -63,4 +63,14 @@ pub trait Outbox {
     fn note_known(&mut self) {}
     /// Notes the last command that was carried out.
     fn note_received(&mut self, _id: u32) {}
+    /// The stored count of starts, asked for right after `start`; nothing if the outbox keeps none.
+    ///
+    /// It goes into the nonces of this start. Once `note_start` has returned, every later start
+    /// has to find another count, also after a power cut. The count may skip numbers.
+    fn starts(&self) -> Option<u32> {
+        None
+    }
+    /// Stores that the count of this start is used up. It is called whenever a gateway has
+    /// answered, before the client says anything under the keys of that session.
+    fn note_start(&mut self) {}
 }

@@ -89,6 +89,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if !self.seal(is_sealed) {
             return self.tell(Event::Denied(Denial::NotSealed));
         }
+        self.outbox.note_start();
         self.note_round_trip();
         self.link.salt = expected.salt;
         self.stage = Stage::Proof;

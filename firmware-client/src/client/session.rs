@@ -12,6 +12,7 @@
 use heapless::{Deque, Vec};
 
 use super::{Device, Event, Number};
+use crate::hash::hmac;
 use crate::outbox::{Entry, Outbox};
 use crate::wire::FILTERS_MAX;
 use crate::wire::link::Link;
@@ -203,6 +204,12 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     /// can be a static.
     fn start(&mut self) {
         let kept = self.outbox.start(self.random);
+        if let Some(starts) = self.outbox.starts() {
+            // Nonces follow from `random`, which a poor generator repeats after a reset.
+            let pieces = [b"start", &self.random[..], &starts.to_le_bytes()];
+            let [a, b, c, d, e, f, g, h, ..] = hmac(&self.device.key, &pieces);
+            self.random = [a, b, c, d, e, f, g, h];
+        }
         self.boot = kept.boot;
         self.is_known |= kept.is_known;
         self.received = kept.received;

@@ -12,6 +12,10 @@
 //! therefore there again, and the gateway's WELCOME frees them. A record that a power cut tore has
 //! a wrong checksum; the rest of its sector is not used until it is erased.
 //!
+//! The count of starts makes the nonces of each start differ. START and META hold it in the place
+//! of a message's time, and each message behind them adds one. So a start that queues a message
+//! writes nothing more, and another one writes a META only once a gateway has answered it.
+//!
 //! The crate `sequential-storage` was looked at: its queue is async and forgets messages only in
 //! order, while this outbox answers at once and frees in any order.
 
@@ -37,6 +41,10 @@ const START: u8 = 0x80;
 /// It uses the whole of `F`, which has at least two sectors. `WORDS * 32` messages can wait; each
 /// word takes 4 bytes of RAM. One sector stays free for notes, so that a full outbox can still note
 /// commands: 60 in 4 KiB. Later ones would run again after a reset.
+///
+/// It also counts starts, so that nonces differ even if `random` repeats. A full outbox uses up to
+/// half of the sector for notes for that, 31 starts in 4 KiB; then only `random` makes them differ
+/// until messages are acknowledged.
 pub struct Flash<F, const WORDS: usize = 8> {
     flash: F,
     kept: Kept,
@@ -56,6 +64,10 @@ pub struct Flash<F, const WORDS: usize = 8> {
     /// First number of this run: the time of those before means nothing.
     run_from: u32,
     keeps_ages: bool,
+    /// The count of starts that the next start would find.
+    starts: u32,
+    /// Whether that is another count than this start found.
+    is_counted: bool,
     /// Bit `number % (WORDS * 32)`: the message is free.
     freed: [u32; WORDS],
     /// Numbers that were found lately, and their places.
@@ -101,6 +113,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             next: 0,
             run_from: 0,
             keeps_ages: false,
+            starts: 0,
+            is_counted: false,
             freed: [0; WORDS],
             hints: [(u32::MAX, 0); 2],
         }
@@ -250,7 +264,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             flags,
             topic: 0,
             number,
-            time: 0,
+            time: self.starts,
             len: META_BYTES,
         };
         let is_known = [self.kept.is_known.into()];
@@ -259,6 +273,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Takes over what START or META says.
     fn read_meta(&mut self, record: &Record) {
+        self.starts = record.time;
         let mut bytes = [0; HEAD + META_BYTES];
         let mut places = bytes.iter_mut();
         let read = self.read_all(record.at, HEAD + META_BYTES, |chunk| {
@@ -317,13 +332,26 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         Ok(())
     }
 
+    /// Makes room to count a start. Half of the sector for notes is left to commands.
+    fn make_room_for_start(&mut self) -> bool {
+        self.make_room(META_BYTES, 1).is_ok()
+            || self.make_room(META_BYTES, 0).is_ok()
+                && self.end - self.newest < F::ERASE_SIZE as u32 / 2
+    }
+
     fn begin_sector(&mut self, at: u32) -> Result<(), Full> {
         self.flash
             .erase(at, at + F::ERASE_SIZE as u32)
             .map_err(|_| Full)?;
+        let before = self.newest;
         (self.newest, self.end) = (at, at);
-        self.sequence += 1;
-        self.write_meta(START, self.sequence)
+        let begun = self.write_meta(START, self.sequence + 1);
+        match begun {
+            Ok(()) => self.sequence += 1,
+            // The next try takes this sector again: the one behind it may have the only START.
+            Err(Full) => (self.newest, self.end) = (before, before + F::ERASE_SIZE as u32),
+        }
+        begun
     }
 
     /// Moves `tail` to the first message that waits.
@@ -373,6 +401,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         while let Some(found) = record {
             if found.is_message() {
                 self.next = found.number + 1;
+                self.starts = self.starts.wrapping_add(1);
             } else {
                 self.read_meta(&found);
             }
@@ -442,6 +471,7 @@ fn word(bytes: &[u8], at: usize) -> u32 {
 
 impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     fn start(&mut self, random: [u8; 8]) -> Kept {
+        self.is_counted = false;
         match self.find_ends() {
             Some(oldest) => self.replay(oldest),
             None => {
@@ -479,6 +509,8 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
             pieces,
         )?;
         self.next += 1;
+        self.starts = self.starts.wrapping_add(1);
+        self.is_counted = true;
         Ok(())
     }
 
@@ -525,6 +557,8 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
             }
         }
         self.first = lowest;
+        // A full outbox may have had no room to count this start.
+        self.note_start();
     }
 
     fn renumber(&mut self, from: u32, by: u32) {
@@ -537,6 +571,17 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         } else if self.first == self.next {
             self.next += by;
             self.first = self.next;
+        }
+    }
+
+    fn starts(&self) -> Option<u32> {
+        Some(self.starts)
+    }
+
+    fn note_start(&mut self) {
+        if !self.is_counted && self.make_room_for_start() {
+            self.starts = self.starts.wrapping_add(1);
+            self.is_counted = self.write_meta(META, 0).is_ok();
         }
     }
 

@@ -105,6 +105,17 @@ impl Outbox for Store {
         self.inner().renumber(from, by);
     }
 
+    fn starts(&self) -> Option<u32> {
+        match self {
+            Self::Ram(outbox) => outbox.starts(),
+            Self::Flash(outbox) => outbox.starts(),
+        }
+    }
+
+    fn note_start(&mut self) {
+        self.inner().note_start();
+    }
+
     fn note_known(&mut self) {
         self.inner().note_known();
     }

@@ -1,5 +1,7 @@
 //! A flash that can lose its power in the middle of a write or an erase, and the outbox on it.
 
+mod starts;
+
 use core::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
