@@ -10,7 +10,7 @@
 //! Two things differ. A denial always wins here; there a `topic` that allows wins over a `pattern`
 //! that denies. And a client is told what it may not do, unless the configuration says otherwise.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check_filter;
 use crate::passwords::Stored;
@@ -37,10 +37,14 @@ pub struct AccessFile {
 }
 
 /// The users of a password file, and the lines that name none.
+///
+/// A user with two different lines has neither password. Mosquitto 2.0 takes one of them, usually
+/// the later one, and 2.1 refuses the file.
 pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     let mut users = BTreeMap::new();
+    let mut names = BTreeSet::new();
     let mut mistakes = Vec::new();
-    for (line, text) in (1..).zip(text.lines().map(str::trim)) {
+    for (line, text) in (1..).zip(text.lines().map(str::trim_ascii)) {
         if text.is_empty() || text.starts_with('#') {
             continue;
         }
@@ -49,10 +53,14 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
             mistakes.push(Mistake { line, what });
         };
         let (name, password) = text.split_once(':').unwrap_or((text, ""));
-        let name = name.trim_end();
-        match password.trim_start().parse() {
+        let name = name.trim_ascii_end();
+        match password.trim_ascii_start().parse::<Stored>() {
             _ if name.is_empty() => mistake("no user name stands before the colon"),
-            _ if users.contains_key(name) => mistake("an earlier line names this user"),
+            Ok(same) if users.get(name) == Some(&same) => mistake("an earlier line says the same"),
+            _ if !names.insert(name) => {
+                users.remove(name);
+                mistake("an earlier line names this user, who cannot log in until one is removed");
+            }
             Ok(password) => drop(users.insert(name.to_owned(), password)),
             Err(what) => mistake(what),
         }
@@ -67,7 +75,7 @@ impl AccessFile {
         let mut file = AccessFile::default();
         let mut user = None;
         let mut mistakes = Vec::new();
-        for (line, text) in (1..).zip(text.lines().map(str::trim)) {
+        for (line, text) in (1..).zip(text.lines().map(str::trim_ascii)) {
             let (word, rest) = first_word(text);
             let done = match word {
                 "" => Ok(()),
@@ -96,9 +104,12 @@ impl AccessFile {
 impl Rules {
     /// `read plant/#`; without a first word, or where it is all there is, both ways.
     fn allow(&mut self, text: &str) -> Result<(), String> {
-        let (access, filter) = match first_word(text) {
-            (filter, "") => ("readwrite", filter),
-            found => found,
+        // Only a space ends the first word. To Mosquitto, `read<tab>a/b` is the name of a topic.
+        // A denial is taken as it was meant, since that grants nothing.
+        let (access, filter) = match (first_word(text), text.split_once(' ')) {
+            (("deny", filter), _) if !filter.is_empty() => ("deny", filter),
+            (_, Some((access, filter))) => (access, filter.trim_ascii_start()),
+            (_, None) => ("readwrite", text),
         };
         check_filter(filter)?;
         let lists = match access {
@@ -117,7 +128,7 @@ impl Rules {
 
 fn first_word(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-    (word, rest.trim_start())
+    (word, rest.trim_ascii_start())
 }
 
 #[cfg(test)]

@@ -54,6 +54,23 @@ fn a_password_file_names_the_lines_that_it_cannot_use() {
 }
 
 #[test]
+fn a_user_with_two_passwords_has_none() {
+    let line = |letter: &str| format!("anna:$7$101$c29tZXNhbHQ${}A\n", letter.repeat(85));
+    assert_eq!(read_passwords(&line("B")).0.len(), 1);
+    let (users, mistakes) = read_passwords(&[line("A"), line("B"), line("A")].concat());
+    assert!(users.is_empty());
+    assert_eq!(mistakes.len(), 2);
+}
+
+#[test]
+fn a_tab_or_a_hard_space_grants_no_more_than_in_mosquitto() {
+    let text = "user bob\u{a0}\ntopic read\ta/b\ntopic read c\u{a0}\ntopic deny\td\n";
+    let rules = &AccessFile::read(text).unwrap().users["bob\u{a0}"];
+    assert_eq!(rules.subscribe, ["read\ta/b", "c\u{a0}"]);
+    assert_eq!(rules.deny_subscribe, ["d"]);
+}
+
+#[test]
 fn whatever_stands_in_the_files_is_read_without_a_crash() {
     const PIECES: [&str; 14] = [
         "user", "topic", "pattern", "read", "deny", " ", "\t", "\n", "#", "+", "/", "%u", ":",
