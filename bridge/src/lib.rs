@@ -330,7 +330,9 @@ impl Bridge {
         retain: bool,
     ) -> Result<Published, TopicError> {
         let bad = mqtt_topic.is_empty() || mqtt_topic.contains(['+', '#', '\0']);
-        if bad || mqtt_topic.len() > usize::from(u16::MAX) {
+        let is_refused = self.hub.config.mqtt.refuse_control_characters
+            && !codec::text::is_accepted(mqtt_topic.as_bytes());
+        if bad || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
             return Err(TopicError::InvalidName(mqtt_topic.to_owned()));
         }
         let properties = PublishProperties {

@@ -16,6 +16,7 @@ use super::{
     RESPONSE_TOPIC, TOPIC, number,
 };
 use crate::codec::packet::{Publish, PublishProperties, QoS};
+use crate::codec::text::is_accepted;
 use crate::codec::topic::check_name;
 
 /// The sender of such messages. No client has this id, so No Local keeps them from nobody.
@@ -34,7 +35,9 @@ pub(crate) fn mqtt_topic<'r>(
         Some((_, named)) => Cow::Borrowed(named?),
         None => by_route()?,
     };
-    (is_topic(&topic) && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
+    // One with control characters is a topic, too. It is counted when it is withheld.
+    let is_name = is_short(&topic) && str::from_utf8(&topic).is_ok() && check_name(&topic).is_ok();
+    (is_name && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
 }
 
 impl<'r> MqttRecord<'r> {
@@ -110,12 +113,9 @@ fn is_topic(name: &[u8]) -> bool {
     is_text(name) && check_name(name).is_ok()
 }
 
-/// Whether every client takes it as a text. Mosquitto's library closes the connection for a control
-/// character or a non-character (MQTT 5 §1.5.4), and would get the message again for ever.
+/// Whether it fits into a string of MQTT that every client accepts.
 fn is_text(bytes: &[u8]) -> bool {
-    let is_none = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
-    let is_clean = |text: &str| !text.chars().any(|c| c.is_control() || is_none(c));
-    is_short(bytes) && std::str::from_utf8(bytes).is_ok_and(is_clean)
+    is_short(bytes) && is_accepted(bytes)
 }
 
 fn is_short(bytes: &[u8]) -> bool {

@@ -202,7 +202,8 @@ async fn publish_mqtt(
         TopicError::InvalidName(name) => Refused::new(
             StatusCode::BAD_REQUEST,
             format!("not a topic that a message can have (no + # or NUL, not empty): {name:?}"),
-        ),
+        )
+        .fix("with mqtt.refuse_control_characters, it may have no control character either"),
         other => refuse_topic(app, other),
     })?;
     Ok((published.topic, published.partition, published.appended))
