@@ -10,6 +10,7 @@
 //! subscribers.
 
 mod boxes;
+mod drops;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,8 +18,8 @@ use std::time::{Duration, Instant};
 use bridge::Bridge;
 use edge_site::state::Session;
 use edge_site::{
-    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, Refused, Site,
-    TopicPartition, Unpacked,
+    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, LossCause,
+    Refused, Site, TopicPartition, Unpacked,
 };
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -94,13 +95,20 @@ impl Commands {
         if is_empty {
             let _ = self.first.1.recv().await;
         }
+        smol::future::or(self.follow_log(), self.count_removals()).await;
+    }
+
+    async fn follow_log(&self) {
         let mut frames = self.site.frames(Some(self.boxes().looked_to));
         let mut noted = Instant::now();
         loop {
             match frames.next().await {
                 Ok(frame) => self.look_through(&frame),
-                Err(FrameReadError::Gone { .. }) => {
+                Err(FrameReadError::Gone { partitions }) => {
                     self.boxes().iter().for_each(|one| one.has_gap = true);
+                    partitions
+                        .iter()
+                        .for_each(|gone| self.site.count_gap(gone.topic));
                 }
                 Err(FrameReadError::Storage(what)) => {
                     log::warn!("commands for devices cannot be read, trying again: {what}");
@@ -117,16 +125,23 @@ impl Commands {
     }
 
     fn look_through(&self, frame: &CommittedFrame) {
-        let mut boxes = self.boxes();
+        let (mut boxes, topics) = (self.boxes(), self.site.topics());
         self.walk(
             frame,
             LogPosition::start_of(frame.index),
             |place, message| {
-                boxes.put(place, message);
+                match topics.by_id(place.partition.topic) {
+                    Some(_) => boxes.put(place, message),
+                    None => boxes
+                        .iter()
+                        .filter(|one| one.behind.is_none())
+                        .for_each(|one| self.count_deleted(Some(one), place, message)),
+                }
                 true
             },
         );
         boxes.looked_to = frame.index + 1;
+        self.count_too_large(&mut boxes);
     }
 
     /// Shows the messages of people's topics from a place on, until `show` says no.
@@ -137,11 +152,16 @@ impl Commands {
         mut show: impl FnMut(LogPosition, &Message) -> bool,
     ) {
         let topics = self.site.topics();
-        let is_wanted = |tp: TopicPartition| topics.is_ordinary(tp.topic);
+        // Commands of a deleted topic are shown, too, so that they can be counted.
+        let is_wanted = |tp: TopicPartition| {
+            topics
+                .by_id(tp.topic)
+                .is_none_or(|topic| !topic.is_internal())
+        };
         for (first, batch) in frame.batches_from(from, is_wanted) {
             let topic = topics.by_id(first.partition.topic);
-            let produced = topic.filter(|_| batch.is_of_client());
-            let produced = produced.map(|topic| self.bridge.mqtt_topics(&topic.name));
+            let name = topic.map_or("", |topic| &topic.name);
+            let produced = batch.is_of_client().then(|| self.bridge.mqtt_topics(name));
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
                 let Ok(record) = record else { continue };
                 let named = produced.as_ref().map(|topics| topics.of(&record));
@@ -175,14 +195,28 @@ impl Commands {
         filters: &[String],
         received: u32,
     ) -> Result<(), Refused> {
+        self.set_filters(name, filters, received, LossCause::Unsubscribed)
+            .await
+    }
+
+    /// Commands that waited and that the new filters do not match are counted under `cause`.
+    async fn set_filters(
+        &self,
+        name: &str,
+        filters: &[String],
+        received: u32,
+        cause: LossCause,
+    ) -> Result<(), Refused> {
         self.follow_device(name).await;
         self.boxes().resume(name, received);
         let (known, first) = self.boxes().known(name).unzip();
         if known.as_ref().map_or(&[][..], |known| &known.filters) == filters {
             return Ok(());
         }
+        let unwanted = self.unwanted(name, filters).await;
         if filters.is_empty() {
             self.store(name, None).await?;
+            self.site.count_dropped(cause, None, unwanted);
             self.boxes().close(name);
             return Ok(());
         }
@@ -194,6 +228,7 @@ impl Commands {
             done: known.map_or(0, |known| known.done).max(received),
         };
         self.store(name, Some(session.clone())).await?;
+        self.site.count_dropped(cause, None, unwanted);
         self.open_box(name, session, from);
         Ok(())
     }
@@ -236,7 +271,8 @@ impl Commands {
 
     /// A device was revoked: nothing waits for it any more.
     pub async fn forget(&self, name: &str) -> Result<(), Refused> {
-        self.subscribe(name, &[], 0).await
+        self.set_filters(name, &[], 0, LossCause::SessionDeleted)
+            .await
     }
 
     async fn store(&self, name: &str, session: Option<Session>) -> Result<(), Refused> {
@@ -315,10 +351,16 @@ impl Commands {
             return true;
         }
         let mut has_room = true;
+        let topics = self.site.topics();
         self.walk(frame, from, |place, message| {
+            if topics.by_id(place.partition.topic).is_none() {
+                self.count_deleted(boxes.of(name), place, message);
+                return true;
+            }
             has_room = boxes.put_for(name, place, message);
             has_room
         });
+        self.count_too_large(&mut boxes);
         if let Some(one) = boxes.of(name).filter(|_| has_room) {
             // A walk that is given up midway goes on from here.
             one.behind = Some(LogPosition::start_of(frame.index + 1));

@@ -429,7 +429,7 @@ impl Visit {
                 // Nobody sends those again.
                 if done.at_memory > 0 {
                     let cause = LossCause::StorageFull;
-                    self.door.site.shed(cause, None, done.at_memory).await;
+                    self.door.site.count_dropped(cause, None, done.at_memory);
                 }
                 return Err(End::Refused(why));
             }
@@ -471,6 +471,8 @@ impl Visit {
                 if why == CommandError::TooLarge {
                     let (name, topic) = (&open.numbers.device, &command.topic);
                     log::warn!("a command on {topic} is too large for device {name}: left out");
+                    let topic = Some(command.place.partition.topic);
+                    self.door.site.count_dropped(LossCause::TooLarge, topic, 1);
                 }
                 let name = &open.numbers.device;
                 let noted = self.door.commands.done(name, &command).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use door::Trie;
 use edge_site::state::Session;
-use edge_site::{Gauge, Held, LogPosition, RecordView};
+use edge_site::{Gauge, Held, LogPosition, RecordView, TopicId};
 use smol::channel::{Receiver, Sender, bounded};
 
 /// Commands that wait in memory for one device; later ones are read from the log again.
@@ -53,6 +53,8 @@ pub struct Boxes {
     held: Held,
     /// All frames before this one are in the boxes.
     pub looked_to: u64,
+    /// The topic of each command that was too large for a device, until it is counted.
+    pub too_large: Vec<TopicId>,
 }
 
 /// The box of one device.
@@ -64,8 +66,10 @@ pub struct Mailbox {
     pub behind: Option<LogPosition>,
     /// Messages that waited for it are gone.
     pub has_gap: bool,
-    /// Somebody was told that a message was too large for it.
-    is_told: bool,
+    /// The place of the last message that was too large for it.
+    too_large_at: Option<LogPosition>,
+    /// Waiting commands whose records have left the log, and that the ledger has for that reason.
+    counted: Vec<LogPosition>,
     /// It carried out more commands than the state knows of.
     is_ahead: bool,
     /// So many of them are still to come from the log.
@@ -83,6 +87,7 @@ impl Boxes {
             next_id: 0,
             held: Held::of(doors),
             looked_to,
+            too_large: Vec::new(),
         }
     }
 
@@ -105,7 +110,8 @@ impl Boxes {
             waiting: VecDeque::new(),
             behind: (from.frame < self.looked_to).then_some(from),
             has_gap: false,
-            is_told: false,
+            counted: Vec::new(),
+            too_large_at: before.as_ref().and_then(|before| before.too_large_at),
             is_ahead: before.as_ref().is_some_and(|before| before.is_ahead),
             skips: before.map_or(0, |before| before.skips),
             bell: bounded(1),
@@ -154,11 +160,12 @@ impl Boxes {
             by_id,
             filters,
             held,
+            too_large,
             ..
         } = self;
         filters.matches(message.topic.as_bytes(), |id, ()| {
             if let Some(one) = by_id.get_mut(&id).filter(|one| one.behind.is_none()) {
-                one.take(place, message, held, false);
+                one.take(place, message, held, too_large, false);
             }
         });
     }
@@ -168,15 +175,16 @@ impl Boxes {
     pub fn put_for(&mut self, name: &str, place: LogPosition, message: &Message) -> bool {
         let topic = message.topic;
         let Boxes {
-            by_id, ids, held, ..
+            by_id,
+            ids,
+            held,
+            too_large,
+            ..
         } = self;
         let Some(one) = ids.get(name).and_then(|id| by_id.get_mut(id)) else {
             return false;
         };
-        let mut filters = one.session.filters.iter();
-        let is_wanted =
-            filters.any(|filter| door::filter_matches(filter.as_bytes(), topic.as_bytes()));
-        !is_wanted || one.take(place, message, held, true)
+        !is_matched(&one.session.filters, topic) || one.take(place, message, held, too_large, true)
     }
 
     /// Takes the oldest command out of a box; the session is as it is behind it.
@@ -218,6 +226,17 @@ impl Mailbox {
         !self.waiting.is_empty() || self.behind.is_some() || self.is_ahead || self.skips > 0
     }
 
+    /// The number of waiting commands whose records are gone and that were not counted before.
+    pub fn take_removed(&mut self, is_gone: impl Fn(LogPosition) -> bool) -> u64 {
+        let places = || self.waiting.iter().map(|command| command.place);
+        self.counted
+            .retain(|place| places().any(|waiting| waiting == *place));
+        let new = places().filter(|place| is_gone(*place) && !self.counted.contains(place));
+        let new: Vec<_> = new.collect();
+        self.counted.extend(&new);
+        new.len() as u64
+    }
+
     /// The place of the first message that waits.
     pub fn first(&self) -> Option<LogPosition> {
         let first = self.waiting.front().map(|first| first.place);
@@ -231,9 +250,10 @@ impl Mailbox {
         place: LogPosition,
         message: &Message,
         held: &mut Held,
+        too_large: &mut Vec<TopicId>,
         always: bool,
     ) -> bool {
-        if !self.wants(place, message) || self.skip(place) {
+        if !self.wants(place, message, too_large) || self.skip(place) {
             return true;
         }
         let payload = message.payload.to_vec();
@@ -267,17 +287,25 @@ impl Mailbox {
 
     /// Not its own messages, none from before its place, none twice where two filters match, and
     /// none that no frame can carry.
-    fn wants(&mut self, place: LogPosition, message: &Message) -> bool {
+    fn wants(
+        &mut self,
+        place: LogPosition,
+        message: &Message,
+        too_large: &mut Vec<TopicId>,
+    ) -> bool {
         let is_old = self.session.place.is_some_and(|first| place < first);
         let is_there = self.waiting.back().is_some_and(|last| place <= last.place);
         let is_own = message.sender == Some(self.name.as_bytes());
         let is_wanted = !is_old && !is_there && !is_own;
         let is_too_large = message.payload.len() > PAYLOAD_BYTES_MAX;
-        if is_wanted && is_too_large && !std::mem::replace(&mut self.is_told, true) {
-            log::warn!(
-                "commands over {PAYLOAD_BYTES_MAX} bytes are left out for device {}",
-                self.name
-            );
+        if is_wanted && is_too_large && self.too_large_at < Some(place) {
+            too_large.push(place.partition.topic);
+            if self.too_large_at.replace(place).is_none() {
+                let name = &self.name;
+                log::warn!(
+                    "commands over {PAYLOAD_BYTES_MAX} bytes are left out for device {name}"
+                );
+            }
         }
         is_wanted && !is_too_large
     }
@@ -295,7 +323,18 @@ fn behind(place: LogPosition) -> LogPosition {
     LogPosition { offset, ..place }
 }
 
+/// Whether one of these filters matches a topic.
+pub fn is_matched(filters: &[String], topic: &str) -> bool {
+    let mut filters = filters.iter();
+    filters.any(|filter| door::filter_matches(filter.as_bytes(), topic.as_bytes()))
+}
+
 impl<'r> Message<'r> {
+    /// Whether it is a command for the device with this name and these filters.
+    pub fn is_for(&self, name: &str, filters: &[String]) -> bool {
+        self.sender != Some(name.as_bytes()) && is_matched(filters, self.topic)
+    }
+
     /// The message in a record that the gateway wrote, if it is one.
     pub fn published(record: &RecordView<'r>) -> Option<Message<'r>> {
         let mut headers = record.headers();
