@@ -55,6 +55,9 @@ pub enum Command {
     /// Show the health of the gateway: its alarms, backlog and disk space.
     #[command(after_help = examples::STATUS)]
     Status(StatusArgs),
+    /// List the messages that were lost or dropped: how many, of which topic, and why.
+    #[command(after_help = examples::LEDGER)]
+    Ledger(Common),
     /// Manage the users of MQTT and Kafka clients, with their passwords and rights.
     #[command(subcommand)]
     User(UserCommand),
@@ -202,13 +205,17 @@ pub enum TopicCommand {
         #[arg(value_name = "KEY=VALUE", required = true)]
         settings: Vec<String>,
     },
-    /// Delete a topic and all messages in it.
+    /// Delete a topic and all messages in it; on a terminal it asks first.
+    #[command(after_help = examples::TOPIC_DELETE)]
     Delete {
         /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the topic
         name: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -338,6 +345,9 @@ pub enum DeviceCommand {
         common: Common,
         /// Name of the device
         name: String,
+        /// Do not ask on a terminal
+        #[arg(long)]
+        yes: bool,
     },
 }
 

@@ -64,6 +64,7 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Tail(args) => commands::tail(&args),
         Command::Publish(args) => commands::publish(&args),
         Command::Status(args) => commands::status(&args),
+        Command::Ledger(common) => commands::ledger(&common),
         Command::User(command) => commands::user(&command),
         Command::Group(command) => commands::group(&command),
         Command::Import(command) => commands::import(&command),

@@ -232,6 +232,7 @@ fn ledger(site: &SiteStatus) -> Ledger {
     let one = |entry: &edge_site::LossEntry| LedgerEntry {
         cause: entry.cause.to_string(),
         words: entry.cause.words().to_owned(),
+        chosen: entry.cause.is_chosen(),
         topic: entry.topic_name.clone(),
         count: entry.count,
         first_ms: entry.first_ms,

@@ -426,6 +426,9 @@ pub struct LedgerEntry {
     pub cause: String,
     /// The same for people.
     pub words: String,
+    /// The operator chose such drops: by retention, expiry, a deletion or rights.
+    #[serde(default)]
+    pub chosen: bool,
     /// Of which topic; "" where none is concerned.
     pub topic: String,
     /// How many.

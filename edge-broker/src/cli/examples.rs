@@ -240,6 +240,36 @@ Examples:
   edge-broker kick press-7 --forget                     # it comes back as a new client
   edge-broker kick 'test-*' --forget --yes              # also the sessions of offline clients";
 
+/// `edge-broker topic delete --help`.
+pub const TOPIC_DELETE: &str = "\
+The question names how many messages the topic has, and how many of them central lacks. Without a
+terminal nothing is asked. Messages that central, a session or a consumer group still lacked are
+counted in the ledger.
+
+Examples:
+  edge-broker topic delete old-orders
+  edge-broker topic delete old-orders --yes";
+
+/// `edge-broker ledger --help`.
+pub const LEDGER: &str = "\
+Every acknowledged message is delivered to each of its readers, still waits for it, or is counted
+here. Readers are central, MQTT sessions, shared subscriptions, devices and Kafka consumer groups.
+A message counts once for each reader that misses it, and it may still be in its topic for others.
+The ledger is stored in the log: it survives restarts, and all gateways of a site have the same.
+
+Columns:
+  MESSAGES   how many; for subscriber_gap, how many gaps of unknown size
+  CAUSE      why; the text below the table explains each cause and says what to do
+  TOPIC      the topic they were in; - where a session lost messages of any topic
+  CHOSEN     yes = you chose it, by retention, expiry, a deletion or rights
+             no  = after such a drop of acknowledged messages, status is DEGRADED for 15 minutes
+
+Messages at QoS 0 are counted, too. They were never acknowledged, so they do not change the status.
+
+Examples:
+  edge-broker ledger
+  edge-broker ledger --json                             # with times in ms, and the lost offsets";
+
 /// `edge-broker central retry --help`.
 pub const CENTRAL_RETRY: &str = "\
 Example:

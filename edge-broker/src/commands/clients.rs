@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::confirm::confirm;
+use super::confirm::{confirm, has_terminal};
 use super::{print, print_json};
 use crate::admin::api::{
     AskList, Client, Kick, Kicked, List, Session, SessionState, Subscription, path,
@@ -194,6 +194,8 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
         if !confirm(&format!("send away {}?", counted(&concerned, args.forget)))? {
             return print("nothing was done\n");
         }
+    } else if args.forget && !args.yes && has_terminal() && !may_forget(&gateway, &args.client)? {
+        return print("nothing was done\n");
     }
     order.only_count = false;
     let kicked: Kicked = gateway.ask(path::KICK, &order)?;
@@ -201,6 +203,32 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
         true => print_json(&kicked),
         false => print(&format!("sent away: {}\n", counted(&kicked, args.forget))),
     }
+}
+
+/// Asks before a session ends for which messages wait.
+fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
+    let asked = AskList {
+        pattern: client.to_owned(),
+        count_max: 1,
+        ..AskList::default()
+    };
+    let found: List<Session> = gateway.ask(path::SESSIONS, &asked)?;
+    let Some(session) = found
+        .items
+        .iter()
+        .find(|one| one.waiting > 0 || one.more_may_wait)
+    else {
+        return Ok(true);
+    };
+    let more = if session.more_may_wait {
+        " or more"
+    } else {
+        ""
+    };
+    let waiting = show_count(session.waiting);
+    confirm(&format!(
+        "end the session of {client}? Messages that wait for it: {waiting}{more}."
+    ))
 }
 
 /// `1 client, and 3 sessions end`

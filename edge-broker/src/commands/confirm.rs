@@ -4,9 +4,14 @@ use std::io::{IsTerminal, Write};
 
 use crate::failure::{Exit, Failure};
 
+/// Whether a command that scripts call without `--yes` has somebody to ask.
+pub fn has_terminal() -> bool {
+    std::io::stdin().is_terminal()
+}
+
 /// Asks on the terminal; false = rather not. Without a terminal `--yes` is the answer.
 pub fn confirm(question: &str) -> Result<bool, Failure> {
-    if !std::io::stdin().is_terminal() {
+    if !has_terminal() {
         let text = format!("nobody is there to answer: {question}");
         return Err(Failure::new(Exit::USAGE, text).fix("if you are sure, add --yes"));
     }

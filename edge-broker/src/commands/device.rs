@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
+use super::confirm::{confirm, has_terminal};
 use super::{print, print_json};
 use crate::admin::api::{AddDevice, DeviceInfo, DeviceNamed, path};
 use crate::admin::client::Gateway;
@@ -32,9 +33,14 @@ pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
             }
         }
         DeviceCommand::Watch { common, name } => watch(common, name),
-        DeviceCommand::Revoke { common, name } => {
+        DeviceCommand::Revoke { common, name, yes } => {
+            let gateway = Gateway::find(common)?;
+            let question = format!("revoke {name}? Its key and its waiting commands are deleted.");
+            if !yes && has_terminal() && !confirm(&question)? {
+                return print("nothing was done\n");
+            }
             let named = DeviceNamed { name: name.clone() };
-            let done: DeviceNamed = Gateway::find(common)?.ask(path::REVOKE, &named)?;
+            let done: DeviceNamed = gateway.ask(path::REVOKE, &named)?;
             match common.json {
                 true => print_json(&done),
                 false => print(&format!("revoked {}\n", done.name)),

@@ -5,9 +5,11 @@ use std::process::ExitCode;
 use edge_site::is_internal;
 use serde::Serialize;
 
+use super::confirm::{confirm, has_terminal};
 use super::{print, print_json, settings};
 use crate::admin::api::{CreateTopic, Named, SetTopic, TopicInfo, path};
 use crate::admin::client::Gateway;
+use crate::admin::report::Report;
 use crate::cli::{Common, TopicCommand};
 use crate::config::units::{show_bytes, show_count};
 use crate::failure::Failure;
@@ -53,14 +55,46 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             let topic: TopicInfo = Gateway::find(common)?.ask(path::SET, &wanted)?;
             answer(common, &topic, changed)
         }
-        TopicCommand::Delete { common, name } => {
-            let named = Named {
-                topic: name.clone(),
-            };
-            let done: Named = Gateway::find(common)?.ask(path::DELETE, &named)?;
-            answer(common, &done, |done| format!("deleted {}\n", done.topic))
+        TopicCommand::Delete { common, name, yes } => run_delete(common, name, *yes),
+    }
+}
+
+fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
+    let gateway = Gateway::find(common)?;
+    let named = Named {
+        topic: name.to_owned(),
+    };
+    if !yes && has_terminal() {
+        let topic: TopicInfo = gateway.ask(path::DESCRIBE, &named)?;
+        let report: Report = gateway.get(path::STATUS)?;
+        if !confirm(&deletion_question(&topic, report.link.is_some()))? {
+            return print("nothing was done\n");
         }
     }
+    let done: Named = gateway.ask(path::DELETE, &named)?;
+    answer(common, &done, |done| format!("deleted {}\n", done.topic))
+}
+
+/// `delete mqtt and its 120 messages? Central lacks 101 of them.`
+fn deletion_question(topic: &TopicInfo, has_central: bool) -> String {
+    let records = topic.figures.records;
+    let messages = match records {
+        1 => "1 message".to_owned(),
+        count => format!("{} messages", show_count(count)),
+    };
+    let partitions = topic.figures.partitions.iter();
+    let lacking = partitions.filter_map(|one| Some(one.end - one.forwarded?.max(one.start)));
+    // Offsets may have gaps, so their difference can exceed the number of records.
+    let lacking = lacking
+        .reduce(|a, b| a + b)
+        .map(|sum| records.min(sum.max(0) as u64));
+    let central = match lacking.filter(|_| has_central) {
+        _ if records == 0 => String::new(),
+        None => " They do not go to central.".to_owned(),
+        Some(0) => " Central has them all.".to_owned(),
+        Some(count) => format!(" Central lacks {} of them.", show_count(count)),
+    };
+    format!("delete {} and its {messages}?{central}", topic.name)
 }
 
 fn run_list(common: &Common, all: bool) -> Result<ExitCode, Failure> {

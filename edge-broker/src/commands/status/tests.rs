@@ -172,6 +172,7 @@ fn loss(cause: &str, words: &str, count: u64) -> LedgerEntry {
     LedgerEntry {
         cause: cause.into(),
         words: words.into(),
+        chosen: false,
         topic: "mqtt".into(),
         count,
         first_ms: NOW_MS,
