@@ -34,6 +34,8 @@ mod interface;
 mod kafka_hostile;
 #[path = "fast/kafka_rules.rs"]
 mod kafka_rules;
+#[path = "fast/ledger.rs"]
+mod ledger;
 #[path = "fast/legal.rs"]
 mod legal;
 #[path = "fast/old_data.rs"]

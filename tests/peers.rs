@@ -11,6 +11,8 @@ mod support;
 mod accounts;
 #[path = "peers/browser.rs"]
 mod browser;
+#[path = "peers/burst.rs"]
+mod burst;
 #[path = "peers/cluster.rs"]
 mod cluster;
 #[path = "peers/forwarding.rs"]

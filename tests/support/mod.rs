@@ -10,6 +10,7 @@
 
 #![allow(dead_code)]
 
+pub mod burst;
 pub mod clock;
 pub mod cluster;
 pub mod crowd;

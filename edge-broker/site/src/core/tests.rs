@@ -17,6 +17,7 @@ use crate::ledger::LossCause;
 use crate::topics::{Topic, TopicConfig};
 
 mod calls;
+mod drops;
 mod figures;
 mod gathering;
 mod holes;

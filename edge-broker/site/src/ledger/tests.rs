@@ -52,6 +52,9 @@ fn causes_keep_their_stored_numbers() {
         (LossCause::TopicDeleted, 6),
         (LossCause::Undecodable, 7),
         (LossCause::TooLarge, 8),
+        (LossCause::SlowSubscriber, 10),
+        (LossCause::NotPermitted, 11),
+        (LossCause::OverwrittenUnread, 21),
     ];
     for (cause, number) in numbers {
         assert_eq!(postcard::to_allocvec(&cause).ok(), Some(vec![number]));

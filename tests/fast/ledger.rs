@@ -1,0 +1,247 @@
+//! No acknowledged message goes in silence: each way to drop one, its count and the status.
+
+#[path = "ledger/books.rs"]
+mod books;
+#[path = "ledger/model.rs"]
+mod model;
+#[path = "ledger/questions.rs"]
+mod questions;
+
+use serde_json::Value;
+
+use self::books::*;
+use crate::support::burst::{PUBLISHERS, received_of_burst};
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::mqtt::{Client, Hello, Packet, SOON};
+use crate::support::raw_kafka::groups::Member;
+use crate::support::sensor::{KEY_HEX, Sensor};
+use crate::support::{eventually, scratch};
+
+fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
+    let mut client = Client::connect(gateway.mqtt(), &kept_for(id, 3600));
+    client.subscribe(&[(filter, 1)]);
+    leave(gateway, client, id);
+}
+
+fn publish(gateway: &Gateway, topic: &str, count: usize) {
+    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("sensor"));
+    for number in 0..count {
+        client.publish_acked(topic, number.to_string().as_bytes());
+    }
+}
+
+fn waits(gateway: &Gateway, id: &str, count: u64) {
+    eventually(&format!("{count} wait for {id}"), SOON, || {
+        let row = sessions(gateway).remove(id)?;
+        (row["waiting"] == count && row["more_may_wait"] == false).then_some(())
+    });
+}
+
+#[test]
+fn a_subscriber_that_keeps_reading_gets_all_of_a_burst_at_qos_0() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    for (count, qos) in [(1000, 0), (20_000, 0), (1000, 1)] {
+        let received = received_of_burst(gateway.mqtt(), count, qos);
+        assert_eq!(received, PUBLISHERS * count, "published at QoS {qos}");
+    }
+}
+
+#[test]
+fn a_subscriber_at_qos_0_that_pauses_misses_no_acknowledged_message() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let mut slow = Client::connect(gateway.mqtt(), &Hello::v3("slow"));
+    slow.subscribe(&[("bulk", 0)]);
+    fill_store(&gateway);
+    (0..90).for_each(|_| drop(slow.receive()));
+    expect_ledger(&gateway, &[]);
+}
+
+#[test]
+fn the_expiry_of_a_kafka_record_counts_from_its_arrival() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let stamped = |value, expiry_s, ahead_ms: i64| {
+        let mut record = record_for("plant/set", value, Some(expiry_s));
+        record.timestamp_ms += ahead_ms;
+        produce(&gateway, "mqtt", record);
+    };
+    absent_subscriber(&gateway, "away", "plant/#");
+    let mut here = Client::connect(gateway.mqtt(), &Hello::v5("here"));
+    here.subscribe(&[("plant/#", 1)]);
+    stamped("old stamp", 60, -300_000);
+    assert_eq!(here.receive().1, b"old stamp");
+    drop(here);
+    waits(&gateway, "away", 1);
+    // A stamp in the future does not make a message last longer.
+    stamped("future stamp", 1, 3_600_000);
+    stamped("last", 60, 0);
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    let mut away = Client::connect(gateway.mqtt(), &kept_for("away", 3600));
+    assert_eq!(
+        [away.receive().1, away.receive().1],
+        [&b"old stamp"[..], b"last"]
+    );
+}
+
+#[test]
+fn a_clean_start_is_counted_and_degrades_the_gateway_also_after_a_restart() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    publish(&gateway, "plant/temp", 3);
+    gateway.kill9();
+    let gateway = Gateway::start(dir.path());
+    Client::connect(gateway.mqtt(), &Hello::v5("hmi")).disconnect();
+    expect_ledger(&gateway, &[("clean_start", 3)]);
+    gateway.kill9();
+
+    let gateway = Gateway::start(dir.path());
+    let status = gateway.run(&["status"]);
+    let said = String::from_utf8_lossy(&status.stdout);
+    assert!(
+        said.starts_with("DEGRADED") && said.contains("3 by clean_start"),
+        "{said}"
+    );
+    let shown = gateway.ask(&["ledger"]);
+    assert!(
+        shown.contains("3   clean_start   -       no") && shown.contains("clean start off"),
+        "{shown}"
+    );
+    let ledger: Value = serde_json::from_str(&gateway.ask(&["ledger", "--json"])).unwrap();
+    let entry = &ledger["entries"][0];
+    assert_eq!(
+        (&entry["cause"], &entry["count"]),
+        (&"clean_start".into(), &3.into())
+    );
+    assert_eq!(
+        (&ledger["degraded"], &entry["chosen"]),
+        (&true.into(), &false.into())
+    );
+}
+
+#[test]
+fn drops_that_the_operator_chose_are_counted_and_leave_the_status_ok() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    assert_eq!(gateway.ask(&["ledger"]), "no message was lost or dropped\n");
+    absent_subscriber(&gateway, "worker", "$share/w/jobs/#");
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    absent_subscriber(&gateway, "brief", "brief/#");
+    publish(&gateway, "jobs/1", 2);
+    publish(&gateway, "brief/1", 4);
+    publish(&gateway, "plant/temp", 5);
+    waits(&gateway, "hmi", 5);
+    gateway.ask(&["kick", "worker", "--forget"]);
+    // It gets its messages, acknowledges none, and is away for longer than a second.
+    Client::connect(gateway.mqtt(), &kept_for("brief", 1)).disconnect();
+    expect_ledger(&gateway, &[("session_deleted", 2), ("session_expired", 4)]);
+
+    let committing = Member::outside("billing").committing("mqtt", 1, "");
+    assert_eq!(kafka(&gateway).commit(&committing).0, 0);
+    delete_records(&gateway, "mqtt", 4);
+    delete_topic(&gateway, "mqtt");
+    // The group had 10 records to read, and the session 5.
+    let expected = [
+        ("removed_unread", 15),
+        ("session_deleted", 2),
+        ("session_expired", 4),
+    ];
+    let status = expect_ledger(&gateway, &expected);
+    assert_eq!(
+        counts(&status, |_, topic| topic == "mqtt")["removed_unread"],
+        15
+    );
+    waits(&gateway, "hmi", 0);
+    assert!(gateway.run(&["status"]).stdout.starts_with(b"OK"));
+}
+
+#[test]
+fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() {
+    let dir = scratch();
+    let gateway = Setup::on(dir.path()).config(SMALL_STORE).start();
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    fill_store(&gateway);
+    let status = expect_ledger(&gateway, &[]);
+    assert!(counts(&status, |_, _| true)["storage_full"] > 0);
+    assert!(!has_drop_alarm(&status));
+    publish(&gateway, "plant/temp", 7);
+    fill_store(&gateway);
+    assert!(has_drop_alarm(&expect_ledger(
+        &gateway,
+        &[("overwritten_unread", 7)]
+    )));
+    waits(&gateway, "hmi", 0);
+}
+
+#[test]
+fn a_session_that_ends_far_behind_the_log_is_counted_to_the_last_message() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let mut stuck = Client::connect(gateway.mqtt(), &Hello::v5("stuck"));
+    stuck.subscribe(&[("bulk", 1)]);
+    fill_store(&gateway);
+    stuck.wait(|packet| matches!(packet, Packet::Publish { .. }));
+    drop(stuck);
+    expect_ledger(&gateway, &[("session_expired", 90)]);
+}
+
+const SET: &str = "dev/press-7/set";
+
+/// Adds a device that subscribes to `SET` and then sleeps.
+fn sleeping_device(gateway: &Gateway) {
+    gateway.ask(&["device", "add", "press-7", "--key", KEY_HEX]);
+    let mut sensor = Sensor::new("press-7");
+    sensor.client.subscribe(SET).unwrap();
+    let own = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.publish(gateway.device(), own, "after its subscription");
+    sensor.drive_until(gateway.device(), |sensor| sensor.client.is_empty());
+}
+
+#[test]
+fn commands_that_a_device_never_gets_are_counted() {
+    let dir = scratch();
+    let setup = Setup::on(dir.path()).args(&["--device", "127.0.0.1:0"]);
+    let gateway = setup.start();
+    sleeping_device(&gateway);
+    gateway.ask(&["publish", SET, &"x".repeat(5000)]);
+    assert!(has_drop_alarm(&expect_ledger(
+        &gateway,
+        &[("too_large", 1)]
+    )));
+    // More than wait in memory for one device.
+    publish(&gateway, SET, 40);
+    gateway.ask(&["publish", "dev/press-8/set", "for another one"]);
+    gateway.ask(&["device", "revoke", "press-7"]);
+    expect_ledger(&gateway, &[("session_deleted", 40), ("too_large", 1)]);
+
+    sleeping_device(&gateway);
+    publish(&gateway, SET, 2);
+    gateway.ask(&["topic", "delete", "mqtt"]);
+    expect_ledger(
+        &gateway,
+        &[
+            ("removed_unread", 2),
+            ("session_deleted", 40),
+            ("too_large", 1),
+        ],
+    );
+}
+
+#[test]
+fn a_site_with_an_older_gateway_keeps_the_count_under_a_cause_that_it_reads() {
+    let dir = scratch();
+    let older = Setup::on(dir.path()).env("EDGE_BROKER_ONE_LEVEL_LESS", "1");
+    let gateway = older.start();
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    publish(&gateway, "plant/temp", 3);
+    waits(&gateway, "hmi", 3);
+    Client::connect(gateway.mqtt(), &Hello::v5("hmi")).disconnect();
+    assert!(has_drop_alarm(&expect_ledger(
+        &gateway,
+        &[("queue_limit", 3)]
+    )));
+    gateway.stop();
+    expect_ledger(&older.start(), &[("queue_limit", 3)]);
+}
