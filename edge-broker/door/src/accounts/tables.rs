@@ -250,8 +250,21 @@ impl Tables {
                 None => Some(&file.anonymous),
             };
             own.inspect(|rules| rights.add_literal(rules, Dollar::Named));
-            rights.add(&file.patterns, Dollar::Named);
+            // As in Mosquitto, no pattern grants anything to a name with a wildcard in it.
+            let is_wild = |name: &str| name.contains(['+', '#']);
+            match is_wild(rights.client_id()) || name.as_deref().is_some_and(is_wild) {
+                true => rights.add(&denials_of(&file.patterns), Dollar::Named),
+                false => rights.add(&file.patterns, Dollar::Named),
+            }
         }
+    }
+}
+
+fn denials_of(rules: &Rules) -> Rules {
+    Rules {
+        deny_publish: rules.deny_publish.clone(),
+        deny_subscribe: rules.deny_subscribe.clone(),
+        ..Rules::default()
     }
 }
 

@@ -203,6 +203,18 @@ fn the_files_of_mosquitto_give_its_rights() {
     assert_eq!(why(&accounts, by("anna", "a")), Some(Why::WrongPassword));
 }
 
+#[test]
+fn no_pattern_grants_anything_to_a_name_with_a_wildcard() {
+    let accounts = Accounts::default();
+    let file = "user a+b\ntopic read own/#\npattern read public\npattern deny own/secret\n";
+    let file = AccessFile::read(file).unwrap();
+    accounts.update(|tables| tables.access = Some(Arc::new(file)));
+    assert!(accounts.rights_of("anna", "id").may_read(b"public"));
+    assert!(!accounts.rights_of("anna", "i#d").may_read(b"public"));
+    let wild = accounts.rights_of("a+b", "id");
+    assert!(wild.may_read(b"own/x") && !wild.may_read(b"own/secret") && !wild.may_read(b"public"));
+}
+
 /// No machine computes a slow password in this time, and every machine looks one up.
 const MOMENT: Duration = Duration::from_millis(2);
 
