@@ -148,7 +148,7 @@ impl Screen {
                 Some(text) => text,
                 None => return Ok(()),
             },
-            step => format!("{}\n", told(step)),
+            step => format!("{}\n", door::escape_as(&told(step), door::Syntax::Page)),
         };
         // A closed stderr leaves nobody to tell.
         let _ = write!(std::io::stderr(), "{text}");

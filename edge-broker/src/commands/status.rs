@@ -7,6 +7,7 @@ use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use door::{Syntax, escape_as};
 use edge_site::{LostOffsets, is_internal};
 
 use super::site::acknowledged;
@@ -51,8 +52,11 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
 fn watch(gateway: &Gateway, json: bool) -> Result<ExitCode, Failure> {
     loop {
         let text = match gateway.get::<Report>(path::STATUS) {
-            Ok(report) if json => serde_json::to_string(&report).unwrap_or_default() + "\n",
-            Ok(report) => shown(&report),
+            Ok(report) if json => {
+                let text = serde_json::to_string(&report).unwrap_or_default();
+                format!("{}\n", escape_as(&text, Syntax::Json))
+            }
+            Ok(report) => escape_as(&shown(&report), Syntax::Page).into_owned(),
             // On standard error, where programs that read the figures do not look.
             Err(failure) if json && failure.code == Exit::NO_GATEWAY => {
                 failure.report();
