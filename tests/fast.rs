@@ -14,6 +14,8 @@ mod clients;
 mod commands;
 #[path = "fast/compaction.rs"]
 mod compaction;
+#[path = "fast/control_characters.rs"]
+mod control_characters;
 #[path = "fast/demo.rs"]
 mod demo;
 #[path = "fast/devices.rs"]
@@ -22,12 +24,16 @@ mod devices;
 mod doors;
 #[path = "fast/end_to_end.rs"]
 mod end_to_end;
+#[path = "fast/escaping.rs"]
+mod escaping;
 #[path = "fast/first_minutes.rs"]
 mod first_minutes;
 #[path = "fast/half_open.rs"]
 mod half_open;
 #[path = "fast/hostile.rs"]
 mod hostile;
+#[path = "fast/import.rs"]
+mod import;
 #[path = "fast/interface.rs"]
 mod interface;
 #[path = "fast/kafka_hostile.rs"]
@@ -40,6 +46,8 @@ mod ledger;
 mod legal;
 #[path = "fast/old_data.rs"]
 mod old_data;
+#[path = "fast/private.rs"]
+mod private;
 #[path = "fast/refusals.rs"]
 mod refusals;
 #[path = "fast/restarts.rs"]

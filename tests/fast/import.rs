@@ -1,0 +1,102 @@
+//! A gateway that runs with an imported configuration lets in nobody whom Mosquitto kept out.
+
+use std::fs;
+use std::path::Path;
+
+use crate::support::gateway::{Gateway, Setup, program};
+use crate::support::mqtt::{Client, Hello, Packet};
+use crate::support::scratch;
+
+/// The output of `import mosquitto` for this text, in which `HERE` stands for the folder.
+fn import(dir: &Path, text: &str) -> String {
+    let file = dir.join("mosquitto.conf");
+    fs::write(&file, text.replace("HERE", dir.to_str().unwrap())).unwrap();
+    let mut command = program();
+    let made = command.args(["import", "mosquitto"]).arg(file).output();
+    let made = made.unwrap();
+    assert!(made.status.success(), "{made:?}");
+    String::from_utf8(made.stdout).unwrap()
+}
+
+/// The settings that a gateway would run with.
+fn settings(text: &str) -> serde_json::Value {
+    let dir = scratch();
+    let file = dir.path().join("edge-broker.toml");
+    fs::write(&file, import(dir.path(), text)).unwrap();
+    let mut command = program();
+    command.args(["check-config", "--effective", "--json"]);
+    let checked = command.arg(file).output().unwrap();
+    serde_json::from_slice(&checked.stdout).unwrap()
+}
+
+/// A gateway with the first listener of the imported configuration, on a port of its own.
+fn serve(dir: &Path, text: &str) -> Gateway {
+    let made = import(dir, text);
+    Setup::on(&dir.join("data")).config(&made).start()
+}
+
+fn takes_anonymous_clients(text: &str) -> bool {
+    let dir = scratch();
+    let gateway = serve(dir.path(), text);
+    let (_client, answer) = Client::try_connect(gateway.mqtt(), &Hello::v3("stranger"));
+    matches!(answer, Ok(Packet::Connack { code: 0, .. }))
+}
+
+#[test]
+fn a_comment_behind_a_value_does_not_drop_the_need_for_a_certificate() {
+    let settings = settings(
+        "listener 8883\ncafile /c/ca.crt\ncertfile /c/s.crt\nkeyfile /c/s.key\n\
+         require_certificate true # devices only\nuse_identity_as_username true\n",
+    );
+    let listener = &settings["mqtt"]["listener"][0];
+    assert_eq!(listener["client_ca_file"], "/c/ca.crt", "{listener}");
+    assert_eq!(listener["client_certificate"], "required");
+}
+
+#[test]
+fn a_listener_that_refused_anonymous_clients_still_does() {
+    let open = "allow_anonymous true\nlistener 1883\n";
+    assert!(takes_anonymous_clients(open));
+    let closed = format!("{open}listener_allow_anonymous false\n");
+    assert!(!takes_anonymous_clients(&closed));
+}
+
+#[test]
+fn a_listener_for_http_takes_no_mqtt_client() {
+    let text = "allow_anonymous true\nlistener 8080\nprotocol http_api\n";
+    assert!(!takes_anonymous_clients(text));
+    let made = import(scratch().path(), text);
+    let (_, needs_you) = made.split_once("need you").unwrap();
+    assert!(needs_you.contains("mosquitto.conf:3: protocol http_api"));
+}
+
+#[test]
+fn a_plugin_that_may_have_kept_clients_out_closes_the_door() {
+    let text = "allow_anonymous true\nlistener 1883\nplugin /lib/mosquitto_dynamic_security.so\n";
+    assert!(!takes_anonymous_clients(text));
+}
+
+#[test]
+fn local_users_get_no_kafka_door_where_they_needed_a_password() {
+    let settings = settings("listener 1883\nallow_anonymous false\npassword_file HERE/passwd\n");
+    let listener = &settings["kafka"]["listener"][0];
+    assert_eq!(listener["address"], "", "{listener}");
+    assert_eq!(listener["allow_anonymous"], "no");
+    assert_eq!(settings["mqtt"]["refuse_control_characters"], true);
+}
+
+#[test]
+fn a_topic_line_grants_the_letters_that_stand_in_it() {
+    let dir = scratch();
+    let rights = "topic write #\ntopic read dev/%c/#\ntopic read\ttabbed\ntopic read hard\u{a0}\n";
+    fs::write(dir.path().join("acl"), rights).unwrap();
+    let text = "listener 1883\nallow_anonymous true\nacl_file HERE/acl\n";
+    let gateway = serve(dir.path(), text);
+    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("a"));
+    reader.subscribe(&[("#", 1)]);
+    let mut writer = Client::connect(gateway.mqtt(), &Hello::v3("b"));
+    for topic in ["dev/a/x", "tabbed", "hard", "dev/%c/x"] {
+        writer.publish_acked(topic, b"1");
+    }
+    assert_eq!(reader.receive().0, "dev/%c/x");
+}
