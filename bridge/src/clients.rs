@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::limits::Takeovers;
-use edge_site::{Pressure, Site};
+use edge_site::{Held, Pressure, Site};
+use smol::lock::Semaphore;
 
 pub(crate) use self::listing::About;
 pub use self::listing::ClientInfo;
 use crate::codec::packet::{Limit, Reason, Violation};
+use crate::conversation::MEMORY_BYTES_MAX;
 use crate::lock::lock;
 use crate::mailbox::Mailbox;
 use crate::message::name;
@@ -31,6 +33,18 @@ pub(crate) struct Clients {
     /// When a client may be closed again for want of memory.
     relief_due_ms: AtomicU64,
     is_stopping: AtomicBool,
+    /// While memory is short, a connection needs one of these to read a large packet to its end,
+    /// and one of the others to fetch messages from the log.
+    pub(crate) read_permits: Arc<Semaphore>,
+    pub(crate) fetch_permits: Arc<Semaphore>,
+}
+
+/// The memory that a connection takes by itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Footprint {
+    pub(crate) bytes: usize,
+    /// How many of TLS and WebSocket lie between the socket and MQTT.
+    pub(crate) layers: usize,
 }
 
 /// Word from other tasks.
@@ -128,6 +142,9 @@ pub(crate) struct Registered {
     number: u64,
     pub(crate) ear: Arc<Ear>,
     ended: Arc<door::Signal>,
+    /// As in its [`Footprint`].
+    pub(crate) layers: usize,
+    _footprint: Held,
 }
 
 impl Drop for Registered {
@@ -136,6 +153,15 @@ impl Drop for Registered {
         // The place is free: a successor waits for it.
         self.ended.give();
     }
+}
+
+/// Permits of each kind. One stands for a packet and its copy, so for two megabytes at most.
+const PERMITS: usize = 4;
+
+/// The refusal of a client for lack of memory.
+pub(crate) fn no_memory() -> Violation {
+    let what = "the gateway's memory is nearly used";
+    Violation::new(Reason::SERVER_BUSY, what).by(Limit::of(MEMORY_BYTES_MAX))
 }
 
 /// A client that is closed takes a moment to let go of what it holds.
@@ -156,6 +182,8 @@ impl Clients {
             next_id: AtomicU64::new(1),
             relief_due_ms: AtomicU64::new(0),
             is_stopping: AtomicBool::new(false),
+            read_permits: Arc::new(Semaphore::new(PERMITS)),
+            fetch_permits: Arc::new(Semaphore::new(PERMITS)),
         }
     }
 
@@ -172,8 +200,9 @@ impl Clients {
         self: &Arc<Self>,
         client_id: &Bytes,
         peer: SocketAddr,
+        footprint: Footprint,
     ) -> Result<Registered, NoPlace> {
-        let (registered, older_ended) = self.enter(client_id, peer)?;
+        let (registered, older_ended) = self.enter(client_id, peer, footprint)?;
         if let Some(older_ended) = older_ended {
             let either = smol::future::or(registered.ear.heard(), older_ended.given());
             door::within(TAKE_OVER_WAIT, either).await;
@@ -189,13 +218,13 @@ impl Clients {
         self: &Arc<Self>,
         client_id: &Bytes,
         peer: SocketAddr,
+        footprint: Footprint,
     ) -> Result<(Registered, Option<Arc<door::Signal>>), NoPlace> {
         let ended = Arc::<door::Signal>::default();
         let (number, ear) = (self.next_id(), Arc::<Ear>::default());
         let mut clients = lock(&self.connected);
-        if !clients.contains_key(client_id) {
-            self.check_room(clients.len()).map_err(NoPlace::Full)?;
-        }
+        let held = self.admit(&clients, client_id, footprint.bytes);
+        let held = held.map_err(NoPlace::Full)?;
         let (mut takeovers, mut rival) = (Takeovers::default(), None);
         let older_ended = clients.remove(client_id).map(|older| {
             self.notes.counters.taken_over.add(1);
@@ -228,22 +257,30 @@ impl Clients {
             number,
             ear,
             ended,
+            layers: footprint.layers,
+            _footprint: held,
         };
         Ok((registered, older_ended))
     }
 
-    /// Whether one more may come to so many clients.
-    fn check_room(&self, count: usize) -> Result<(), Violation> {
+    /// Charges one more connection, if it may come. One that replaces an older one always may.
+    fn admit(
+        &self,
+        clients: &HashMap<Bytes, Client>,
+        client_id: &Bytes,
+        bytes: usize,
+    ) -> Result<Held, Violation> {
+        let (memory, count) = (self.site.memory(), clients.len());
+        if clients.contains_key(client_id) {
+            let mut held = Held::of(memory.connections());
+            held.set(bytes);
+            return Ok(held);
+        }
         if count >= self.count_max {
             let limit = Limit::passed("mqtt.connections_max", count + 1, self.count_max);
             return Err(Violation::new(Reason::SERVER_BUSY, "too many clients").by(limit));
         }
-        if self.site.memory().pressure() >= Pressure::RefuseClients {
-            let limit = Limit::of("memory.bytes_max");
-            let what = "the gateway's memory is nearly used";
-            return Err(Violation::new(Reason::SERVER_BUSY, what).by(limit));
-        }
-        Ok(())
+        memory.admit_connection(bytes).ok_or_else(no_memory)
     }
 
     /// Two connections of one client id throw each other out, and neither can know why.

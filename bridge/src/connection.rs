@@ -11,6 +11,7 @@
 //! read while acknowledgements wait. When the site has no room the socket waits, too, but pings
 //! that are already here are answered.
 
+mod backpressure;
 mod delivering;
 mod ending;
 mod gathering;
@@ -30,17 +31,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
-use edge_site::{LossCause, Pressure, Ticket, TryAppendError};
+use edge_site::{Held, LossCause, Pressure, Ticket, TryAppendError};
 use smol::io::{AsyncRead, AsyncWrite};
 
+use self::backpressure::Permits;
 use self::gathering::{Batch, Gathering, Sent};
+pub(crate) use self::holding::footprint;
 use self::pacing::Paces;
 use self::reaching::Reaching;
 use self::retained::RetainedStream;
 use self::waiting::{AwaitedRoom, Waiting};
 use crate::catch_up::CatchUp;
 use crate::clients::{About, Registered};
-use crate::codec::packet::{Publish, QoS, Reason, Version};
+use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes};
 use crate::conversation::{Close, Conversation, Step};
 use crate::hub::Hub;
@@ -57,7 +60,15 @@ pub(crate) struct Connection<S> {
     mailbox: Arc<Mailbox>,
     /// Its place; taken when the connection is over.
     registered: Option<Registered>,
+    /// The memory of its session.
+    kept: Held,
+    /// None unless memory is short.
+    permits: Option<Box<Permits>>,
     received: BytesMut,
+    /// The sizes of the allocations behind `received` and the bytes to transmit. A buffer tells
+    /// only the part that was not taken off its front.
+    received_bytes: usize,
+    transmit_bytes: usize,
     /// Bytes at the front of `received` that were looked at for pings while we waited for room.
     looked_ahead: usize,
     eof: bool,
@@ -112,16 +123,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         conversation: Conversation,
         registered: Registered,
         mailbox: Arc<Mailbox>,
-        received: BytesMut,
+        received: &[u8],
     ) -> Box<Self> {
         let paces = Paces::of(&hub.config.mqtt);
         Box::new(Connection {
+            kept: Held::of(hub.site.memory().kept()),
+            permits: None,
             hub,
             stream,
             conversation,
             mailbox,
             registered: Some(registered),
-            received,
+            // A copy: the rest of a buffer would keep the whole CONNECT.
+            received: BytesMut::from(received),
+            received_bytes: received.len(),
+            transmit_bytes: 0,
             looked_ahead: 0,
             eof: false,
             is_read_out: false,
@@ -195,11 +211,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn round(&mut self, cx: &mut Context) -> Polled {
         let now_ms = self.hub.notes.now_ms();
+        self.look_at_memory();
         let mut progress = self.poll_waiting(cx, now_ms)?;
         progress |= self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_mail(cx)?;
-        progress |= self.poll_catch_up(cx);
-        progress |= self.poll_retained(cx);
+        if self.may_fetch(cx) {
+            progress |= self.poll_catch_up(cx);
+            progress |= self.poll_retained(cx);
+        }
         let parsed = self.parse(now_ms)?;
         progress |= parsed;
         progress |= self.poll_write(cx);
@@ -223,6 +242,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn poll_write(&mut self, cx: &mut Context) -> bool {
         let mut progress = false;
         let transmit = self.conversation.transmit();
+        self.transmit_bytes = self.transmit_bytes.max(transmit.capacity());
         while !transmit.is_empty() {
             if self.write_failed {
                 transmit.clear();
@@ -246,11 +266,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             true => self.received.len() < AHEAD_BYTES_MAX,
             false => !self.has_put_enough() && self.conversation.is_read_by_client(),
         };
-        if self.eof || self.is_read_out || !may_read {
+        let bytes_max = self.read_bytes_max(cx, is_full);
+        if self.eof || self.is_read_out || !may_read || bytes_max == 0 {
             return answered;
         }
-        with_scratch(
-            |scratch| match Pin::new(&mut self.stream).poll_read(cx, scratch) {
+        with_scratch(|scratch| {
+            match Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..bytes_max]) {
                 Poll::Pending => {
                     self.is_read_out = true;
                     answered
@@ -260,11 +281,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     true
                 }
                 Poll::Ready(Ok(count)) => {
+                    let before = if self.received.is_empty() {
+                        0
+                    } else {
+                        self.received_bytes
+                    };
                     receive(&mut self.received, &scratch[..count]);
+                    self.received_bytes = before.max(self.received.capacity());
                     true
                 }
-            },
-        )
+            }
+        })
     }
 
     /// Takes packets off what was received and hands their publishes on, until something is
@@ -280,6 +307,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let wall_ms = wall_ms();
         let mut end = Ok(());
         while !self.is_blocked()
+            && !self.conversation.owes_much()
             && self.gathering.bytes() < GATHER_BYTES_MAX
             && !self.has_put_enough()
         {
@@ -309,6 +337,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         self.looked_ahead = self.looked_ahead.saturating_sub(length);
         let packet = decode(version, &mut self.received, header, length)?;
+        if matches!(packet, Packet::Subscribe(_)) {
+            self.note_kept();
+        }
         match self.conversation.handle_packet(now_ms, packet) {
             Step::Idle => {}
             Step::Append(publish) => return self.take(now_ms, publish, wall_ms),
@@ -365,6 +396,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             // It is delivered as it enters the index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
             // Neither delivered nor stored: QoS 0 goes first.
+            hub.site.memory().note_refusal("a message at QoS 0");
             let cause = LossCause::QosZeroOverload;
             hub.topics.lost_one(cause, &publish, client_id);
             return Ok(true);
@@ -405,10 +437,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Err(TryAppendError::Busy(_)) if sent.append.is_none() => {
                     self.lost(LossCause::QosZeroOverload, &sent.sheddable);
                 }
-                Err(TryAppendError::Busy(request)) => {
+                Err(TryAppendError::Busy(mut request)) => {
+                    request.items.shrink_to_fit();
+                    let bytes = request.items.held_bytes();
                     let site = self.hub.site.clone();
                     let append = Box::pin(async move { site.append(request).await });
-                    self.waiting.room = Some(Box::new(AwaitedRoom { append, sent }));
+                    self.waiting.room = Some(Box::new(AwaitedRoom {
+                        append,
+                        sent,
+                        bytes,
+                    }));
                 }
                 Err(TryAppendError::Refused(refused)) => {
                     self.handle_outcome(now_ms, &sent, Err(refused))?;

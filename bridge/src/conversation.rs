@@ -16,6 +16,7 @@ mod delivering;
 mod opening;
 mod promises;
 mod refusals;
+mod room;
 mod subscribing;
 mod timing;
 
@@ -32,6 +33,8 @@ pub(crate) use self::delivering::TooLarge;
 pub(crate) use self::opening::{CLIENT_ID_BYTES_MAX, Limits, Opened, admit};
 pub(crate) use self::promises::Promise;
 use self::refusals::Refusals;
+pub(crate) use self::room::MEMORY_BYTES_MAX;
+use self::room::Room;
 use crate::codec::encode_for;
 use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will};
 use crate::codec::topic::level_count;
@@ -85,6 +88,7 @@ pub(crate) struct Conversation {
     ready: Vec<Step>,
     pings_answered_ahead: u32,
     refusals: Refusals,
+    room: Room,
     transmit: BytesMut,
 }
 
@@ -114,9 +118,9 @@ impl Conversation {
         std::mem::take(&mut self.session)
     }
 
-    /// Memory for the session and the topic aliases.
-    pub(crate) fn remembered_bytes(&self) -> usize {
-        self.session.remembered_bytes() + self.alias_bytes + self.aliases_out.held_bytes()
+    /// Memory for the topic aliases of both directions.
+    pub(crate) fn alias_bytes(&self) -> usize {
+        self.alias_bytes + self.aliases_out.held_bytes()
     }
 
     /// Refusals since the last call.
@@ -200,6 +204,11 @@ impl Conversation {
                 Mark::Releasing => self.answer_again(publish.pkid),
             }
             return Step::Idle;
+        }
+        if publish.qos == QoS::ExactlyOnce && !self.has_room_for_mark() {
+            let what = "the gateway has no memory for more unreleased messages at QoS 2";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return Step::Close(close.by(Limit::of(MEMORY_BYTES_MAX)));
         }
         Step::Append(publish)
     }

@@ -18,6 +18,7 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use door::accounts::Access;
+use edge_site::Held;
 use edge_site::LogPosition;
 
 use crate::codec::packet::QoS;
@@ -38,6 +39,7 @@ pub(crate) struct Group {
     /// Held by the task that distributes, until another gateway may.
     pub(crate) turn: smol::lock::Mutex<()>,
     members: Mutex<Members>,
+    _held: Held,
 }
 
 #[derive(Default)]
@@ -72,13 +74,19 @@ struct Member {
 const GIVEN_MAX: usize = 16;
 
 impl Group {
-    pub(crate) fn new(filter: &Bytes, mailbox: Arc<Mailbox>, begins: u64) -> Arc<Group> {
+    pub(crate) fn new(
+        filter: &Bytes,
+        mailbox: Arc<Mailbox>,
+        begins: u64,
+        held: Held,
+    ) -> Arc<Group> {
         Arc::new(Group {
             filter: filter.clone(),
             mailbox,
             begins,
             turn: smol::lock::Mutex::new(()),
             members: Mutex::default(),
+            _held: held,
         })
     }
 

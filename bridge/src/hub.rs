@@ -59,7 +59,7 @@ impl Hub {
         let topics = Arc::new(Topics::new(site.clone(), routes, notes.clone()));
         let connections_max = config.mqtt.connections_max;
         let clients = Clients::new(site.clone(), notes.clone(), connections_max);
-        let subscriptions = Arc::new(Subscriptions::new(topics.clone()));
+        let subscriptions = Arc::new(Subscriptions::new(topics.clone(), site.memory().kept()));
         let index_bytes_max = config.mqtt.retained_index_bytes_max;
         let retained = Retained::new(site.clone(), notes.clone(), index_bytes_max);
         let retained = Arc::new(retained);

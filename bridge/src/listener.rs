@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Login};
-use door::{Anonymous, Place, Refused, Seat, Stream, linger, within};
+use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
+use edge_site::Memory;
 use smol::channel::Sender;
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncWrite};
@@ -29,10 +30,10 @@ pub use self::binding::ClientDoor;
 use self::binding::Socket;
 pub(crate) use self::binding::bind;
 pub(crate) use self::peer::Peer;
-use crate::clients::{NoPlace, Registered};
+use crate::clients::{NoPlace, Registered, no_memory};
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
-use crate::connection::{Connection, read_some};
+use crate::connection::{Connection, footprint, read_some};
 use crate::conversation::{Conversation, Limits, admit};
 use crate::hub::Hub;
 use crate::login::log_in;
@@ -43,6 +44,9 @@ use crate::sessions::Found;
 
 /// A CONNECT is not larger than this: one text of 65,535 bytes and room for the others.
 const CONNECT_BYTES_MAX: usize = 72 << 10;
+
+/// A larger CONNECT is charged to the gateway's memory while it arrives.
+const CONNECT_BYTES_FREE: usize = 4 << 10;
 
 const TOO_LARGE: Violation = Violation::new(
     Reason::PACKET_TOO_LARGE,
@@ -154,6 +158,7 @@ async fn greet(
         received: BytesMut::new(),
         peer,
         anonymous: door.anonymous,
+        layers: door.layers,
     };
     guest.greet(waiting).await
 }
@@ -201,6 +206,7 @@ struct Guest<S> {
     received: BytesMut,
     peer: Peer,
     anonymous: Anonymous,
+    layers: Layers,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
@@ -228,8 +234,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     }
 
     async fn read_connect(&mut self) -> Option<Result<Connect, ConnectRefusal>> {
-        let bytes_max = self.hub.config.mqtt.packet_bytes_max;
-        read_connect(&mut self.stream, &mut self.received, bytes_max).await
+        let (bytes_max, memory) = (
+            self.hub.config.mqtt.packet_bytes_max,
+            self.hub.site.memory(),
+        );
+        read_connect(&mut self.stream, &mut self.received, bytes_max, memory).await
     }
 
     async fn welcome(mut self, admitted: Admitted) -> Option<Box<Connection<S>>> {
@@ -252,9 +261,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     /// A place among the connected clients, and the session.
     async fn find_place(&self, admitted: &Admitted) -> Result<(Registered, Found), NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        let clients = &self.hub.clients;
-        let registered = clients.register(client_id, self.peer.address).await?;
         let expiry_s = Limits::of(&self.hub.config.mqtt).expiry_s(connect);
+        let will = connect.will.as_ref();
+        if !self.hub.sessions.admit(client_id, expiry_s, will) {
+            return Err(NoPlace::Full(no_memory()));
+        }
+        let (clients, footprint) = (&self.hub.clients, footprint(&admitted.access, &self.layers));
+        let registered = clients
+            .register(client_id, self.peer.address, footprint)
+            .await?;
         roaming::welcome(&self.hub, client_id, connect.clean).await;
         let sessions = &self.hub.sessions;
         let found = sessions.open(client_id, connect.clean, expiry_s).await;
@@ -284,7 +299,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         let (limits, now_ms) = (Limits::of(&hub.config.mqtt), hub.notes.now_ms());
         let conversation = Conversation::open(connect, opened, is_nameless, limits, now_ms);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
-        Connection::new(hub, stream, conversation, registered, mailbox, received)
+        Connection::new(hub, stream, conversation, registered, mailbox, &received)
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
@@ -383,7 +398,9 @@ async fn read_connect<S: AsyncRead + Unpin>(
     stream: &mut S,
     received: &mut BytesMut,
     bytes_max: usize,
+    memory: &Memory,
 ) -> Option<Result<Connect, ConnectRefusal>> {
+    let mut held = None;
     loop {
         match frame_bytes(received, None, bytes_max) {
             Err(violation) => return Some(Err(refuse_unread(received, violation))),
@@ -392,6 +409,12 @@ async fn read_connect<S: AsyncRead + Unpin>(
             }
             Ok(Some((header, length))) if length <= received.len() => {
                 return Some(decode_connect(received.split_to(length), header));
+            }
+            Ok(Some((_, length))) if length > CONNECT_BYTES_FREE && held.is_none() => {
+                held = memory.admit_connection(length);
+                if held.is_none() {
+                    return Some(Err(refuse_unread(received, no_memory())));
+                }
             }
             Ok(_) => {}
         }

@@ -240,6 +240,9 @@ impl Mailbox {
         } else if let Source::Log(from) = source {
             contents.standing = Standing::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
+            if self.all_bytes.bytes() + delivery.bytes() > self.mailboxes_bytes_max() {
+                self.all_bytes.note_refusal("a message at QoS 0");
+            }
             shed.extend(contents.make_room_for(&delivery));
             match self.has_room_for(&delivery, contents) {
                 true => contents.add(Waiting { behind, delivery }),
@@ -306,9 +309,11 @@ impl Mailbox {
     }
 
     fn spans_max(&self) -> usize {
-        match self.is_memory_short() {
-            true => SPANS_MIN,
-            false => SPANS_MAX,
+        // Absent clients give nothing back, so their backlogs must not fill the buffers.
+        match self.all_bytes.bytes() / (self.all_bytes.bytes_max() / 8).max(1) {
+            0 => SPANS_MAX,
+            1 => SPANS_MIN,
+            _ => SPANS_MIN / 4,
         }
     }
 

@@ -17,7 +17,7 @@ use edge_site::state::ClientSession;
 use crate::codec::packet::Publish;
 use crate::codec::publish_of;
 use crate::codec::topic::{check_filter, level_count};
-use crate::conversation::CLIENT_ID_BYTES_MAX;
+use crate::conversation::{CLIENT_ID_BYTES_MAX, Limits};
 use crate::groups::is_group;
 use crate::hub::Hub;
 use crate::publish::{HandedIn, hand_in};
@@ -197,14 +197,15 @@ fn check(hub: &Hub, client: &str, kept: &ClientSession) -> Result<(), String> {
     if hub.sessions.are_full() {
         return Err("mqtt.sessions_max allows no more sessions".to_owned());
     }
-    let filters = kept.subscriptions.keys();
-    let bytes_max = hub.config.mqtt.subscription_bytes_max;
-    if filters.clone().map(String::len).sum::<usize>() > bytes_max {
-        return Err("its filters take more than mqtt.subscription_bytes_max".to_owned());
+    let (limits, mut bytes) = (Limits::of(&hub.config.mqtt), 0);
+    for filter in kept.subscriptions.keys() {
+        bytes += filter.len();
+        let checked =
+            check_filter(filter).and_then(|()| limits.check_filter(filter.as_bytes(), bytes));
+        checked.map_err(|violation| format!("{violation}: {filter}"))?;
     }
-    for filter in filters {
-        check_filter(filter).map_err(|violation| format!("{violation}: {filter}"))?;
-        check_levels(hub, filter.as_bytes())?;
+    if !hub.sessions.admit_stored(client.as_bytes(), kept) {
+        return Err("memory.bytes_max allows no more sessions".to_owned());
     }
     Ok(())
 }

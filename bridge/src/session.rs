@@ -19,6 +19,7 @@
 //!
 //! Pure: what the packets say is the business of `conversation`.
 
+mod holding;
 mod outbox;
 
 use std::collections::{HashMap, HashSet};
@@ -28,9 +29,9 @@ use door::accounts::Access;
 use door::filter_matches;
 use edge_site::{LogPosition, LossCause};
 
+pub(crate) use self::holding::{text_bytes, will_bytes};
 pub(crate) use self::outbox::{Outbox, Progress, Receipt, Sending};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
-use crate::codec::topic::level_count;
 
 /// A subscription as it was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +89,7 @@ pub(crate) struct Session {
     filters: HashSet<Bytes>,
     /// Bytes of all filters.
     filter_bytes: usize,
-    /// Memory that all subscriptions take.
+    /// Memory that the texts of the filters take.
     subscription_bytes: usize,
     /// Shared subscriptions, which are among the filters, too.
     pub(crate) shared: Vec<Subscription>,
@@ -101,15 +102,8 @@ pub(crate) struct Session {
     pub(crate) wants_retained: Vec<(Subscription, u64)>,
 }
 
-/// Memory of a subscription beside its filter, which is kept twice: its entry here, its place in
-/// the tree of all subscriptions.
-const SUBSCRIPTION_BYTES: usize = 250;
-/// Memory of one level of a filter in that tree, where others share some of them, as usual.
-const LEVEL_BYTES: usize = 120;
 /// Looking at so many filters is faster than asking the tree.
 const FILTERS_LOOKED_AT: usize = 8;
-/// An id of QoS 2 with its place in a map that is half full.
-const MARK_BYTES: usize = 10;
 
 impl Session {
     /// A session of a client that has nothing here yet.
@@ -142,7 +136,7 @@ impl Session {
             publish: will.publish.unpinned(),
             ..will
         });
-        self.will_bytes = self.will.as_ref().map_or(0, |will| will.publish.bytes());
+        self.will_bytes = self.will.as_ref().map_or(0, will_bytes);
     }
 
     /// Whether it waited for its client before, or may wait for it after this connection.
@@ -198,7 +192,7 @@ impl Session {
         let is_new = self.filters.insert(filter.clone());
         if is_new {
             self.filter_bytes += filter.len();
-            self.subscription_bytes += subscription_bytes(filter);
+            self.subscription_bytes += text_bytes(filter);
         }
         is_new
     }
@@ -215,7 +209,10 @@ impl Session {
         let was_there = self.filters.remove(filter);
         if was_there {
             self.filter_bytes -= filter.len();
-            self.subscription_bytes -= subscription_bytes(filter);
+            self.subscription_bytes -= text_bytes(filter);
+            if self.filters.len() <= self.filters.capacity() / 4 {
+                self.shrink();
+            }
             self.shared.retain(|one| one.filter.filter != *filter);
             self.wants_retained
                 .retain(|(one, _)| one.filter.filter != *filter);
@@ -244,7 +241,7 @@ impl Session {
 
     /// Forgets all subscriptions.
     pub(crate) fn unsubscribe_all(&mut self) {
-        self.filters.clear();
+        self.filters = HashSet::new();
         (self.filter_bytes, self.subscription_bytes) = (0, 0);
     }
 
@@ -263,6 +260,7 @@ impl Session {
     /// The connection is over, the session waits: what was under way goes out again on the next.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
+        self.shrink();
         // Stored or not, the client says it again.
         for mark in self
             .marks
@@ -272,17 +270,6 @@ impl Session {
             *mark = Mark::Stored;
         }
     }
-
-    /// Memory for id, will, subscriptions and marks of QoS 2.
-    pub(crate) fn remembered_bytes(&self) -> usize {
-        let marks = self.marks.len() * MARK_BYTES;
-        self.client_id.len() + self.will_bytes + self.subscription_bytes + marks
-    }
-}
-
-/// Memory of a subscription, roughly.
-fn subscription_bytes(filter: &[u8]) -> usize {
-    SUBSCRIPTION_BYTES + 2 * filter.len() + LEVEL_BYTES * level_count(filter)
 }
 
 #[cfg(test)]

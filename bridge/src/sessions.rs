@@ -10,6 +10,7 @@
 //! After a start `restoring` finds what waits for them.
 
 mod adopting;
+mod holding;
 mod listing;
 mod restoring;
 mod roaming;
@@ -23,7 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::state::ClientChange;
-use edge_site::{LossCause, Refused, Site};
+use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
 pub use self::listing::{SessionInfo, SessionState};
@@ -77,6 +78,7 @@ struct Away {
     session: Session,
     /// Below 0 = before this start.
     since_ms: i64,
+    held: Held,
 }
 
 /// A session and its mailbox, for a connection.
@@ -272,7 +274,7 @@ impl Sessions {
         mailbox.leave(earlier, taken.passed, dispatching);
         let since_ms = self.notes.now_ms() as i64;
         if let Some(known) = lock(&self.known).get_mut(&client_id) {
-            known.away = Some(Box::new(Away { session, since_ms }));
+            known.away = Some(self.hold_away(session, since_ms));
         }
         self.site.note_client(&text(&client_id), ClientChange::Left);
     }
@@ -332,6 +334,9 @@ impl Sessions {
             let Some(away) = &mut one.away else { continue };
             let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;
             let will = away.session.take_will_after(away_s);
+            if will.is_some() {
+                away.charge();
+            }
             wills.extend(will.map(|will| (client_id.clone(), will)));
             if away.session.expiry_s < u32::MAX && away_s >= u64::from(away.session.expiry_s) {
                 over.push(client_id.clone());

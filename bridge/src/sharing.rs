@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use edge_site::Held;
+
 use crate::catch_up::{CatchUp, Caught};
 use crate::conversation::Conversation;
 use crate::groups::Group;
@@ -18,6 +20,9 @@ use crate::session::Subscription;
 
 /// Messages given out before other tasks have their turn.
 const GIVEN_AT_ONCE: usize = 256;
+
+/// The memory of a distributor's task and of its list of members. The test `memory` measures it.
+const DISTRIBUTOR_BYTES: usize = 1700;
 
 /// A client that subscribed to a shared filter is here.
 pub(crate) fn join(
@@ -46,6 +51,8 @@ pub(crate) fn leave(hub: &Hub, filter: &[u8], session: u64) {
 }
 
 async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
+    let mut held = Held::of(hub.site.memory().kept());
+    held.set(DISTRIBUTOR_BYTES);
     let _turn = group.turn.lock().await;
     while hub.sessions.claim(&group).await {
         distribute_here(&hub, &group).await;

@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use edge_site::LogPosition;
+use edge_site::heap::slot_bytes;
+use edge_site::{Gauge, Held, LogPosition};
 
 pub use self::listing::SubscriptionInfo;
 use crate::codec::packet::QoS;
@@ -41,6 +42,15 @@ struct Tree {
     subscribers: Trie<Subscriber>,
     /// By session.
     mailboxes: HashMap<u64, Arc<Mailbox>>,
+    held: Held,
+}
+
+impl Tree {
+    /// Charges its memory after a change.
+    fn charge(&mut self) {
+        let mailboxes = self.mailboxes.len() * slot_bytes::<(u64, Arc<Mailbox>)>();
+        self.held.set(self.subscribers.held_bytes() + mailboxes);
+    }
 }
 
 /// One subscription in the tree.
@@ -55,10 +65,11 @@ struct Subscriber {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(topics: Arc<Topics>) -> Subscriptions {
+    pub(crate) fn new(topics: Arc<Topics>, kept: &Arc<Gauge>) -> Subscriptions {
         let tree = Tree {
             subscribers: Trie::default(),
             mailboxes: HashMap::new(),
+            held: Held::of(kept),
         };
         Subscriptions {
             topics,
@@ -136,6 +147,7 @@ impl Subscriptions {
         known.or_insert_with(|| mailbox.clone());
         tree.subscribers
             .insert(&filter.filter, mailbox.id, subscriber);
+        tree.charge();
         self.version.fetch_add(1, Ordering::Release);
     }
 
@@ -145,6 +157,7 @@ impl Subscriptions {
         let removed = filters.filter_map(|filter| tree.subscribers.remove(filter, session));
         // Without a change the dispatcher need not find out anew which topics are wanted.
         if removed.count() > 0 {
+            tree.charge();
             self.version.fetch_add(1, Ordering::Release);
         }
     }
@@ -152,10 +165,9 @@ impl Subscriptions {
     /// Removes a session with its subscriptions.
     pub(crate) fn leave<'a>(&self, session: u64, filters: impl Iterator<Item = &'a Bytes>) {
         self.remove(session, filters);
-        let tree = self.tree.write();
-        tree.unwrap_or_else(PoisonError::into_inner)
-            .mailboxes
-            .remove(&session);
+        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        tree.mailboxes.remove(&session);
+        tree.charge();
     }
 
     fn tree(&self) -> RwLockReadGuard<'_, Tree> {

@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.deliver(mail);
     }
 
-    fn may_send_retained(&self) -> bool {
+    pub(super) fn may_send_retained(&self) -> bool {
         let next = self.retained.next_qos();
         next.is_some_and(|qos| self.conversation.has_place_for(qos)) && !self.retained.is_empty()
     }

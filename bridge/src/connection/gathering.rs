@@ -84,7 +84,7 @@ struct Known {
 
 impl Known {
     /// Memory beside its texts: itself, its places in a map and on the heap.
-    const BYTES: usize = 250;
+    const BYTES: usize = 300;
 
     fn bytes(&self) -> usize {
         Known::BYTES + self.mqtt_topic.len() + self.way.key.len()
@@ -142,8 +142,7 @@ impl Gathering {
         if self.table.as_ptr() != Arc::as_ptr(&table) {
             self.table = Arc::downgrade(&table);
             self.next = None;
-            self.known = HashMap::new();
-            self.known_bytes = 0;
+            self.forget_ways();
         }
     }
 
@@ -152,6 +151,11 @@ impl Gathering {
         if self.next.as_ref().is_some_and(|next| !next.is_kept()) {
             self.next = None;
         }
+    }
+
+    /// Forgets the ways that it found before, which only saved time.
+    pub(super) fn forget_ways(&mut self) {
+        (self.known, self.known_bytes) = (HashMap::new(), 0);
     }
 
     /// Memory that the ways of its topics take.

@@ -10,31 +10,45 @@
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
 //! | what it reads of the log, fallen behind | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
-//! | its id | `CLIENT_ID_BYTES_MAX` | remembered |
-//! | its will | a CONNECT, `CONNECT_BYTES_MAX` | remembered |
-//! | its topic aliases | `TOPIC_ALIAS_MAX` topics | remembered |
-//! | its subscriptions | `subscription_bytes_max`, `topic_levels_max` | remembered |
-//! | ids at QoS 2 that it did not release | 65,535 | remembered |
-//! | ways of its topics | `KEPT_TOPICS_MAX` short ones; a long one while it is used | remembered |
+//! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
+//! | ways of its topics | `KEPT_TOPICS_MAX` short ones; a long one while it is used | yes |
+//! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
+//! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as kept |
+//! | its subscriptions | `subscription_bytes_max` | as kept |
+//! | ids at QoS 2 that it did not release | 65,535 | as kept |
 //!
-//! The counted parts belong to the doors' share of `memory.bytes_max`. Near its end QoS 0 goes,
-//! then new clients are refused, then the client that holds the most is closed. The remembered
-//! parts count beyond `REMEMBERED_BYTES_FREE`: so much a connection costs by itself, and the number
-//! of connections bounds that.
+//! The first parts are the doors' buffers. Near their end clients wait, then QoS 0 goes, then new
+//! clients are refused, then the client that holds the most is closed. Connections and kept things
+//! are refused before they are made, and never close anybody.
 
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
+use door::rights::Rights;
+use door::{Layers, Stream};
+use edge_site::heap::block_bytes;
 use smol::io::{AsyncRead, AsyncWrite};
 
-use super::Connection;
+use super::{Connection, READ_BYTES, UnderWay};
 use crate::catch_up::CatchUp;
+use crate::clients::Footprint;
+use crate::mailbox::Mailbox;
 
-/// An id, a will, a dozen subscriptions: what a client is remembered by is usually less.
-const REMEMBERED_BYTES_FREE: usize = 8 << 10;
+/// The task of a connection, its socket and timer in the reactor, and its entry among the clients.
+/// The test `memory` measures this.
+const SURROUNDINGS_BYTES: usize = 1400;
 
 /// Bytes that may stay allocated for a connection that is quiet.
 const IDLE_BYTES_MAX: usize = 1024;
+
+/// The memory that a connection through these layers takes by itself.
+pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
+    let own = block_bytes(size_of::<Connection<Stream>>()) + block_bytes(size_of::<Mailbox>());
+    Footprint {
+        bytes: own + SURROUNDINGS_BYTES + rights.held_bytes() + layers.held_bytes(),
+        layers: usize::from(layers.tls.is_some()) + usize::from(layers.websocket),
+    }
+}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Notes the memory that this client takes beside its mailbox, and what is under way. If memory
@@ -43,20 +57,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (figures, session) = (&self.mailbox.figures, self.conversation.session());
         figures.subscriptions.set(session.filters().len() as u64);
         figures.under_way.set(self.conversation.under_way() as u64);
+        self.note_kept();
         if self.mailbox.note_held(self.held_bytes()) {
             self.hub.clients.relieve();
         }
     }
 
+    /// Charges the session, and tells the conversation how much more may be kept.
+    pub(super) fn note_kept(&mut self) {
+        self.kept
+            .set(self.conversation.session().remembered_bytes());
+        let room = self.hub.site.memory().kept_room();
+        self.conversation.set_room(room);
+    }
+
     pub(super) fn held_bytes(&self) -> usize {
-        let remembered = self.conversation.remembered_bytes() + self.gathering.remembered_bytes();
-        self.received.len()
-            + self.conversation.transmit_bytes()
+        let conversation = &self.conversation;
+        let in_flight = conversation.line_bytes()
+            + conversation.owed_bytes()
+            + self.under_way.capacity() * size_of::<UnderWay>();
+        self.received_bytes
+            + self.sending_bytes()
+            + in_flight
             + self.blocked_bytes()
             + self.reaching_bytes()
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.retained.held_bytes()
-            + remembered.saturating_sub(REMEMBERED_BYTES_FREE)
+            + conversation.alias_bytes()
+            + self.gathering.remembered_bytes()
+    }
+
+    /// The bytes for the socket. Each layer has its own copy of the piece that it is sending.
+    fn sending_bytes(&self) -> usize {
+        let waiting = self.conversation.transmit_bytes();
+        let layers = self.registered.as_ref().map_or(0, |one| one.layers);
+        waiting.max(self.transmit_bytes) + layers * waiting.min(READ_BYTES)
     }
 
     /// Publishes that wait for room or for a topic. The one that waits for a topic is a slice of a
@@ -67,17 +102,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let room = self.waiting.room.as_ref();
         let way = self.waiting.way.as_ref();
-        let batches: usize = self.batches.iter().map(|batch| batch.sent.bytes).sum();
+        let batches: usize = self
+            .batches
+            .iter()
+            .map(|batch| batch.request.items.held_bytes())
+            .sum();
         let read_bytes = self.read_together_bytes;
         batches
-            + room.map_or(0, |waiting| waiting.sent.bytes)
+            + room.map_or(0, |waiting| waiting.bytes)
             + way.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))
     }
 
     /// Gives memory back that a quiet connection does not need.
     pub(super) fn rest(&mut self) {
-        if self.received.is_empty() && self.received.capacity() > 0 {
-            self.received = BytesMut::new();
+        if self.received.len() < self.received_bytes.div_ceil(4) {
+            // The beginning of a packet would keep the whole read that it came with.
+            self.received = BytesMut::from(&self.received[..]);
+            self.received_bytes = self.received.len();
+        }
+        if self.permits.is_some() {
+            self.gathering.forget_ways();
         }
         if self.batches.is_empty() {
             self.batches = VecDeque::new();
@@ -91,8 +135,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.gathering.rest();
         self.conversation.rest();
         let transmit = self.conversation.transmit();
-        if transmit.is_empty() && transmit.capacity() > IDLE_BYTES_MAX {
-            *transmit = BytesMut::new();
+        if transmit.is_empty() && self.transmit_bytes > IDLE_BYTES_MAX {
+            (*transmit, self.transmit_bytes) = (BytesMut::new(), 0);
         }
+        self.note_held();
     }
 }

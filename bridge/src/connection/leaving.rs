@@ -53,7 +53,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !self.conversation.session().was_kept() {
             self.unsubscribe();
         }
-        self.received = BytesMut::new();
+        (self.received, self.received_bytes) = (BytesMut::new(), 0);
+        self.permits = None;
         if self.hub.site.memory().pressure() >= Pressure::CloseSlow {
             self.give_up_appends();
         }
@@ -125,7 +126,7 @@ impl<S> Connection<S> {
     pub(super) fn give_up_appends(&mut self) {
         let Waiting { room, way, .. } = std::mem::take(&mut self.waiting);
         if let Some(waiting) = room {
-            let AwaitedRoom { append, sent } = *waiting;
+            let AwaitedRoom { append, sent, .. } = *waiting;
             drop(append);
             self.lost(LossCause::QosZeroOverload, &sent.sheddable);
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncWrite};
 
@@ -64,21 +64,16 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (hub, client_id) = (door.bridge.hub.clone(), connect.client_id.clone());
-    let registered = hub.clients.register(&client_id, door.address());
+    let registered = hub
+        .clients
+        .register(&client_id, door.address(), Default::default());
     let registered = smol::block_on(registered).unwrap();
     let limits = Limits::of(&hub.config.mqtt);
     let found = smol::block_on(hub.sessions.open(&client_id, true, 0)).unwrap();
     let now_ms = hub.notes.now_ms();
     let conversation = Conversation::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;
-    Connection::new(
-        hub,
-        stream,
-        conversation,
-        registered,
-        mailbox,
-        BytesMut::new(),
-    )
+    Connection::new(hub, stream, conversation, registered, mailbox, &[])
 }
 
 fn with_will(id: &'static str) -> Connect {

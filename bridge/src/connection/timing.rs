@@ -13,7 +13,7 @@ use crate::conversation::Close;
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
         // Not while the gateway makes the client wait.
-        let is_read = !self.is_full() && !self.is_paced(now_ms);
+        let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
         if let Some(deadline) = self.conversation.deadline_ms()
             && now_ms >= deadline
             && let Some(close) = self.conversation.handle_tick(now_ms, is_read)

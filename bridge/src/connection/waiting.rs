@@ -32,6 +32,8 @@ pub(super) struct Waiting {
 pub(super) struct AwaitedRoom {
     pub(super) append: Pin<Box<dyn Future<Output = Result<Ticket, Refused>> + Send>>,
     pub(super) sent: Sent,
+    /// The memory of its records.
+    pub(super) bytes: usize,
 }
 
 /// A publish whose turn has to come, or whose topic has to be created; it comes after `batches`.
@@ -58,7 +60,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Nothing more is taken off what was received.
     pub(super) fn is_full(&self) -> bool {
-        self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX
+        self.is_blocked()
+            || self.under_way_bytes > UNDER_WAY_BYTES_MAX
+            || self.conversation.owes_much()
     }
 
     /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.

@@ -6,7 +6,7 @@ use smol::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::codec::packet::Publish;
-use crate::conversation::{Cause, Close};
+use crate::conversation::{Cause, Close, MEMORY_BYTES_MAX};
 use crate::message::name;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -25,6 +25,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         for refusal in self.conversation.take_refusals() {
             if let Some(limit) = &refusal.limit {
                 self.hub.notes.count_limit(limit.key, refusal.count);
+                if limit.key == MEMORY_BYTES_MAX {
+                    self.hub.site.memory().note_refusal("a subscription");
+                }
             }
             if self.may_say(refusal.what) {
                 log::warn!("client {}: {refusal}", self.name());
@@ -54,6 +57,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         if let Some(limit) = &close.why.limit {
             self.hub.notes.count_limit(limit.key, 1);
+            if limit.key == MEMORY_BYTES_MAX {
+                self.hub.site.memory().note_refusal("a connected client");
+            }
         }
         if self.may_say(close.why.what) {
             let (name, reason) = (self.name(), close.why.reason);

@@ -204,6 +204,12 @@ impl Conversation {
         self.session.outbox.rest();
     }
 
+    /// The memory of the acknowledgements that wait in line.
+    pub(crate) fn line_bytes(&self) -> usize {
+        let Line { line, appends, .. } = &self.acks;
+        line.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
+    }
+
     /// Appends that have no outcome yet.
     pub(crate) fn appends_under_way(&self) -> usize {
         self.acks.appends.len()

@@ -46,7 +46,7 @@ impl Conversation {
 
     /// Whether a message at QoS 1 or 2 may be written now.
     pub(crate) fn has_window(&self) -> bool {
-        let has_place = self.session.outbox.under_way() < self.window;
+        let has_place = self.session.outbox.under_way() < self.window_in_room();
         self.has_room() && has_place && self.held_back.is_none()
     }
 

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::acks::Line;
 use super::delivering::Aliases;
 use super::refusals::Refusals;
+use super::room::Room;
 use super::{Conversation, TOPIC_ALIAS_MAX};
 use crate::codec::encode_for;
 use crate::codec::packet::{
@@ -177,6 +178,7 @@ impl Conversation {
             ready: Vec::new(),
             pings_answered_ahead: 0,
             refusals: Refusals::default(),
+            room: Room::default(),
             transmit,
         };
         conversation.resume();

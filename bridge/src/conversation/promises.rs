@@ -141,6 +141,7 @@ impl Conversation {
     /// The change that this answer waits for is in an append that is about to be handed to the
     /// site.
     pub(crate) fn handle_promised(&mut self, append: u64, promise: Promise) {
+        self.count_owed(&promise);
         self.promises.push_back((append, promise));
     }
 

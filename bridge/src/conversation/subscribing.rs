@@ -2,10 +2,30 @@
 
 use bytes::Bytes;
 
-use super::{Conversation, RIGHTS, Step, TOPIC_LEVELS_MAX};
-use crate::codec::packet::{Limit, Reason, Subscribe, SubscribeFilter};
+use super::{Conversation, Limits, MEMORY_BYTES_MAX, RIGHTS, Step, TOPIC_LEVELS_MAX};
+use crate::codec::packet::{Limit, Reason, Subscribe, SubscribeFilter, Violation};
 use crate::codec::topic::{check_filter, level_count, shared};
 use crate::session::{GROUP_QOS, Subscription};
+
+impl Limits {
+    /// The limits on one more filter of a session, for clients and for imported sessions. `bytes`:
+    /// the length of all its filters with this one.
+    pub(crate) fn check_filter(&self, filter: &[u8], bytes: usize) -> Result<(), Violation> {
+        let (levels, levels_max) = (level_count(filter), self.topic_levels_max);
+        if levels > levels_max {
+            let what = "a subscription is refused, its filter has too many levels";
+            let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
+            return Err(Violation::new(Reason::TOPIC_FILTER_INVALID, what).by(limit));
+        }
+        let bytes_max = self.subscription_bytes_max;
+        if bytes > bytes_max {
+            let what = "a subscription is refused, the client's filters take too many bytes";
+            let limit = Limit::passed("mqtt.subscription_bytes_max", bytes, bytes_max);
+            return Err(Violation::new(Reason::QUOTA_EXCEEDED, what).by(limit));
+        }
+        Ok(())
+    }
+}
 
 impl Conversation {
     pub(super) fn handle_subscribe(&mut self, subscribe: Subscribe) -> Step {
@@ -53,21 +73,23 @@ impl Conversation {
             self.refusals.add(what, &filter.filter, Some(limit));
             return Err(Reason::UNSPECIFIED);
         }
-        let (levels, levels_max) = (level_count(&filter.filter), self.limits.topic_levels_max);
-        if levels > levels_max {
-            let what = "a subscription is refused, its filter has too many levels";
-            let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
-            self.refusals.add(what, &filter.filter, Some(limit));
-            return Err(Reason::TOPIC_FILTER_INVALID);
-        }
         let bytes = self.session.filter_bytes_with(&filter.filter);
-        let bytes_max = self.limits.subscription_bytes_max;
-        if bytes > bytes_max {
-            let what = "a subscription is refused, the client's filters take too many bytes";
-            let limit = Limit::passed("mqtt.subscription_bytes_max", bytes, bytes_max);
+        if let Err(violation) = self.limits.check_filter(&filter.filter, bytes) {
+            self.refusals
+                .add(violation.what, &filter.filter, violation.limit);
+            return Err(violation.reason);
+        }
+        let Some(room) = self
+            .room
+            .bytes
+            .checked_sub(self.session.cost_of(&filter.filter))
+        else {
+            let what = "a subscription is refused, the gateway has no memory for it";
+            let limit = Limit::of(MEMORY_BYTES_MAX);
             self.refusals.add(what, &filter.filter, Some(limit));
             return Err(Reason::QUOTA_EXCEEDED);
-        }
+        };
+        self.room.bytes = room;
         Ok(())
     }
 

@@ -464,7 +464,9 @@ fn all_that_a_session_remembers_of_its_client_is_counted_and_given_back() {
         },
     });
     let mut conversation = open(connect);
-    assert_eq!(conversation.remembered_bytes(), 51_000);
+    let bytes = |conversation: &Conversation| conversation.session().remembered_bytes();
+    let empty = bytes(&conversation);
+    assert!((51_000..51_200).contains(&empty), "{empty}");
 
     let filter = Bytes::from([&[b'f'; 40_000][..], b"/a/b"].concat());
     let subscribe = |filter: &Bytes| {
@@ -481,26 +483,27 @@ fn all_that_a_session_remembers_of_its_client_is_counted_and_given_back() {
         })
     };
     conversation.handle_packet(0, subscribe(&filter));
-    let once = conversation.remembered_bytes() - 51_000;
-    assert!((80_000..82_000).contains(&once), "{once}");
+    let once = bytes(&conversation) - empty;
+    assert!((40_000..41_000).contains(&once), "{once}");
     conversation.handle_packet(0, subscribe(&filter));
-    assert_eq!(conversation.remembered_bytes(), 51_000 + once);
+    assert_eq!(bytes(&conversation), empty + once);
     let filters = vec![filter];
     conversation.handle_packet(0, Packet::Unsubscribe { pkid: 2, filters });
-    assert_eq!(conversation.remembered_bytes(), 51_000);
+    assert_eq!(bytes(&conversation), empty);
 
     let append = conversation.open_append();
     (1..=100).for_each(|pkid| store(&mut conversation, 2, pkid, append));
-    assert_eq!(conversation.remembered_bytes(), 52_000);
+    assert!(bytes(&conversation) > empty + 500);
     conversation.handle_outcome(0, append, done());
     (1..=100).for_each(|pkid| drop(conversation.handle_packet(0, Packet::PubRel(pkid))));
-    assert_eq!(conversation.remembered_bytes(), 51_000);
+    conversation.rest();
+    assert_eq!(bytes(&conversation), empty);
 }
 
 #[test]
 fn topic_aliases_count_with_their_topics() {
     let mut conversation = conversation(Version::V5);
-    let empty = conversation.remembered_bytes();
+    let empty = conversation.alias_bytes();
     let mut alias = |alias: u16, length: usize| {
         let properties = PublishProperties {
             topic_alias: Some(alias),
@@ -513,7 +516,7 @@ fn topic_aliases_count_with_their_topics() {
         };
         let step = conversation.handle_packet(0, Packet::Publish(publish));
         assert!(matches!(step, Step::Append(_)), "{step:?}");
-        conversation.remembered_bytes() - empty
+        conversation.alias_bytes() - empty
     };
     let held = [(1, 60_000), (10, 50_000), (1, 10), (1, 0), (10, 20)];
     let held = held.map(|(number, length)| alias(number, length));

@@ -33,7 +33,7 @@ pub struct ClientDoor {
     pub anonymous: Anonymous,
     /// Whether a certificate lets clients in, and whether they need one.
     pub client_certificate: Option<ClientCertificate>,
-    layers: Layers,
+    pub(super) layers: Layers,
     identity: ClientIdentity,
     /// Connections without a CONNECT yet. A crowd at one door keeps nobody waiting at another.
     guests: Arc<Guests>,

@@ -15,6 +15,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::{LogPosition, TopicPartition};
 
 use crate::codec::packet::QoS;
@@ -381,6 +382,7 @@ impl Outbox {
             None => !matches!(sent.stage, Stage::Sent | Stage::Received),
         };
         self.line.retain(is_ours);
+        self.line.shrink_to_fit();
         for sent in &mut self.line {
             sent.stage = match sent.stage {
                 Stage::Sent | Stage::Received => Stage::Parked,
@@ -430,6 +432,12 @@ impl Outbox {
     /// No retained message comes again.
     pub(crate) fn forget_retained(&mut self) {
         self.has.retain(|at| at.frame > 0);
+    }
+
+    /// The memory that it points to.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let line = block_bytes(self.line.capacity() * size_of::<Sent>());
+        line + tree_bytes::<LogPosition>(self.has.len())
     }
 
     /// Gives memory back that a quiet session does not need.

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use edge_site::state::{ClientChange, ClientSession, RetainedBy, Subscribed};
+use edge_site::state::{ClientChange, ClientSession, Clients, RetainedBy, Subscribed};
 use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
-use super::{Away, Known, Sessions};
+use super::{Known, Sessions};
 use crate::backlog::{Backlog, SPANS_MAX};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::groups;
@@ -27,6 +27,12 @@ use crate::session::{Mark, Session, Subscription};
 /// A session in the log: its client, itself, and how long it was away.
 type Stored = (String, ClientSession, u64);
 
+/// A start copies so many bytes of sessions out of the state at once, or one session.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// By the filter of each group: the frame behind which its messages begin, and its place.
+type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
+
 /// Sessions and what was found for them.
 type Found = HashMap<u64, Backlog>;
 
@@ -36,71 +42,71 @@ impl Sessions {
     /// have.
     pub(crate) async fn load(&self, committed: u64) -> Vec<RetainedBy> {
         let own = self.own_name();
+        let overview = self.site.ask(move |state| {
+            let groups = (own == 0).then(|| groups_of(&state.clients));
+            (groups.unwrap_or_default(), state.clients.mark_of(own))
+        });
         // Nobody answers if the site stops already.
-        let Some((sessions, mark)) = self.stored(own).await else {
+        let Ok((groups, mark)) = overview.await else {
             return Vec::new();
         };
         self.mark.store(mark, Ordering::Relaxed);
-        let subscriptions = sessions
-            .iter()
-            .flat_map(|(_, one, _)| one.subscriptions.values());
-        let asked = subscriptions.filter_map(|one| one.wants_retained).collect();
-        if own == 0 {
-            self.load_groups(&sessions, mark, committed);
-        }
-        for (client, session, away_ms) in sessions {
-            let is_known = lock(&self.known).contains_key(client.as_bytes());
-            match session.expiry_s {
-                _ if is_known => debug_assert!(groups::is_group(&client)),
-                _ if own != 0 && groups::is_group(&client) => {
-                    self.free_group(&client, session.place.unwrap_or(mark));
-                }
-                // It ended with its connections, and those with the gateway.
-                expiry_s if expiry_s == 0 || groups::is_group(&client) => {
-                    self.site.note_client(&client, ClientChange::Ended);
-                }
-                _ => self.restore(client.into(), &session, away_ms, committed),
-            }
-        }
-        asked
-    }
-
-    /// The sessions of a gateway, and its mark.
-    async fn stored(&self, gateway: u64) -> Option<(Vec<Stored>, u64)> {
-        let all = self.site.ask(move |state| {
-            let theirs = state.clients.iter();
-            let theirs = theirs.filter(|(_, session)| session.gateway == gateway);
-            let sessions = theirs.map(|(client, session)| {
-                let since = session.away_since;
-                let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
-                (client.to_owned(), session.clone(), away_ms)
-            });
-            (sessions.collect(), state.clients.mark_of(gateway))
-        });
-        all.await.ok()
-    }
-
-    /// Groups follow from the sessions that subscribe to them; only their places are kept.
-    fn load_groups(&self, sessions: &[Stored], mark: u64, committed: u64) {
-        let mut groups: BTreeMap<&String, u64> = BTreeMap::new();
-        let kept = sessions.iter().filter(|(_, one, _)| one.expiry_s > 0);
-        for (filter, subscribed) in kept.flat_map(|(_, one, _)| &one.subscriptions) {
-            if filter.starts_with("$share/") {
-                let since = groups.entry(filter).or_insert(u64::MAX);
-                *since = subscribed.since.min(*since);
-            }
-        }
-        for (filter, since) in groups {
-            let name = groups::client_id(filter.as_bytes());
-            let known = sessions
-                .iter()
-                .find(|(client, ..)| client.as_bytes() == name);
-            let place = known.and_then(|(_, one, _)| one.place);
+        for (filter, (since, place)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
             let group = self.add_group(&filter, Some(since), place);
             let from = place.unwrap_or(mark).max(since + 1);
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
+        let (mut asked, mut page) = (Vec::new(), self.stored(own, None).await);
+        while let Some(last) = page.last().map(|(client, ..)| client.clone()) {
+            for stored in page {
+                let subscriptions = stored.1.subscriptions.values();
+                asked.extend(subscriptions.filter_map(|one| one.wants_retained));
+                self.load_one(stored, (own, mark), committed);
+            }
+            page = self.stored(own, Some(last)).await;
+        }
+        asked
+    }
+
+    fn load_one(
+        &self,
+        (client, session, away_ms): Stored,
+        (own, mark): (u64, u64),
+        committed: u64,
+    ) {
+        let is_known = lock(&self.known).contains_key(client.as_bytes());
+        match session.expiry_s {
+            _ if is_known => debug_assert!(groups::is_group(&client)),
+            _ if own != 0 && groups::is_group(&client) => {
+                self.free_group(&client, session.place.unwrap_or(mark));
+            }
+            // It ended with its connections, and those with the gateway.
+            expiry_s if expiry_s == 0 || groups::is_group(&client) => {
+                self.site.note_client(&client, ClientChange::Ended);
+            }
+            _ => self.restore(client.into(), &session, away_ms, committed),
+        }
+    }
+
+    /// The next sessions of a gateway behind a client's. A copy of all of them at once would make a
+    /// start need more memory than the gateway had when it stored them.
+    async fn stored(&self, gateway: u64, behind: Option<String>) -> Vec<Stored> {
+        let page = self.site.ask(move |state| {
+            let rest = state.clients.behind(behind.as_deref());
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            for (client, session) in rest.filter(|(_, session)| session.gateway == gateway) {
+                let since = session.away_since;
+                let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
+                page.push((client.to_owned(), session.clone(), away_ms));
+                bytes += size_of::<Stored>() + client.len() + session.held_bytes();
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
+            }
+            page
+        });
+        page.await.unwrap_or_default()
     }
 
     /// The first frame in which something may wait for a session.
@@ -135,10 +141,11 @@ impl Sessions {
             .restore(delivered, kept.unfinished.iter().copied());
         let dispatching = || self.subscriptions.dispatching().max(committed);
         mailbox.look_back(self.first_frame(kept), dispatching);
+        session.shrink();
         let since_ms = self.notes.now_ms() as i64 - away_ms as i64;
         let known = Known {
             mailbox,
-            away: Some(Box::new(Away { session, since_ms })),
+            away: Some(self.hold_away(session, since_ms)),
             place: kept.place,
         };
         lock(&self.known).insert(client_id, known);
@@ -241,6 +248,24 @@ impl Sessions {
             }
         }
     }
+}
+
+/// The groups of a gateway that is alone. They follow from the sessions that subscribe to them;
+/// only their places are kept.
+fn groups_of(clients: &Clients) -> StoredGroups {
+    let mut groups = StoredGroups::new();
+    let sessions = clients.iter().map(|(_, session)| session);
+    let kept = sessions.filter(|one| one.gateway == 0 && one.expiry_s > 0);
+    for (filter, subscribed) in kept.flat_map(|one| &one.subscriptions) {
+        if filter.starts_with("$share/") {
+            let name = groups::client_id(filter.as_bytes());
+            let known = clients.get(&String::from_utf8_lossy(&name));
+            let place = known.and_then(|one| one.place);
+            let (since, _) = groups.entry(filter.clone()).or_insert((u64::MAX, place));
+            *since = subscribed.since.min(*since);
+        }
+    }
+    groups
 }
 
 /// A subscription as the log has it.

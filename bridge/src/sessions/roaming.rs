@@ -171,7 +171,10 @@ impl Sessions {
             clients.into_iter().filter(is_ours).collect::<HashSet<_>>()
         });
         let ours = ours.await.unwrap_or_default();
-        self.bring(ours.iter().cloned().collect()).await;
+        let clients: Vec<String> = ours.iter().cloned().collect();
+        for some in clients.chunks(MOVED_AT_ONCE) {
+            self.bring(some.to_vec()).await;
+        }
         ours
     }
 
@@ -203,6 +206,7 @@ impl Sessions {
         match away {
             Some(away) if will.delay_s > 0 => {
                 away.session.set_will(Some(will));
+                away.charge();
                 None
             }
             _ => Some(will),

@@ -62,7 +62,12 @@ impl Sessions {
     ) -> Arc<Group> {
         let client_id = client_id(filter);
         let begins = since.unwrap_or_else(|| self.site.committed_index());
-        let group = Group::new(filter, self.mailbox(&client_id), begins);
+        let group = Group::new(
+            filter,
+            self.mailbox(&client_id),
+            begins,
+            self.hold_group(filter),
+        );
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
             return group;

@@ -61,7 +61,16 @@ const PLAIN_HTTP: &str = "this is HTTP or a WebSocket without TLS, and the port 
                           connect with wss:// instead of ws://";
 const NO_TLS: &str = "the port speaks TLS, and this is something else";
 
+/// The memory of an open connection's layer while it is quiet. The test `memory` measures both.
+const TLS_BYTES: usize = 8 << 10;
+const WEBSOCKET_BYTES: usize = 200;
+
 impl Layers {
+    /// The memory that they take for each connection.
+    pub fn held_bytes(&self) -> usize {
+        usize::from(self.tls.is_some()) * TLS_BYTES + usize::from(self.websocket) * WEBSOCKET_BYTES
+    }
+
     /// The scheme of an address behind them, as clients write it.
     pub fn scheme(&self) -> &'static str {
         match (self.tls.is_some(), self.websocket) {

@@ -1,0 +1,154 @@
+//! Backpressure by memory: once the doors' buffers are half full, clients wait and are not closed.
+//!
+//! Every socket is then read in small pieces, and the rest stays in the kernel. Whatever needs more
+//! memory needs a permit, of which the gateway has a few: reading a large packet to its end, and
+//! fetching messages from the log. A client that stalls loses its permit and keeps its connection.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use smol::Timer;
+use smol::future::Boxed;
+use smol::io::{AsyncRead, AsyncWrite};
+use smol::lock::{Semaphore, SemaphoreGuardArc};
+
+use super::{Connection, READ_BYTES};
+use crate::codec::frame_bytes;
+
+/// A connection without a permit holds at most so much of what its client sent.
+const PIECE_BYTES: usize = 2 << 10;
+/// A permit ends after this time, unless so many more bytes of a packet have arrived.
+const PERMIT_TIME: Duration = Duration::from_millis(200);
+const PROGRESS_BYTES: usize = 16 << 10;
+
+/// The permits of one connection, while memory is short.
+#[derive(Default)]
+pub(super) struct Permits {
+    read: Permit,
+    fetch: Permit,
+    /// The bytes that were received when the permit to read was last renewed, and when it ran out.
+    renewed_at: usize,
+    stalled_at: usize,
+}
+
+#[derive(Default)]
+enum Permit {
+    #[default]
+    None,
+    Awaited(Boxed<SemaphoreGuardArc>),
+    Held {
+        _guard: SemaphoreGuardArc,
+        timer: Timer,
+    },
+}
+
+impl Permit {
+    /// Stands in line if it has to. True while the permit is held, false once when it ran out.
+    fn poll(&mut self, permits: &Arc<Semaphore>, cx: &mut Context) -> Poll<bool> {
+        loop {
+            *self = match self {
+                Permit::None => Permit::Awaited(Box::pin(permits.acquire_arc())),
+                Permit::Awaited(guard) => Permit::Held {
+                    _guard: std::task::ready!(guard.as_mut().poll(cx)),
+                    timer: Timer::after(PERMIT_TIME),
+                },
+                Permit::Held { timer, .. } => {
+                    let is_held = Pin::new(timer).poll(cx).is_pending();
+                    if !is_held {
+                        *self = Permit::None;
+                    }
+                    return Poll::Ready(is_held);
+                }
+            };
+        }
+    }
+
+    fn is_held(&self) -> bool {
+        matches!(self, Permit::Held { .. })
+    }
+
+    fn renew(&mut self) {
+        if let Permit::Held { timer, .. } = self {
+            timer.set_after(PERMIT_TIME);
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// Begins or ends backpressure, by the memory that all connections hold now.
+    pub(super) fn look_at_memory(&mut self) {
+        match self.hub.site.memory().doors().is_half_full() {
+            true => drop(self.permits.get_or_insert_default()),
+            false => self.permits = None,
+        }
+    }
+
+    /// Whether the gateway keeps the client waiting in the middle of a packet.
+    pub(super) fn awaits_permit(&self) -> bool {
+        let permits = self.permits.as_deref();
+        permits.is_some_and(|permits| matches!(permits.read, Permit::Awaited(_)))
+    }
+
+    /// The bytes that may be read from the socket now. `is_full`: no packet is taken for now.
+    pub(super) fn read_bytes_max(&mut self, cx: &mut Context, is_full: bool) -> usize {
+        if self.permits.is_none() {
+            return READ_BYTES;
+        }
+        let (received, missing) = (self.received.len(), self.missing_bytes());
+        let holds_packet = self.is_blocked() || self.conversation.owes_much();
+        let permits = self.permits.get_or_insert_default();
+        if is_full || received < PIECE_BYTES || missing == 0 {
+            // A large packet keeps its permit until the site has taken it.
+            if !(holds_packet && permits.read.is_held()) {
+                permits.read = Permit::None;
+            }
+            (permits.renewed_at, permits.stalled_at) = (0, 0);
+            return PIECE_BYTES.saturating_sub(received);
+        }
+        if received >= permits.renewed_at + PROGRESS_BYTES {
+            permits.renewed_at = received;
+            permits.read.renew();
+        }
+        if received > permits.stalled_at {
+            match permits.read.poll(&self.hub.clients.read_permits, cx) {
+                Poll::Pending => return 0,
+                Poll::Ready(true) => return missing.min(READ_BYTES),
+                Poll::Ready(false) => permits.stalled_at = received,
+            }
+        }
+        // A client that stalled stands in line again only when it has sent more.
+        missing.min(PIECE_BYTES)
+    }
+
+    /// The bytes that the first packet still lacks.
+    fn missing_bytes(&self) -> usize {
+        let (version, mqtt) = (self.conversation.version(), &self.hub.config.mqtt);
+        match frame_bytes(&self.received, Some(version), mqtt.packet_bytes_max) {
+            Ok(Some((_, length))) => length.saturating_sub(self.received.len()),
+            _ => 0,
+        }
+    }
+
+    /// Whether missed and retained messages may be fetched from the log now.
+    pub(super) fn may_fetch(&mut self, cx: &mut Context) -> bool {
+        if self.permits.is_none() {
+            return true;
+        }
+        let is_behind = self.catch_up.is_some() && self.conversation.has_window();
+        let wants = is_behind || self.may_send_retained();
+        let is_sending = self.conversation.transmit_bytes() > 0;
+        let permit = &mut self.permits.get_or_insert_default().fetch;
+        if !(wants || (is_sending && permit.is_held())) {
+            *permit = Permit::None;
+            return true;
+        }
+        let polled = permit.poll(&self.hub.clients.fetch_permits, cx);
+        if polled == Poll::Ready(false) {
+            // It stands in line again in its next round.
+            cx.waker().wake_by_ref();
+        }
+        !wants || polled == Poll::Ready(true)
+    }
+}

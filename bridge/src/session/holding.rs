@@ -1,0 +1,57 @@
+//! The memory that a session takes, whether its client is connected or away.
+//!
+//! A filter is in up to three places, and each place charges its own copy: the session, the tree of
+//! all subscriptions, and the state of the site if the session is kept.
+
+use bytes::Bytes;
+use edge_site::heap::{block_bytes, table_bytes};
+
+use super::{Mark, Session, Subscription};
+use crate::codec::packet::Will;
+
+/// Estimates for the question whether a new filter fits, each beside one copy of its text: its
+/// share of the session and the tree, its entry in the state, and a new group.
+const SUBSCRIPTION_BYTES: usize = 450;
+const STORED_BYTES: usize = 150;
+const GROUP_BYTES: usize = 3000;
+
+impl Session {
+    /// The memory that it points to.
+    pub(crate) fn remembered_bytes(&self) -> usize {
+        let lists = block_bytes(self.shared.capacity() * size_of::<Subscription>())
+            + block_bytes(self.wants_retained.capacity() * size_of::<(Subscription, u64)>());
+        let tables = table_bytes::<Bytes>(self.filters.capacity())
+            + table_bytes::<(u16, Mark)>(self.marks.capacity());
+        let texts = text_bytes(&self.client_id) + self.will_bytes + self.subscription_bytes;
+        lists + tables + texts + self.outbox.held_bytes()
+    }
+
+    /// The memory that the gateway needs for a filter, about; none if the session has it already.
+    pub(crate) fn cost_of(&self, filter: &[u8]) -> usize {
+        if self.filters.contains(filter) {
+            return 0;
+        }
+        let (is_kept, is_shared) = (self.is_kept(), filter.starts_with(b"$share/"));
+        (SUBSCRIPTION_BYTES + 2 * filter.len())
+            + usize::from(is_kept) * (STORED_BYTES + filter.len())
+            + usize::from(is_shared) * (GROUP_BYTES + 3 * filter.len())
+    }
+
+    /// Gives back the room that its collections have for more.
+    pub(crate) fn shrink(&mut self) {
+        self.filters.shrink_to_fit();
+        self.marks.shrink_to_fit();
+        self.shared.shrink_to_fit();
+        self.wants_retained.shrink_to_fit();
+    }
+}
+
+/// The memory of a text in its own allocation, with the counter that its clones share.
+pub(crate) fn text_bytes(text: &[u8]) -> usize {
+    block_bytes(text.len()) + block_bytes(3 * size_of::<usize>())
+}
+
+/// The memory that a will points to.
+pub(crate) fn will_bytes(will: &Will) -> usize {
+    will.publish.bytes() + 2 * text_bytes(b"")
+}
