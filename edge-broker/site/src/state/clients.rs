@@ -110,14 +110,17 @@ pub enum ClientChange {
         /// From this gateway, and from no other.
         from: u64,
     },
+    /// The session belongs to this user from now on, in the words of the door.
+    Owner(String),
 }
 
 impl ClientChange {
     /// The level that a reader of the change needs.
     pub(crate) fn level(&self) -> Level {
-        match self.moves() {
-            true => Level::FOURTH,
-            false => Level::THIRD,
+        match self {
+            ClientChange::Owner(_) => Level::SEVENTH,
+            change if change.moves() => Level::FOURTH,
+            _ => Level::THIRD,
         }
     }
 
@@ -128,15 +131,21 @@ impl ClientChange {
     }
 
     /// Adds it to earlier ones of its client. However often that comes and goes while the log takes
-    /// no writes, two entries are enough.
+    /// no writes, a few entries are enough.
     pub(crate) fn add_to(&self, changes: &mut Vec<ClientChange>) {
-        use ClientChange::{Ended, Kept, Left};
+        use ClientChange::{Ended, Kept, Left, Owner};
         match self {
             Kept(_) => {
                 while changes
                     .pop_if(|last| matches!(last, Kept(_) | Left))
                     .is_some()
                 {}
+            }
+            Owner(_) => {
+                changes.retain(|change| !matches!(change, Owner(_)));
+                if let [.., Kept(_), Kept(_)] = changes[..] {
+                    changes.swap_remove(changes.len() - 2);
+                }
             }
             Left if changes.last() == Some(self) => return,
             Ended => {
@@ -160,7 +169,10 @@ pub struct Clients {
     /// …but for those of gateways that have a mark of their own.
     #[serde(skip)]
     marks: BTreeMap<u64, u64>,
-    /// Memory that the sessions and their ids point to.
+    /// The user of each session, where it is known.
+    #[serde(skip)]
+    owners: BTreeMap<String, String>,
+    /// Memory that the sessions, their ids and their owners point to.
     #[serde(skip)]
     session_bytes: usize,
 }
@@ -181,6 +193,7 @@ impl From<StoredClients> for Clients {
             by_id,
             looked_to,
             marks: BTreeMap::new(),
+            owners: BTreeMap::new(),
         }
     }
 }
@@ -273,12 +286,34 @@ impl ClientSession {
 impl Clients {
     /// The memory that all sessions take, also those of other gateways.
     pub fn held_bytes(&self) -> usize {
-        tree_bytes::<(String, ClientSession)>(self.by_id.len()) + self.session_bytes
+        tree_bytes::<(String, ClientSession)>(self.by_id.len())
+            + tree_bytes::<(String, String)>(self.owners.len())
+            + self.session_bytes
     }
 
     /// One session.
     pub fn get(&self, client: &str) -> Option<&ClientSession> {
         self.by_id.get(client)
+    }
+
+    /// The user of a session. It is not known for one that was last used below level 7.
+    pub fn owner_of(&self, client: &str) -> Option<&str> {
+        self.owners.get(client).map(String::as_str)
+    }
+
+    /// The owners of all sessions, for the stored form.
+    pub(crate) fn owners(&self) -> &BTreeMap<String, String> {
+        &self.owners
+    }
+
+    /// Sets or forgets the owner of a session. One that does not exist gets none.
+    pub(crate) fn set_owner(&mut self, client: &str, owner: Option<String>) {
+        let bytes = |owner: &String| block_bytes(client.len()) + block_bytes(owner.len());
+        self.session_bytes -= self.owners.remove(client).as_ref().map_or(0, bytes);
+        if let Some(owner) = owner.filter(|_| self.by_id.contains_key(client)) {
+            self.session_bytes += bytes(&owner);
+            self.owners.insert(client.to_owned(), owner);
+        }
     }
 
     /// Sessions of a gateway without a place of their own have everything before this frame.
@@ -303,7 +338,12 @@ impl Clients {
     /// Changes a session with the frame at this index, in order. The first change begins it.
     pub fn change(&mut self, client: &str, changes: Vec<ClientChange>, index: u64) {
         for change in changes {
+            if let ClientChange::Owner(owner) = change {
+                self.set_owner(client, Some(owner));
+                continue;
+            }
             if change == ClientChange::Ended {
+                self.set_owner(client, None);
                 if let Some(ended) = self.by_id.remove(client) {
                     self.session_bytes -= block_bytes(client.len()) + ended.held_bytes();
                 }
@@ -403,6 +443,25 @@ mod tests {
         }
         let [kept, left] = [ClientChange::Kept(60), ClientChange::Left];
         assert_eq!(changes, [ClientChange::Received(7), kept, left]);
+    }
+
+    #[test]
+    fn an_owner_is_noted_once_and_ends_with_its_session() {
+        let owner = |name: &str| ClientChange::Owner(name.into());
+        let mut changes = Vec::new();
+        for name in ["a", "b", "c"] {
+            let visit = [ClientChange::Kept(60), owner(name), ClientChange::Left];
+            visit.iter().for_each(|change| change.add_to(&mut changes));
+        }
+        assert_eq!(
+            changes,
+            [ClientChange::Kept(60), owner("c"), ClientChange::Left]
+        );
+        let mut clients = Clients::default();
+        clients.change("hmi", changes, 1);
+        assert_eq!(clients.owner_of("hmi"), Some("c"));
+        clients.change("hmi", vec![ClientChange::Ended, owner("d")], 2);
+        assert_eq!(clients, Clients::default());
     }
 
     /// Later ones come live: without the end nobody could tell them apart after a start.

@@ -66,6 +66,7 @@ impl State {
         if self.level >= Level::SEVENTH {
             out = postcard::to_extend(&self.ledger.recent, out).unwrap_or_default();
             out = postcard::to_extend(&self.coordinated.owners, out).unwrap_or_default();
+            out = postcard::to_extend(self.clients.owners(), out).unwrap_or_default();
         }
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
@@ -99,6 +100,9 @@ impl State {
         (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
         state.ledger.recent = take_later(&mut rest)?;
         state.coordinated.owners = take_later(&mut rest)?;
+        for (client, owner) in take_later::<BTreeMap<String, String>>(&mut rest)? {
+            state.clients.set_owner(&client, Some(owner));
+        }
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }
