@@ -444,7 +444,18 @@ impl Bridge {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<UnderWay, Refused> {
-        numbered::append(&self.hub, numbers, messages, in_log).await
+        numbered::append(&self.hub, numbers, None, messages, in_log).await
+    }
+
+    /// The same for a device with these rights, which also decide about the keys that it chose.
+    pub async fn append_numbered_with(
+        &self,
+        numbers: &Numbers,
+        rights: &door::rights::Rights,
+        messages: Vec<Numbered>,
+        in_log: bool,
+    ) -> Result<UnderWay, Refused> {
+        numbered::append(&self.hub, numbers, Some(rights), messages, in_log).await
     }
 
     /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use door::rights::{Action, Resource, Rights};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
 
@@ -50,6 +51,9 @@ pub struct UnderWay {
     partitions: Vec<TopicPartition>,
     /// Messages that are refused for ever, by their numbers; they are not among the others.
     pub refused: Vec<(u64, TopicError)>,
+    /// The numbers of messages whose key would replace a message that the device may not publish,
+    /// in a compacted topic. They are not among the others either.
+    pub not_permitted: Vec<u64>,
 }
 
 /// The offset behind the last new record of an append, in each of its partitions; none while only
@@ -62,6 +66,7 @@ struct Gathered {
     request: AppendRequest,
     partitions: Vec<TopicPartition>,
     refused: Vec<(u64, TopicError)>,
+    not_permitted: Vec<u64>,
     lines: BTreeMap<Bytes, InLine>,
 }
 
@@ -72,13 +77,14 @@ struct Gathered {
 pub(crate) async fn append(
     hub: &Hub,
     numbers: &Numbers,
+    rights: Option<&Rights>,
     messages: Vec<Numbered>,
     in_log: bool,
 ) -> Result<UnderWay, Refused> {
     let mut gathered = Gathered::new(numbers, in_log);
     for message in messages {
         let number = message.number;
-        match gathered.add(hub, numbers, message).await {
+        match gathered.add(hub, numbers, rights, message).await {
             Ok(()) => {}
             Err(TopicError::Refused(why)) if why.is_retriable() => return Err(why),
             Err(error) => gathered.refused.push((number, error)),
@@ -92,6 +98,7 @@ pub(crate) async fn append(
         in_line,
         partitions: gathered.partitions,
         refused: gathered.refused,
+        not_permitted: gathered.not_permitted,
     })
 }
 
@@ -104,6 +111,7 @@ impl Gathered {
             request,
             partitions: Vec::new(),
             refused: Vec::new(),
+            not_permitted: Vec::new(),
             lines: BTreeMap::new(),
         }
     }
@@ -113,6 +121,7 @@ impl Gathered {
         &mut self,
         hub: &Hub,
         numbers: &Numbers,
+        rights: Option<&Rights>,
         message: Numbered,
     ) -> Result<(), TopicError> {
         let publish = Publish {
@@ -121,7 +130,12 @@ impl Gathered {
             payload: message.payload,
             ..Publish::default()
         };
+        let rights = rights.filter(|_| message.key.is_some());
         let way = way_of(hub, &publish.topic, &self.client_id, message.key).await?;
+        if rights.is_some_and(|rights| replaces_foreign(hub, rights, &way)) {
+            self.not_permitted.push(message.number);
+            return Ok(());
+        }
         let record = AsRecord::new(&publish, &self.client_id, &way.key, &way.topic.config);
         let (bytes, bytes_max) = (record.bytes(), way.topic.config.max_message_bytes as usize);
         if bytes > bytes_max {
@@ -139,6 +153,16 @@ impl Gathered {
         items.push(way.partition, message.time_ms, record.parts());
         self.partitions.push(way.partition);
         Ok(())
+    }
+}
+
+/// Whether a key that the device chose is that of an MQTT topic that it may not publish to, in a
+/// topic where the newest record of a key replaces the others.
+fn replaces_foreign(hub: &Hub, rights: &Rights, way: &Way) -> bool {
+    let may_write = |what: Resource<'_>| rights.allows(Action::Write, what);
+    way.topic.config.cleanup_policy.compacts() && {
+        let ways = hub.topics.routes.back_from(&way.topic.name);
+        ways.denied_key(Some(&way.key), true, &may_write).is_some()
     }
 }
 

@@ -40,6 +40,15 @@ pub(crate) fn mqtt_topic<'r>(
     (is_name && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
 }
 
+/// Every MQTT topic that the headers of a record name. The first one counts here, but another
+/// reader may take the last.
+pub(crate) fn named_topics<'r>(
+    record: &RecordView<'r>,
+) -> impl Iterator<Item = &'r [u8]> + use<'r> {
+    let named = record.headers().filter(|(name, _)| *name == TOPIC);
+    named.filter_map(|(_, topic)| topic.filter(|topic| !topic.is_empty()))
+}
+
 impl<'r> MqttRecord<'r> {
     /// A record of a Kafka client; none if it was larger than any MQTT message before compression.
     /// The caller has put the time of its arrival in place of its stamp.

@@ -14,9 +14,11 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use door::fits;
+use door::rights::{Resource, is_own};
 
 use super::template::{Part, Reading, Values};
 use super::{Route, Routes, capture, is_topic_name};
+use crate::codec::topic::check_name;
 
 /// The routes that lead to one topic.
 pub(crate) struct WaysBack<'r> {
@@ -75,6 +77,42 @@ impl WaysBack<'_> {
         let key = key?;
         let ways = self.ways.iter();
         the_one(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
+    }
+
+    /// The MQTT topic or filter whose messages have this key here, and that `may_write` refuses.
+    ///
+    /// A record with the key looks like such a message, and replaces it where the topic is
+    /// compacted. `needs_allowance`: it is not enough that no rule denies the MQTT topic. Where the
+    /// key does not say the whole MQTT topic, only denials can count.
+    pub(crate) fn denied_key(
+        &self,
+        key: Option<&[u8]>,
+        needs_allowance: bool,
+        may_write: &impl Fn(Resource<'_>) -> bool,
+    ) -> Option<Bytes> {
+        let is_denied = |filter: &[u8]| match check_name(filter) {
+            // No MQTT client can publish there.
+            Ok(()) if is_own(filter) => false,
+            Ok(()) if needs_allowance => !may_write(Resource::Topic(filter)),
+            _ => !may_write(Resource::Records(filter)),
+        };
+        if let Some(topic) = &self.by_name {
+            return is_denied(topic).then(|| topic.clone());
+        }
+        let key = key?;
+        self.ways.iter().find_map(|(route, named)| {
+            if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
+                let is_routed = check_name(key).is_ok() && fits(&route.filter, key, |_| ());
+                return (is_routed && is_denied(key)).then(|| Bytes::copy_from_slice(key));
+            }
+            let readings = route.key.read_key(key, self.site).into_iter();
+            let both = readings.map(|reading| [reading, named.clone()].concat());
+            let mut filters = both.filter_map(|reading| {
+                self.mqtt_topic(route, &reading, Some(key))
+                    .or_else(|| narrowed(route, &reading))
+            });
+            filters.find(|filter| is_denied(filter))
+        })
     }
 
     fn by_key<'k>(&self, route: &Route, named: &Reading, key: &'k [u8]) -> Vec<Cow<'k, [u8]>> {

@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
+use door::rights::Resource;
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
 
 use super::Topics;
@@ -19,6 +21,24 @@ impl MqttTopics<'_> {
     /// The MQTT topic under which subscribers get a record; none = they do not get it.
     pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
         produced::mqtt_topic(record, || self.0.of_key(record.key))
+    }
+
+    /// An MQTT topic or filter that `may_write` refuses, and whose messages the record could pass
+    /// for by any of its headers or by its key. `compacts`: it replaces older records of its key.
+    pub fn denied(
+        &self,
+        record: &RecordView<'_>,
+        compacts: bool,
+        may_write: impl Fn(Resource<'_>) -> bool,
+    ) -> Option<Bytes> {
+        let mut named = produced::named_topics(record);
+        if let Some(topic) = named.find(|topic| !may_write(Resource::Topic(topic))) {
+            return Some(Bytes::copy_from_slice(topic));
+        }
+        // Beside a header that says the MQTT topic, a key that replaces nothing may be any text.
+        let has_header = produced::mqtt_topic(record, || None).is_some();
+        self.0
+            .denied_key(record.key, compacts || !has_header, &may_write)
     }
 }
 

@@ -124,10 +124,17 @@ impl Open {
         // Central is compared with their offsets.
         let in_log = asks_for_central || !self.central.is_empty();
         let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
-        let Open { numbers, seat, .. } = self;
+        let Open {
+            numbers,
+            rights,
+            seat,
+            ..
+        } = self;
         let append = async {
             let messages = numbered(messages);
-            let appended = door.bridge.append_numbered(numbers, messages, in_log);
+            let appended = door
+                .bridge
+                .append_numbered_with(numbers, rights, messages, in_log);
             appended.await.map_err(End::Refused)
         };
         let sent_away = async {
@@ -394,7 +401,7 @@ impl Visit {
         let asks_for_central = self.door.has_central && asking(Level::Central) > 0;
         let at_memory = asking(Level::Memory) as u64;
         let mut append = open.append(&self.door, messages, asks_for_central).await?;
-        self.refuse_all(session, std::mem::take(&mut append.refused));
+        self.refuse_all(session, &mut append);
         session.handle_stored(to, Level::Memory, false);
         self.under_way = Some(Appending {
             append,
@@ -405,8 +412,18 @@ impl Visit {
         Ok(())
     }
 
-    fn refuse_all(&self, session: &mut Session, refused: Vec<(u64, TopicError)>) {
-        for (number, why) in refused {
+    fn refuse_all(&self, session: &mut Session, append: &mut UnderWay) {
+        for number in std::mem::take(&mut append.not_permitted) {
+            if self.door.may_say(self.name(), "foreign key") {
+                log::warn!(
+                    "a message of device {} is refused: in a compacted topic, its key would \
+                     replace the message of an MQTT topic that the device may not write to",
+                    self.name()
+                );
+            }
+            self.refuse(session, number, Refusal::NotPermitted);
+        }
+        for (number, why) in std::mem::take(&mut append.refused) {
             if self.door.may_say(self.name(), "refused") {
                 log::warn!("a message of device {} is refused: {why}", self.name());
             }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use door::within;
+use door::accounts::Access;
+use door::{rights, within};
 use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
 use kafka_wire::protocol::{
     ApiKey, BatchIndexAndErrorMessage, ErrorCode, Message, PartitionProduceData,
@@ -206,19 +207,19 @@ fn validate(
     batch: &RecordBatch,
     rules: &BatchRules,
 ) -> Result<i64, Trouble> {
-    let limited = client.access.as_ref().filter(|rights| !rights.writes_all());
-    let limited = limited.map(|rights| (rights, client.door.bridge.mqtt_topics(&topic.name)));
-    let mut denied = None;
+    let is_limited = |access: &&Access| !access.allows(Action::Write, rights::Resource::Everything);
+    let limited = client.access.as_ref().filter(is_limited);
+    let limited = limited.map(|access| (access, client.door.bridge.mqtt_topics(&topic.name)));
+    let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
-        if let Some((rights, topics)) = &limited
-            && let Some(name) = topics.of(record).filter(|name| !rights.may_publish(name))
-        {
-            denied.get_or_insert_with(|| String::from_utf8_lossy(&name).into_owned());
+        if let (Some((access, topics)), None) = (&limited, &denied) {
+            denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
         }
     })?;
     denied.map_or(Ok(validated.max_timestamp_ms), |name| {
-        let what = "a record would go to an MQTT topic that the client may not publish to";
-        client.say(what, format_args!("{name:.200}"));
+        let what = "a header or a key names an MQTT topic that the client may not publish to";
+        let name = format!("{:.200}", String::from_utf8_lossy(&name));
+        client.say(what, &name);
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         Err(Trouble::new(code, format_args!("{what}: {name}")))
     })
