@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use door::Trie;
+use edge_site::heap::block_bytes;
 use edge_site::state::Session;
 use edge_site::{Gauge, Held, LogPosition, RecordView, TopicId};
 use smol::channel::{Receiver, Sender, bounded};
@@ -19,7 +20,7 @@ const PAYLOAD_BYTES_MAX: usize = 4000;
 /// If it says more, the state is not the one that it knows.
 const AHEAD_MAX: u32 = 8;
 
-/// Payloads that wait in memory for all devices.
+/// Memory of the commands that wait for all devices.
 const BYTES_MAX: usize = 4 << 20;
 
 /// A message for a device.
@@ -49,7 +50,7 @@ pub struct Boxes {
     ids: HashMap<String, u64>,
     filters: Trie<()>,
     next_id: u64,
-    /// Memory that the payloads take.
+    /// Memory that the commands take.
     held: Held,
     /// All frames before this one are in the boxes.
     pub looked_to: u64,
@@ -132,7 +133,9 @@ impl Boxes {
     }
 
     fn free<'c>(&mut self, commands: impl IntoIterator<Item = &'c Command>) {
-        let bytes = commands.into_iter().map(|command| command.payload.len());
+        let bytes = commands
+            .into_iter()
+            .map(|command| held_bytes(&command.topic, &command.payload));
         self.held.set(self.held.bytes() - bytes.sum::<usize>());
     }
 
@@ -260,7 +263,7 @@ impl Mailbox {
         // Full, it has rung already.
         let _ = self.bell.0.try_send(());
         let is_owed = always && self.waiting.is_empty();
-        let bytes = held.bytes() + payload.len();
+        let bytes = held.bytes() + held_bytes(message.topic, &payload);
         if !is_owed && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {
             self.behind = Some(place);
             return false;
@@ -316,6 +319,11 @@ impl Command {
     pub fn behind(&self) -> LogPosition {
         behind(self.place)
     }
+}
+
+/// The memory of a command that waits.
+fn held_bytes(topic: &str, payload: &[u8]) -> usize {
+    size_of::<Command>() + block_bytes(topic.len()) + block_bytes(payload.len())
 }
 
 fn behind(place: LogPosition) -> LogPosition {
