@@ -1,0 +1,31 @@
+//! Memory: what clients make the gateway keep is counted at its real size, and a gateway with
+//! little memory slows clients down or refuses them with an alarm. It never aborts.
+//!
+//! Part of plain `cargo test` and of `tests/run fast`. A program of its own, because it replaces
+//! the allocator. `EDGE_PLANT_CLIENTS=10000` runs the whole plant that the defaults are made for.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+mod support;
+
+#[path = "memory/allocator.rs"]
+mod allocator;
+#[path = "memory/clients.rs"]
+mod clients;
+#[path = "memory/kinds.rs"]
+mod kinds;
+#[path = "memory/loads.rs"]
+mod loads;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+/// The tests run one after the other: they share the allocator's count and the limit of open files.
+fn alone() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).unwrap();
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,375 @@
+//! Real gateways under `ulimit -d`, where an allocation beyond the limit ends the process.
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+
+use crate::alone;
+use crate::clients::{
+    PATIENCE, begin, certify, crowd, deep_filters, dial, filters_of, hello, is_accepted, packet,
+};
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::mqtt::{Client, Hello, Packet, publish};
+use crate::support::{eventually, proved, scratch_in_memory, setting};
+
+const MIB: u64 = 1 << 20;
+const BUDGET_100_MIB: &str = "[memory]\nbytes_max = \"100MiB\"";
+
+fn under(dir: &Path, limit_mib: u64) -> Setup {
+    let script = format!("ulimit -d {} && exec \"$@\"", limit_mib << 10);
+    Setup::on(dir).under(&["sh", "-c", &script, "sh"])
+}
+
+fn limited(dir: &Path) -> Setup {
+    under(dir, 512)
+}
+
+fn peak_bytes(gateway: &Gateway) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", gateway.pid())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib = line.and_then(|line| line.split_whitespace().next());
+    kib.unwrap().parse::<u64>().unwrap() << 10
+}
+
+fn figure(gateway: &Gateway, pointer: &str) -> u64 {
+    gateway
+        .status()
+        .pointer(pointer)
+        .and_then(|value| value.as_u64())
+        .unwrap()
+}
+
+/// The message of the alarm, if it is raised.
+fn pressure(gateway: &Gateway) -> Option<String> {
+    let status = gateway.status();
+    let mut alarms = status["alarms"].as_array().unwrap().iter();
+    let alarm = alarms.find(|alarm| alarm["code"] == "memory.pressure")?;
+    assert!(!gateway.run(&["status"]).status.success(), "status is OK");
+    Some(alarm["message"].as_str().unwrap().to_owned())
+}
+
+fn connected(
+    gateway: &Gateway,
+    count: usize,
+    client: impl FnMut(usize) -> (Hello, Vec<String>),
+) -> Vec<TcpStream> {
+    let mut sockets = Vec::new();
+    crowd(
+        count,
+        || dial(gateway.mqtt()),
+        client,
+        |one| sockets.push(one),
+    );
+    sockets
+}
+
+/// Connects clients one by one until one of them is refused something; gives back the others.
+fn until_refused(
+    gateway: &Gateway,
+    client: impl Fn(usize) -> (Hello, Vec<String>),
+) -> impl Iterator<Item = TcpStream> {
+    (0..).map_while(move |number| {
+        assert!(number < 5000, "nobody is refused");
+        let (mut socket, (hello, filters)) = (dial(gateway.mqtt()), client(number));
+        begin(&mut socket, &hello, &filters);
+        is_accepted(&mut socket, !filters.is_empty()).then_some(socket)
+    })
+}
+
+/// A kept session is there, and gets the message that waited for it.
+fn comes_back(gateway: &Gateway, id: &str, topic: &str) {
+    Client::connect(gateway.mqtt(), &Hello::v3("sender")).publish_acked(topic, b"waited");
+    let (mut client, answer) = Client::try_connect(gateway.mqtt(), &hello(id, true));
+    let is_present = matches!(
+        answer,
+        Ok(Packet::Connack {
+            session_present: true,
+            code: 0,
+            ..
+        })
+    );
+    assert!(is_present, "{answer:?}");
+    assert_eq!(client.receive().1, b"waited");
+}
+
+#[test]
+fn the_default_budget_follows_the_limit_of_the_process() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    for (limit_mib, budget_mib) in [(512, 256), (300, 150), (160, 100)] {
+        let gateway = under(dir.path(), limit_mib).start();
+        assert_eq!(figure(&gateway, "/memory/bytes_max"), budget_mib * MIB);
+    }
+}
+
+#[test]
+fn sessions_with_thousands_of_deep_filters_abort_neither_the_gateway_nor_its_next_start() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).start();
+    for number in 0..12 {
+        let client = |_| {
+            (
+                hello(&format!("deep-{number}"), true),
+                deep_filters(number, 3400),
+            )
+        };
+        connected(&gateway, 1, client);
+    }
+    gateway.kill9();
+    let gateway = limited(dir.path()).start();
+    comes_back(&gateway, "deep-7", &deep_filters(7, 3400)[3399]);
+    assert_eq!(pressure(&gateway), None);
+}
+
+#[test]
+fn sessions_beyond_the_budget_are_refused_and_stored_ones_are_kept_with_the_alarm() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).start();
+    let long = |number, at| format!("{number}/{at}/{}", "x".repeat(25_000));
+    let client = |number| {
+        let filters = (0..10).map(|at| long(number, at));
+        (hello(&format!("long-{number}"), true), filters.collect())
+    };
+    let count = until_refused(&gateway, client).count();
+    assert!(count > 100, "only {count} fit");
+    assert!(pressure(&gateway).unwrap().contains("no memory for a s"));
+    let peak = peak_bytes(&gateway) / MIB;
+    assert!(gateway.stop().0.success());
+    // They take five times what this budget has for them.
+    let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
+    assert!(figure(&gateway, "/devices/sessions") >= count as u64);
+    assert!(pressure(&gateway).is_some());
+    comes_back(&gateway, "long-7", &long(7, 9));
+    let (_, answer) = Client::try_connect(gateway.mqtt(), &hello("new", true));
+    assert!(
+        matches!(answer, Ok(Packet::Connack { code: 3, .. })),
+        "{answer:?}"
+    );
+    let what = format!("{count} sessions of 250 kB fill the budget: {peak} MiB at most");
+    proved("fast", &what);
+}
+
+/// Every client sends these bytes at once, and gets so many acknowledgements.
+fn all_are_acknowledged(sockets: &mut [TcpStream], bytes: &[u8], count: usize) {
+    std::thread::scope(|scope| {
+        for socket in &*sockets {
+            let (thread, mut socket) = (std::thread::Builder::new().stack_size(64 << 10), socket);
+            let send = move || socket.write_all(bytes).expect("the connection is open");
+            thread.spawn_scoped(scope, send).unwrap();
+        }
+    });
+    for socket in sockets {
+        let mut socket = std::io::BufReader::new(socket);
+        (0..count).for_each(|_| assert_eq!(packet(&mut socket).0, 0x40));
+    }
+}
+
+fn publishers(gateway: &Gateway, count: usize) -> Vec<TcpStream> {
+    connected(gateway, count, |number| {
+        (hello(&format!("p-{number}"), false), Vec::new())
+    })
+}
+
+/// The gateway is stopped while its sockets fill, so that all of it is there at the same moment.
+#[test]
+fn a_thousand_publishers_with_full_windows_wait_and_stay_connected() {
+    use rustix::process::Signal;
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
+    let mut sockets = publishers(&gateway, 1000);
+    let window = (1..=256).flat_map(|id| publish(4, "plant/press/force", &[7; 256], 1, false, id));
+    let window: Vec<u8> = window.collect();
+    // So much fits into the buffers of any kernel.
+    let (first, rest) = window.split_at(60_000);
+    gateway.signal(Signal::STOP);
+    sockets
+        .iter_mut()
+        .for_each(|socket| socket.write_all(first).unwrap());
+    gateway.signal(Signal::CONT);
+    all_are_acknowledged(&mut sockets, rest, 256);
+    let peak = peak_bytes(&gateway) / MIB;
+    proved(
+        "fast",
+        &format!("1,000 publishers with 256 messages in flight: {peak} MiB at most"),
+    );
+    assert!(peak <= 125, "{peak} MiB");
+}
+
+#[test]
+fn publishers_of_large_packets_wait_and_stay_connected() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
+    let large = publish(4, "camera", &vec![7; 600_000], 1, false, 1);
+    all_are_acknowledged(&mut publishers(&gateway, 200), &large, 1);
+}
+
+#[test]
+fn one_large_message_reaches_more_subscribers_than_it_fits_into_memory() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).start();
+    let client = |number| {
+        (
+            hello(&format!("s-{number}"), false),
+            vec!["firmware".into()],
+        )
+    };
+    let sockets = connected(&gateway, 700, client);
+    let mut sender = Client::connect(gateway.mqtt(), &Hello::v3("sender"));
+    sender.publish_acked("firmware", &vec![7; 900_000]);
+    std::thread::scope(|scope| {
+        for mut socket in &sockets {
+            let receive = move || assert!(packet(&mut socket).1.len() > 900_000);
+            let thread = std::thread::Builder::new().stack_size(64 << 10);
+            thread.spawn_scoped(scope, receive).unwrap();
+        }
+    });
+}
+
+fn machine(number: usize) -> (Hello, Vec<String>) {
+    (
+        hello(&format!("machine-{number}"), false),
+        filters_of(number, 100),
+    )
+}
+
+fn qos_0_reaches(gateway: &Gateway, first: &mut TcpStream) {
+    let mut sender = Client::connect(gateway.mqtt(), &Hello::v3("sender"));
+    sender.publish(&filters_of(0, 1)[0], b"live", 0, false);
+    assert!(packet(first).1.ends_with(b"live"));
+}
+
+#[test]
+fn a_thousand_clients_with_a_hundred_filters_fit_the_defaults() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).start();
+    let mut sockets = connected(&gateway, 1000, machine);
+    qos_0_reaches(&gateway, &mut sockets[0]);
+    assert_eq!(pressure(&gateway), None);
+}
+
+#[test]
+fn a_refusal_for_lack_of_memory_raises_the_alarm_and_costs_the_others_nothing() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
+    let mut sockets: Vec<_> = until_refused(&gateway, machine).collect();
+    let alarm = pressure(&gateway).expect("the alarm");
+    assert!(alarm.contains("no memory for a subscription"), "{alarm}");
+    qos_0_reaches(&gateway, &mut sockets[0]);
+    let idle = |number| (hello(&format!("idle-{number}"), false), Vec::new());
+    sockets.extend(until_refused(&gateway, idle));
+    assert!(
+        pressure(&gateway)
+            .unwrap()
+            .contains("no memory for a connection")
+    );
+}
+
+fn with_tls(setup: Setup, dir: &Path) -> (Gateway, SocketAddr) {
+    let (certificate, key) = (dir.join("tls/server.crt"), dir.join("tls/server.key"));
+    let plain = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
+    let listeners = format!("{plain}{plain}cert_file = {certificate:?}\nkey_file = {key:?}");
+    let gateway = setup.listeners(&listeners).start();
+    let said = gateway.said().join(" ");
+    let mut words = said.split(' ');
+    let address = words.find_map(|word| word.strip_prefix("mqtts://")?.parse().ok());
+    (gateway, address.unwrap())
+}
+
+/// The process also keeps what it freed, so only a part of its growth has to show in the count.
+#[test]
+fn absent_sessions_and_tls_clients_show_in_the_count() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let dial_tls = certify(dir.path());
+    let (gateway, tls) = with_tls(limited(dir.path()), dir.path());
+    let bytes = || {
+        (
+            figure(&gateway, "/memory/buffers_bytes"),
+            gateway.memory_bytes(),
+        )
+    };
+    let check = |what: &str, before: (u64, u64)| {
+        let (counted, resident) = (bytes().0 - before.0, bytes().1 - before.1);
+        let figures = format!(
+            "{what}: {} MiB counted, {} MiB",
+            counted / MIB,
+            resident / MIB
+        );
+        assert!(counted >= resident / 2, "{figures}");
+        proved("fast", &figures);
+    };
+    let (before, count) = (bytes(), setting("EDGE_ABSENT_SESSIONS", 6000) as usize);
+    let client = |number| {
+        (
+            hello(&format!("away-{number}"), true),
+            filters_of(number, 5),
+        )
+    };
+    crowd(count, || dial(gateway.mqtt()), client, drop);
+    check(&format!("{count} absent sessions"), before);
+    let (before, mut sockets) = (bytes(), Vec::new());
+    let client = |number| (hello(&format!("tls-{number}"), false), Vec::new());
+    crowd(
+        count / 4,
+        || dial_tls(tls),
+        client,
+        |one| sockets.push(one.sock),
+    );
+    check(&format!("{} TLS clients", count / 4), before);
+}
+
+/// A machine of 1 GB has about 900 MiB for its programs.
+#[test]
+fn the_defaults_fit_a_plant() {
+    let (_alone, dir) = (alone(), scratch_in_memory());
+    let count = setting("EDGE_PLANT_CLIENTS", 2500) as usize;
+    let dial_tls = certify(dir.path());
+    let (gateway, tls) = with_tls(under(dir.path(), 900), dir.path());
+    let state = |number, at| format!("plant/line-{}/machine-{number}/state-{at}", number % 20);
+    let client = |number| {
+        let hello = hello(&format!("machine-{number}"), true);
+        (
+            hello.will(&state(number, 0), "gone", 1, true),
+            filters_of(number, 20),
+        )
+    };
+    let mut machines = Vec::new();
+    crowd(count, || dial_tls(tls), client, |one| machines.push(one));
+    for (number, machine) in machines.iter_mut().enumerate() {
+        let states = (0..20).flat_map(|at| publish(4, &state(number, at), b"on", 1, true, at + 1));
+        machine.write_all(&states.collect::<Vec<_>>()).unwrap();
+    }
+    for machine in &mut machines {
+        (0..20).for_each(|_| assert_eq!(packet(machine).0, 0x40));
+    }
+    for number in 0..count {
+        let command = publish(4, &filters_of(number, 20)[19], b"go", 0, false, 0);
+        machines[0].write_all(&command).unwrap();
+    }
+    for machine in &mut machines {
+        assert!(packet(machine).1.ends_with(b"go"));
+    }
+    machines.pop();
+    let mut late = eventually("a place is free", PATIENCE, || {
+        let (client, answer) = Client::try_connect(gateway.mqtt(), &Hello::v3("late"));
+        matches!(answer, Ok(Packet::Connack { code: 0, .. })).then_some(client)
+    });
+    late.subscribe(&[("plant/#", 0)]);
+    let mut topics = std::collections::HashSet::new();
+    while topics.len() < 20 * count {
+        topics.insert(late.receive().0);
+    }
+    assert_eq!(pressure(&gateway), None);
+    gateway.ask(&["status"]);
+    let (counted, peak) = (
+        figure(&gateway, "/memory/buffers_bytes"),
+        peak_bytes(&gateway),
+    );
+    let what = format!("{count} TLS clients with 20 filters and 20 retained topics each");
+    proved(
+        "fast",
+        &format!(
+            "{what}: {} MiB counted, {} MiB at most",
+            counted / MIB,
+            peak / MIB
+        ),
+    );
+}
