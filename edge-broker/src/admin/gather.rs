@@ -61,6 +61,10 @@ pub async fn report(app: &App) -> Report {
     report.alarms = alarms::gather(&site, &central, &report);
     let of_memory = alarms::of_memory(&report, app.site.memory());
     report.alarms.extend(of_memory);
+    let full_by = app.bridge.retained_full_by();
+    report
+        .alarms
+        .extend(full_by.map(|key| alarms::of_retained(key, now_ms)));
     report
         .alarms
         .extend(members::alarms(&report, app.peering.fault()));
