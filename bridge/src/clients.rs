@@ -64,9 +64,9 @@ pub(crate) enum Signal {
     Forgotten,
 }
 
-/// The ear of a connection: hears one word, the first, and that rights have changed.
+/// The ear of a connection: hears one word, the first, and is woken when rights have changed.
 #[derive(Debug, Default)]
-pub(crate) struct Ear(Mutex<(Option<Signal>, Option<Waker>)>, AtomicBool);
+pub(crate) struct Ear(Mutex<(Option<Signal>, Option<Waker>)>);
 
 impl Ear {
     fn tell(&self, signal: Signal) {
@@ -80,14 +80,8 @@ impl Ear {
 
     /// Rights have changed: the connection looks at those of its client.
     pub(crate) fn tell_news(&self) {
-        self.1.store(true, Ordering::Release);
         let waker = lock(&self.0).1.take();
         waker.into_iter().for_each(Waker::wake);
-    }
-
-    /// Whether rights have changed since the last call.
-    pub(crate) fn has_news(&self) -> bool {
-        self.1.load(Ordering::Relaxed) && self.1.swap(false, Ordering::Acquire)
     }
 
     /// The word, once there is one. Only the task that asked last is woken.

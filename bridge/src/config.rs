@@ -110,6 +110,9 @@ settings::settings! {
             "what a client may not do: refuse = it is told, in MQTT 3.1.1 by the end of its \
              connection | ignore = as Mosquitto: its messages are acknowledged and dropped, its \
              subscriptions are granted and bring nothing";
+        bind_sessions_to_users: bool = false, Bool,
+            "a kept session belongs to its user: true = another user with the same client id is \
+             refused | false = it takes the session, and what the first one loses is counted";
         refuse_control_characters: bool = false, Bool,
             "a message with control characters or noncharacters in its topic: false = it is stored \
              and forwarded, but withheld from MQTT subscribers | true = it is refused, as by \

@@ -11,6 +11,11 @@
 //! In a site of several gateways one of them serves a group at a time: the first that has a client
 //! of it. Clients at others wait until that one has none any more. So each message goes to one
 //! client of the whole site.
+//!
+//! A message goes only to a member that may read it. If no such member is here, it waits for one
+//! that is away (`unreadable`), and is dropped only if no member at all may read it.
+
+mod unreadable;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
@@ -18,9 +23,11 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use door::accounts::Access;
+use door::rights::{Action, Resource, Rights};
 use edge_site::Held;
 use edge_site::LogPosition;
 
+use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
 use crate::lock::lock;
 use crate::mailbox::{Mailbox, Source};
@@ -50,6 +57,10 @@ struct Members {
     here: VecDeque<Member>,
     /// Messages that came back from a member.
     returned: VecDeque<Delivery>,
+    /// Messages that none of those who are here may read.
+    unreadable: Unreadable,
+    /// Counts the members that came.
+    arrivals: u64,
     /// Messages that members have and did not acknowledge: by number, with their frame.
     given: HashMap<u64, (u64, u64)>,
     next: u64,
@@ -120,6 +131,10 @@ impl Group {
             window: window.clamp(1, GIVEN_MAX),
             given: 0,
         });
+        members.arrivals += 1;
+        let unreadable = members.unreadable.take();
+        members.put_back(unreadable);
+        self.mailbox.note_held(0);
         members.wake();
         !std::mem::replace(&mut members.is_served, true)
     }
@@ -182,14 +197,19 @@ impl Group {
         let given = members.given.values().map(|(_, frame)| *frame);
         let frame = |one: &Delivery| Some(one.position?.frame);
         let returned = members.returned.iter().filter_map(frame);
-        given.chain(returned).filter(|frame| *frame > 0).min()
+        given
+            .chain(returned)
+            .chain(members.unreadable.first_frame())
+            .filter(|frame| *frame > 0)
+            .min()
     }
 
     /// Acknowledged messages that came back from members, and those that members still have.
     pub(crate) fn unsettled(&self) -> (u64, u64) {
         let members = lock(&self.members);
         let returned = members.returned.iter().filter(|one| one.position.is_some());
-        (returned.count() as u64, members.given.len() as u64)
+        let waiting = returned.count() + members.unreadable.len();
+        (waiting as u64, members.given.len() as u64)
     }
 
     /// The filter without `$share/NAME/`.
@@ -200,26 +220,91 @@ impl Group {
 
     /// Frames of messages that came back and that nobody is here for.
     pub(crate) fn take_frames(&self) -> Vec<u64> {
-        let returned = std::mem::take(&mut lock(&self.members).returned);
+        let mut members = lock(&self.members);
+        let mut returned = std::mem::take(&mut members.returned);
+        returned.extend(members.unreadable.take());
+        self.mailbox.note_held(0);
         let frames = returned.iter().filter_map(|one| Some(one.position?.frame));
         frames.collect()
     }
 
-    /// Gives a message to the member whose turn it is; false = it waits until one has room.
+    /// Whether a member that is here may read any of the group's topics.
+    pub(crate) fn has_reader(&self) -> bool {
+        let filter = self.topic_filter();
+        let mut members = lock(&self.members);
+        members
+            .here
+            .iter_mut()
+            .any(|one| one.may(Resource::PartOf(&filter)))
+    }
+
+    /// Whether there are messages that none of those who are here may read.
+    pub(crate) fn has_unreadable(&self) -> bool {
+        lock(&self.members).unreadable.len() > 0
+    }
+
+    /// Whether the distribution has stopped because there is no room for more of those, and whether
+    /// some of them have not been reviewed.
+    pub(crate) fn stall(&self) -> (bool, bool) {
+        let unreadable = &lock(&self.members).unreadable;
+        (unreadable.is_full(), unreadable.has_new)
+    }
+
+    /// Grows with each member that comes.
+    pub(crate) fn arrivals(&self) -> u64 {
+        lock(&self.members).arrivals
+    }
+
+    /// Looks again at the messages that nobody here could read, and gives back those that no member
+    /// may read at all.
     ///
-    /// A message that none of those who are here may read is for nobody.
+    /// `subscribers` are the ids of all kept sessions of the group with their rights; one whose
+    /// rights are unknown may read everything. `arrivals` is from before that list was made.
+    pub(crate) fn review(
+        &self,
+        subscribers: &[(String, Option<Rights>)],
+        arrivals: u64,
+    ) -> Vec<Delivery> {
+        let mut members = lock(&self.members);
+        if members.arrivals != arrivals {
+            return Vec::new();
+        }
+        let here: HashSet<_> = members
+            .here
+            .iter()
+            .map(|one| one.mailbox.client_id.clone())
+            .collect();
+        let away = subscribers
+            .iter()
+            .filter(|(id, _)| !here.contains(id.as_bytes()));
+        let away: Vec<_> = away.map(|(_, rights)| rights.as_ref()).collect();
+        let (mut readable, mut unwanted) = (Vec::new(), Vec::new());
+        for delivery in members.unreadable.take() {
+            let topic = Resource::Topic(&delivery.message.publish.topic);
+            let may_read = |rights: &Rights| rights.allows(Action::Read, topic);
+            if members.here.iter_mut().any(|one| one.may(topic)) {
+                readable.push(delivery);
+            } else if away.iter().any(|rights| rights.is_none_or(may_read)) {
+                members.unreadable.push(delivery);
+            } else {
+                unwanted.push(delivery);
+            }
+        }
+        members.unreadable.has_new = false;
+        self.mailbox.note_held(members.unreadable.bytes());
+        members.put_back(readable);
+        members.wake();
+        unwanted
+    }
+
+    /// Gives a message to the member whose turn it is; false = it waits until one has room.
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
-        let topic = &delivery.message.publish.topic;
+        let topic = Resource::Topic(&delivery.message.publish.topic);
         let mut here = members.here.iter_mut();
-        let turn = here.position(|one| one.given < one.window && one.may_read(topic));
+        let turn = here.position(|one| one.given < one.window && one.may(topic));
         let Some(mut member) = turn.and_then(|at| members.take(at)) else {
-            let mut here = members.here.iter_mut();
-            let waits = here.len() == 0 || here.any(|one| one.may_read(topic));
-            if waits {
-                members.returned.push_front(delivery.clone());
-            }
-            return !waits;
+            return self.set_aside(&mut members, delivery);
         };
         let mut given = member.delivery(delivery);
         if given.qos > QoS::AtMostOnce {
@@ -236,6 +321,26 @@ impl Group {
         // Dropped there, it comes back.
         let _ = mailbox.push_all([(Source::Group, given)].into_iter());
         true
+    }
+
+    /// Keeps a message that no member can take now; false = those behind it have to wait, too.
+    fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
+        let topic = Resource::Topic(&delivery.message.publish.topic);
+        let mut here = members.here.iter_mut();
+        let is_unreadable = here.len() > 0 && !here.any(|one| one.may(topic));
+        match is_unreadable {
+            // At QoS 0 nothing waits for a client that is away.
+            true if delivery.position.is_none() => true,
+            true if !members.unreadable.is_full() => {
+                members.unreadable.push(delivery.clone());
+                self.mailbox.note_held(members.unreadable.bytes());
+                true
+            }
+            _ => {
+                members.returned.push_front(delivery.clone());
+                false
+            }
+        }
     }
 
     fn lease(self: &Arc<Self>, number: u64, delivery: Delivery) -> Arc<Lease> {
@@ -265,10 +370,10 @@ impl Group {
 }
 
 impl Member {
-    /// Whether the client may read a topic, as of now.
-    fn may_read(&mut self, topic: &[u8]) -> bool {
+    /// Whether the client may read something, as of now.
+    fn may(&mut self, what: Resource<'_>) -> bool {
         let access = self.access.as_mut();
-        access.is_none_or(|access| access.renew() && access.may_read(topic))
+        access.is_none_or(|access| access.renew() && access.allows(Action::Read, what))
     }
 
     /// The message as this client wants it. Its place is the group's business.
@@ -290,6 +395,12 @@ impl Members {
     fn take(&mut self, at: usize) -> Option<Member> {
         self.here.rotate_left(at);
         self.here.pop_front()
+    }
+
+    /// These messages are given out next, in their order.
+    fn put_back(&mut self, messages: Vec<Delivery>) {
+        let last_first = messages.into_iter().rev();
+        last_first.for_each(|one| self.returned.push_front(one));
     }
 
     fn wake(&mut self) {

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use door::accounts::{Access, Login};
+use door::accounts::{Access, Identity, Login};
+use door::rights::Rights;
 use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
 use edge_site::Memory;
 use smol::channel::Sender;
@@ -261,7 +262,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     /// A place among the connected clients, and the session.
     async fn find_place(&self, admitted: &Admitted) -> Result<(Registered, Found), NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        let expiry_s = Limits::of(&self.hub.config.mqtt).expiry_s(connect);
+        let (sessions, mqtt) = (&self.hub.sessions, &self.hub.config.mqtt);
+        let (who, expiry_s) = (
+            Identity::of(&admitted.access),
+            Limits::of(mqtt).expiry_s(connect),
+        );
+        let ownership = sessions.ownership(client_id, expiry_s > 0).await;
+        let other = ownership.other_than(&who);
+        // Before the connection of the owner is told to make way.
+        let taken_from = other
+            .map(|owner| self.take_from(owner, &who, client_id))
+            .transpose()?;
         let will = connect.will.as_ref();
         if !self.hub.sessions.admit(client_id, expiry_s, will) {
             return Err(NoPlace::Full(no_memory()));
@@ -271,11 +282,45 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
             .register(client_id, self.peer.address, footprint)
             .await?;
         roaming::welcome(&self.hub, client_id, connect.clean).await;
-        let sessions = &self.hub.sessions;
-        let found = sessions.open(client_id, connect.clean, expiry_s).await;
+        let found = sessions
+            .open(client_id, connect.clean, other.is_some(), expiry_s)
+            .await;
         let what = "an earlier connection of the same client is not done yet";
         let busy = || NoPlace::Full(Violation::new(Reason::SERVER_BUSY, what));
-        Ok((registered, found.ok_or_else(busy)?))
+        let mut found = found.ok_or_else(busy)?;
+        found.opened.session.taken_from = taken_from.filter(|_| found.opened.is_present);
+        if expiry_s > 0 {
+            sessions
+                .note_owner(client_id, &who, &ownership, mqtt.bind_sessions_to_users)
+                .await;
+        }
+        Ok((registered, found))
+    }
+
+    /// A client has the id of another user's session. Gives that user's rights, unless it is
+    /// refused for that.
+    fn take_from(
+        &self,
+        owner: &Identity,
+        who: &Identity,
+        client_id: &Bytes,
+    ) -> Result<Box<Rights>, NoPlace> {
+        const KEY: &str = "mqtt.bind_sessions_to_users";
+        let config = &self.hub.config;
+        if config.mqtt.bind_sessions_to_users {
+            let what = "the session of this client id belongs to another user";
+            return Err(NoPlace::Full(
+                Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY)),
+            ));
+        }
+        if self.hub.notes.may_say(client_id, "taken") {
+            let name = name(client_id);
+            log::warn!("client {name}: {who} takes the session of {owner}; {KEY} refuses that");
+        }
+        let rights = config
+            .accounts
+            .rights_on_return(owner, &String::from_utf8_lossy(client_id));
+        Ok(Box::new(rights.unwrap_or_default()))
     }
 
     async fn begin(
@@ -291,8 +336,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         }
         hub.wills.keep(&client_id, connect.will.as_ref()).await;
         hub.clients.welcome(&registered, &found.mailbox);
-        // It hears of changes from here on, and looks for one that came before.
-        registered.ear.tell_news();
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();
@@ -303,7 +346,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
-    async fn admit(&mut self, connect: Connect, seat: &Seat) -> Option<Admitted> {
+    async fn admit(&mut self, mut connect: Connect, seat: &Seat) -> Option<Admitted> {
         let client_id = match connect.client_id.is_empty() {
             true => Bytes::from(assigned_id()),
             false => Bytes::copy_from_slice(&connect.client_id),
@@ -315,6 +358,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         let check = async { Some(self.check(&connect, &client_id).await) };
         let violation = match smol::future::or(check, lost).await? {
             Ok(access) => {
+                if let Some(will) = &mut connect.will {
+                    will.owner = Some(Identity::of(&access));
+                }
                 return Some(Admitted {
                     connect,
                     client_id,

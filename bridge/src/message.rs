@@ -191,10 +191,14 @@ impl<'a> AsRecord<'a> {
     }
 
     /// The record of a message that belongs to its client: a will.
-    pub(crate) fn of_client(publish: &'a Publish, client_id: &'a [u8]) -> AsRecord<'a> {
+    pub(crate) fn of_client(
+        publish: &'a Publish,
+        client_id: &'a [u8],
+        sender: &'a [u8],
+    ) -> AsRecord<'a> {
         AsRecord {
             key: client_id,
-            ..AsRecord::retained(publish, client_id)
+            ..AsRecord::retained(publish, sender)
         }
     }
 

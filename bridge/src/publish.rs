@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::rights::{Action, Resource};
 use door::within;
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Refused, Ticket, Topic, TopicError};
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
-use crate::conversation::TOPIC_LEVELS_MAX;
+use crate::conversation::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::hub::Hub;
 use crate::message::{AsRecord, name};
 use crate::notes::wall_ms;
@@ -22,10 +23,30 @@ use crate::order::InLine;
 use crate::retained::level_of;
 use crate::topics::cause_of;
 
-/// Sends the will of a client that is gone; then nobody has to remember it.
+/// Sends the will of a client that is gone, if its user may publish it at this moment. Then nobody
+/// has to remember it. Every will comes by here, also after a restart or from another gateway.
 pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
-    publish(hub, will.publish, client_id).await;
+    let (accounts, id) = (&hub.config.accounts, String::from_utf8_lossy(client_id));
+    let topic = &will.publish.topic;
+    let owner = will.owner.as_ref();
+    if accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
+        publish(hub, will.publish, client_id).await;
+    } else {
+        withhold(hub, &will.publish, client_id);
+    }
     hub.wills.keep(client_id, None).await;
+}
+
+fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
+    if hub.notes.may_say(client_id, "will") {
+        let (name, topic) = (name(client_id), name(&will.topic));
+        log::warn!(
+            "the will of client {name} is not sent, because its user may not publish to {topic}: \
+             see {RIGHTS}"
+        );
+    }
+    hub.topics
+        .dropped_one(LossCause::NotPermitted, will, client_id);
 }
 
 /// Delivers and stores a will; waits until it is stored, but not without end for room.

@@ -27,6 +27,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use door::accounts::Access;
 use door::filter_matches;
+use door::rights::{Action, Resource, Rights};
 use edge_site::{LogPosition, LossCause};
 
 pub(crate) use self::holding::{text_bytes, will_bytes};
@@ -82,6 +83,8 @@ pub(crate) struct Session {
     pub(crate) expiry_s: u32,
     /// Rights of its client; none until one logged in since the start of the gateway.
     pub(crate) access: Option<Access>,
+    /// Rights of the user whose session this was, if the client of another user has taken it.
+    pub(crate) taken_from: Option<Box<Rights>>,
     /// The operator ended it while its client was connected.
     pub(crate) is_deleted: bool,
     will: Option<Will>,
@@ -125,6 +128,7 @@ impl Session {
     pub(crate) fn cause_of_end(&self) -> LossCause {
         match self.is_deleted {
             true => LossCause::SessionDeleted,
+            false if self.taken_from.is_some() => LossCause::SessionTaken,
             false => LossCause::SessionExpired,
         }
     }
@@ -153,31 +157,39 @@ impl Session {
         }
     }
 
-    /// The will; once, and only if its client may still publish there.
+    /// The will; once. Its right is checked when it is sent.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         self.will_bytes = 0;
-        let will = self.will.take()?;
-        let access = self.access.as_ref();
-        let is_allowed = access.is_none_or(|one| one.may_publish_will(&will.publish.topic));
-        is_allowed.then_some(will)
+        self.will.take()
     }
 
     /// Whether its client may publish to a topic.
     pub(crate) fn may_publish(&self, topic: &[u8]) -> bool {
-        let access = self.access.as_ref();
-        access.is_none_or(|access| access.may_publish(topic))
+        self.allows(Action::Write, Resource::Topic(topic))
     }
 
     /// Whether its client may get the messages of a topic.
     pub(crate) fn may_read(&self, topic: &[u8]) -> bool {
-        let access = self.access.as_ref();
-        access.is_none_or(|access| access.may_read(topic))
+        self.allows(Action::Read, Resource::Topic(topic))
     }
 
     /// Whether its client may subscribe to a filter.
     pub(crate) fn may_subscribe(&self, filter: &[u8]) -> bool {
+        self.is_told_nothing() || self.allows(Action::Read, Resource::Filter(filter))
+    }
+
+    fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
         let access = self.access.as_ref();
-        access.is_none_or(|access| access.may_subscribe(filter))
+        access.is_none_or(|access| access.allows(action, resource))
+    }
+
+    /// Why a message that its client may not read is dropped.
+    pub(crate) fn cause_of_denial(&self, topic: &[u8]) -> LossCause {
+        let could_read = |rights: &Rights| rights.allows(Action::Read, Resource::Topic(topic));
+        match self.taken_from.as_deref().is_some_and(could_read) {
+            true => LossCause::SessionTaken,
+            false => LossCause::ReadDenied,
+        }
     }
 
     /// Whether its client is told nothing of what it has no right to.
@@ -260,6 +272,7 @@ impl Session {
     /// The connection is over, the session waits: what was under way goes out again on the next.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
+        self.taken_from = None;
         self.shrink();
         // Stored or not, the client says it again.
         for mark in self

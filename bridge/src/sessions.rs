@@ -12,6 +12,7 @@
 mod adopting;
 mod holding;
 mod listing;
+mod owners;
 mod restoring;
 mod roaming;
 mod sharing;
@@ -133,11 +134,12 @@ impl Sessions {
     }
 
     /// The session of a client that connects: the one that waits for it, or a new one. `None` =
-    /// another connection still has it.
+    /// another connection still has it. `is_taken`: a session that waits is that of another user.
     pub(crate) async fn open(
         &self,
         client_id: &Bytes,
         clean: bool,
+        is_taken: bool,
         expiry_s: u32,
     ) -> Option<Found> {
         let mut will = None;
@@ -149,7 +151,12 @@ impl Sessions {
             }
             Taken::Waiting(mailbox, mut session) => {
                 will = session.take_will();
-                self.end(&mailbox, &session, LossCause::CleanStart);
+                let cause = if is_taken {
+                    LossCause::SessionTaken
+                } else {
+                    LossCause::CleanStart
+                };
+                self.end(&mailbox, &session, cause);
                 self.store_end(client_id).await;
             }
         }

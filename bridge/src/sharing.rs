@@ -4,10 +4,12 @@
 //! a member is connected. Without one the mailbox of the group notes what waits, as that of any
 //! session whose client is away.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use edge_site::Held;
+use edge_site::{Held, LossCause};
 
 use crate::catch_up::{CatchUp, Caught};
 use crate::conversation::Conversation;
@@ -23,6 +25,9 @@ const GIVEN_AT_ONCE: usize = 256;
 
 /// The memory of a distributor's task and of its list of members. The test `memory` measures it.
 const DISTRIBUTOR_BYTES: usize = 1700;
+
+/// Time between two reviews of the messages that no connected member may read.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A client that subscribed to a shared filter is here.
 pub(crate) fn join(
@@ -66,13 +71,68 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
 /// Distributes as long as a client is here, and no other gateway does.
 async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     let mut catch_up = None;
-    std::future::poll_fn(|cx| poll(hub, group, &mut catch_up, cx)).await;
+    let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, cx));
+    smol::future::or(distribution, review_unreadable(hub, group)).await;
     let found = catch_up.as_ref().map(CatchUp::frames).unwrap_or_default();
     let frames = found.into_iter().chain(group.take_frames());
     let frames = frames.chain(group.cursor());
     let passed = catch_up.as_ref().map_or(0, CatchUp::passed);
     let dispatching = || hub.subscriptions.dispatching();
     group.mailbox.leave(frames, passed, dispatching);
+}
+
+/// Finds out again and again whether anybody may read the messages that were set aside.
+///
+/// It needs no waker: only the distribution sets messages aside, and that is polled right before.
+async fn review_unreadable(hub: &Hub, group: &Group) {
+    let when = |is_so: bool| {
+        if is_so {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    };
+    loop {
+        poll_fn(|_| when(group.has_unreadable())).await;
+        door::within(
+            REVIEW_INTERVAL,
+            poll_fn(|_| when(group.stall() == (true, true))),
+        )
+        .await;
+        Box::pin(review(hub, group)).await;
+        if hub.sessions.are_shared() && !group.has_reader() {
+            // Another gateway may have a member that can use them.
+            group.lose();
+        }
+        if group.stall().0 && hub.notes.may_say(&group.filter, "unreadable") {
+            log::warn!(
+                "{}: its messages wait for a member that is away, because those that are \
+                 connected may not read the oldest ones",
+                name(&group.filter)
+            );
+        }
+    }
+}
+
+/// Drops and counts the messages that no member may read, whether it is here or away.
+async fn review(hub: &Hub, group: &Group) {
+    let arrivals = group.arrivals();
+    let Some(subscribers) = hub.sessions.subscribers_of(&group.filter).await else {
+        // The site stops.
+        return std::future::pending().await;
+    };
+    let with_rights = subscribers.into_iter().filter_map(|(client, owner)| {
+        let rights = match owner {
+            Some(owner) => Some(hub.config.accounts.rights_on_return(&owner, &client)?),
+            None => None,
+        };
+        Some((client, rights))
+    });
+    for unwanted in group.review(&with_rights.collect::<Vec<_>>(), arrivals) {
+        let message = &unwanted.message;
+        hub.topics
+            .dropped_one(LossCause::ReadDenied, &message.publish, &message.client_id);
+    }
 }
 
 /// Ready when no member is here any more, or another gateway has the group.

@@ -11,11 +11,15 @@
 //!
 //! In a site of several gateways each has the wills of its own clients: the record names it. If it
 //! is gone, `roaming` asks for them here.
+//!
+//! A will is checked against the rights of its user when it is sent. So the sender in its record is
+//! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use door::accounts::Identity;
 use edge_site::{
     AckLevel, AppendRequest, ReadError, RecordBatch, Site, Topic, TopicError, Unpacked,
     next_readable, read_up_to_damage,
@@ -82,8 +86,9 @@ impl Wills {
         }
         let topic: Arc<Topic> = self.site.ensure_topic(TOPIC).await?;
         let publish = will.map(|will| as_publish(will, self.site.store_id()));
+        let sender = sender(client_id, will.and_then(|will| will.owner.as_ref()));
         let record = match &publish {
-            Some(publish) => AsRecord::of_client(publish, client_id),
+            Some(publish) => AsRecord::of_client(publish, client_id, &sender),
             None => AsRecord::cleared(client_id),
         };
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
@@ -175,10 +180,25 @@ fn take(batch: &RecordBatch, logged: &mut Logged) {
         let client_id = Bytes::copy_from_slice(record.key.unwrap_or_default());
         let message = MqttRecord::new(record).and_then(|record| record.message());
         match message {
-            Some(message) => drop(logged.insert(client_id, from_publish(message.publish))),
+            Some(message) => {
+                let will = from_publish(message.publish, owner(&message.client_id));
+                logged.insert(client_id, will);
+            }
             None => drop(logged.remove(&client_id)),
         }
     }
+}
+
+fn sender(client_id: &[u8], owner: Option<&Identity>) -> Vec<u8> {
+    match owner {
+        Some(owner) => [client_id, b"\0", owner.as_str().as_bytes()].concat(),
+        None => client_id.to_vec(),
+    }
+}
+
+fn owner(sender: &[u8]) -> Option<Identity> {
+    let (_, owner) = std::str::from_utf8(sender).ok()?.split_once('\0')?;
+    Identity::parse(owner)
 }
 
 fn as_publish(will: &Will, gateway: u64) -> Publish {
@@ -197,14 +217,21 @@ fn take_number(publish: &mut Publish, wanted: &[u8]) -> Option<u64> {
     std::str::from_utf8(&user.remove(0).1).ok()?.parse().ok()
 }
 
-fn from_publish(mut publish: Publish) -> (Will, u64) {
+fn from_publish(mut publish: Publish, owner: Option<Identity>) -> (Will, u64) {
     let delay_s = take_number(&mut publish, DELAY_S);
     let gateway = take_number(&mut publish, GATEWAY).unwrap_or(0);
     if publish.properties.as_deref() == Some(&PublishProperties::default()) {
         publish.properties = None;
     }
     let delay_s = delay_s.unwrap_or(0) as u32;
-    (Will { delay_s, publish }, gateway)
+    (
+        Will {
+            delay_s,
+            publish,
+            owner,
+        },
+        gateway,
+    )
 }
 
 #[cfg(test)]
@@ -222,6 +249,7 @@ mod tests {
             let is_empty = properties == PublishProperties::default();
             let will = Will {
                 delay_s: 30,
+                owner: Identity::parse("password:anna"),
                 publish: Publish {
                     topic: "state".into(),
                     payload: "gone".into(),
@@ -229,7 +257,8 @@ mod tests {
                     ..Publish::default()
                 },
             };
-            assert_eq!(from_publish(as_publish(&will, 7)), (will, 7));
+            let owner = owner(&sender(b"press-7", will.owner.as_ref()));
+            assert_eq!(from_publish(as_publish(&will, 7), owner), (will, 7));
         }
     }
 }

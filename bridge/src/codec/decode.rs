@@ -127,7 +127,11 @@ fn convert_will(will: theirs::LastWill, properties: Option<theirs::LastWillPrope
         payload: will.message,
         properties,
     };
-    Will { delay_s, publish }
+    Will {
+        delay_s,
+        publish,
+        owner: None,
+    }
 }
 
 fn connect_properties(from: &theirs::ConnectProperties) -> ConnectProperties {

@@ -98,13 +98,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
         self.poll_ear(cx)?;
-        if self
-            .registered
-            .as_ref()
-            .is_some_and(|one| one.ear.has_news())
-        {
-            self.conversation.renew_rights()?;
-        }
+        self.conversation.renew_rights()?;
+        self.withhold_held_back();
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);
@@ -170,7 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         {
             // That of a group goes back, to somebody who may.
             if mail.lease.is_none() {
-                self.lost_for_client(LossCause::ReadDenied, &mail);
+                self.withhold(&mail);
             }
             return;
         }
@@ -183,6 +178,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.mailbox.figures.sent.add_one();
             }
             Err(TooLarge) => self.lost_for_client(LossCause::TooLarge, &mail),
+        }
+    }
+
+    /// Counts a message that the client may not read.
+    fn withhold(&self, mail: &Delivery) {
+        let session = self.conversation.session();
+        let cause = session.cause_of_denial(&mail.message.publish.topic);
+        if cause == LossCause::SessionTaken && self.may_say("dropped") {
+            log::warn!(
+                "client {}: messages are dropped: {}",
+                self.name(),
+                cause.words()
+            );
+        }
+        self.lost_for_client(cause, mail);
+    }
+
+    /// Drops the message that waits for its packet id, if the client may no longer read it.
+    fn withhold_held_back(&mut self) {
+        if let Some(mail) = self.conversation.take_denied_held_back() {
+            self.withhold(&mail);
         }
     }
 

@@ -69,7 +69,7 @@ where
         .register(&client_id, door.address(), Default::default());
     let registered = smol::block_on(registered).unwrap();
     let limits = Limits::of(&hub.config.mqtt);
-    let found = smol::block_on(hub.sessions.open(&client_id, true, 0)).unwrap();
+    let found = smol::block_on(hub.sessions.open(&client_id, true, false, 0)).unwrap();
     let now_ms = hub.notes.now_ms();
     let conversation = Conversation::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;
@@ -90,6 +90,7 @@ fn with_will(id: &'static str) -> Connect {
         clean: true,
         keep_alive_s: 60,
         will: Some(Will {
+            owner: None,
             delay_s: 0,
             publish,
         }),

@@ -132,6 +132,16 @@ impl Conversation {
         }
     }
 
+    /// Takes the message that waits for its packet id, if the client may no longer read it.
+    pub(crate) fn take_denied_held_back(&mut self) -> Option<Box<Delivery>> {
+        let session = &mut self.session;
+        let denied = self
+            .held_back
+            .take_if(|one| !session.may_read(&one.message.publish.topic))?;
+        session.outbox.give_up_held(denied.position);
+        Some(denied)
+    }
+
     /// The oldest frame of the log with something that the client does not have, of what was taken
     /// out of its mailbox.
     pub(crate) fn cursor(&self) -> Option<u64> {

@@ -53,5 +53,6 @@ pub(crate) fn text_bytes(text: &[u8]) -> usize {
 
 /// The memory that a will points to.
 pub(crate) fn will_bytes(will: &Will) -> usize {
-    will.publish.bytes() + 2 * text_bytes(b"")
+    let owner = will.owner.as_ref().map_or(0, |owner| owner.as_str().len());
+    will.publish.bytes() + 2 * text_bytes(b"") + owner
 }

@@ -246,6 +246,12 @@ impl Outbox {
         }
     }
 
+    /// The message that waits for its packet id will not be sent.
+    pub(crate) fn give_up_held(&mut self, position: Option<LogPosition>) {
+        let is_it = |one: &Sent| one.stage == Stage::Held && one.position == position;
+        self.line.retain(|one| !is_it(one));
+    }
+
     /// The message that the client means by a packet id.
     fn place_of(&self, pkid: u16) -> Option<usize> {
         let is_it = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;

@@ -104,7 +104,10 @@ impl Sessions {
     /// more.
     pub(crate) async fn claim(&self, group: &Group) -> bool {
         while self.are_shared() {
-            if let Some(place) = self.try_claim(group).await {
+            // Members that may read none of it would keep it from those at other gateways.
+            if group.has_reader()
+                && let Some(place) = self.try_claim(group).await
+            {
                 group.begin();
                 let mailbox = &group.mailbox;
                 mailbox.restore(Backlog::default());

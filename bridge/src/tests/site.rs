@@ -312,3 +312,55 @@ fn one_client_id_at_two_gateways_ends_with_one_connection() {
         older = Some(newer);
     }
 }
+
+/// Denies one client a filter, in both directions.
+fn deny(config: &BridgeConfig, client_id: &str, filter: &str) {
+    let mut group = door::accounts::Group::default();
+    group.client_ids.push(client_id.to_owned());
+    group.rules.deny_publish.push(filter.to_owned());
+    group.rules.deny_subscribe.push(filter.to_owned());
+    let groups = Arc::new([("denied".to_owned(), Arc::new(group))].into());
+    config.accounts.update(|tables| tables.groups = groups);
+}
+
+/// Clients are told nothing of their rights, so every will and every subscription is granted.
+fn silent_plant(count: usize) -> Plant {
+    Plant::with(count, |config| {
+        config.mqtt.will_after_s = 2;
+        config.accounts = Arc::new(door::accounts::Accounts::new(true));
+    })
+}
+
+#[test]
+fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
+    let plant = silent_plant(3);
+    let gone = plant.gateways.leader();
+    let other = &plant.doors[(gone + 1) % 3];
+    let mut watcher = other.client("watcher");
+    watcher.subscribe("state", 1);
+    let _clients = ["narrow", "good"].map(|id| with_will(&plant.doors[gone], id, 0));
+    plant.doors[gone]
+        .client("dev7")
+        .publish("state", "the wills are stored");
+    assert_eq!(watcher.message().2, "the wills are stored");
+    for door in &plant.doors {
+        deny(&door.bridge.hub.config, "narrow", "state");
+    }
+    plant.gateways.cut(gone);
+    assert_eq!(watcher.message_within(30_000).unwrap().2, "gone");
+    watcher.expect_silence(1000);
+}
+
+#[test]
+fn a_member_that_may_read_nothing_does_not_keep_its_group_from_other_gateways() {
+    let plant = silent_plant(2);
+    let [a, b] = &plant.doors[..] else { panic!() };
+    deny(&a.bridge.hub.config, "other", "#");
+    let mut other = a.client("other");
+    other.subscribe("$share/g/job/+", 1);
+    a.client("dev7").publish("earlier", "x");
+    let (mut worker, _) = b.returning("worker");
+    worker.subscribe("$share/g/job/+", 1);
+    a.client("dev7").publish("job/1", "x");
+    assert_eq!(worker.message_within(30_000).unwrap().1, "job/1");
+}
