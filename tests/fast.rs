@@ -52,5 +52,7 @@ mod private;
 mod refusals;
 #[path = "fast/restarts.rs"]
 mod restarts;
+#[path = "fast/rights.rs"]
+mod rights;
 #[path = "fast/signals.rs"]
 mod signals;

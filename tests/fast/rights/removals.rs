@@ -1,0 +1,159 @@
+//! Taking something away never gives more, and counts when the command ends.
+
+use std::path::Path;
+
+use super::*;
+use crate::support::gateway::{Setup, command_on};
+use crate::support::scratch;
+use crate::support::tunnel::Way;
+
+/// A gateway whose second listener takes the certificate of `press-7`, and a tunnel with it.
+fn with_certificates(dir: &Path) -> (Gateway, std::net::SocketAddr) {
+    let tls = dir.join("tls");
+    if !tls.exists() {
+        assert!(command_on(dir, &["certificate"]).status.success());
+        assert!(
+            command_on(dir, &["certificate", "client", "press-7"])
+                .status
+                .success()
+        );
+    }
+    let listener = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
+    let [cert, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|name| tls.join(name));
+    let files = format!("cert_file = {cert:?}\nkey_file = {key:?}\nclient_ca_file = {ca:?}");
+    let gateway = Setup::on(dir)
+        .listeners(&[listener, listener, &files].concat())
+        .start();
+    let said = gateway.said().join(" ");
+    let address = said
+        .split(' ')
+        .find_map(|word| word.strip_prefix("mqtts://"));
+    let way = Way::to(address.unwrap().parse().unwrap());
+    (gateway, way.tls(&tls, Some("press-7")).open())
+}
+
+#[test]
+fn a_removed_user_with_a_certificate_is_sent_away_and_stays_out() {
+    let dir = scratch();
+    let (gateway, tunnel) = with_certificates(dir.path());
+    let add = "user add press-7 --no-password --publish dev/%u/#";
+    run(&gateway, add);
+    let mut client = Client::connect(tunnel, &Hello::v5("c"));
+    assert!(!publishes(&mut client, "valve/7/set"));
+    run(&gateway, "user remove press-7");
+    assert!(!publishes(&mut client, "dev/press-7/a"));
+    client.until_closed(SOON).unwrap();
+    gateway.kill9();
+
+    let (gateway, tunnel) = with_certificates(dir.path());
+    let (_, answer) = Client::try_connect(tunnel, &Hello::v5("c"));
+    assert!(
+        matches!(answer, Ok(Packet::Connack { code: 0x86, .. })),
+        "{answer:?}"
+    );
+    assert!(run(&gateway, "user list").starts_with("no users yet"));
+    assert!(
+        !gateway
+            .run(&["user", "set", "press-7", "--unlock"])
+            .status
+            .success()
+    );
+    run(&gateway, add);
+    assert!(publishes(
+        &mut Client::connect(tunnel, &Hello::v5("c")),
+        "dev/press-7/a"
+    ));
+}
+
+/// Without any user, a client may give a name and count as one without.
+#[test]
+fn the_last_user_does_not_come_back_as_a_client_without_a_name() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let anna = User::add(&gateway, "anna", "--subscribe public/#");
+    run(&gateway, "user remove anna");
+    assert_eq!(connack(&gateway, &anna.hello("c")), 0x86);
+}
+
+#[test]
+fn a_removed_user_does_not_uncover_its_namesake_in_the_password_file() {
+    let dir = scratch();
+    let file = dir.path().join("passwords");
+    let stored = door::passwords::Stored::drawn("older", [1; 16]).unwrap();
+    std::fs::write(
+        &file,
+        format!("anna:{}\n", serde_json::json!(stored).as_str().unwrap()),
+    )
+    .unwrap();
+    let config = format!("[mqtt]\npassword_file = {file:?}");
+    let gateway = Setup::on(dir.path()).config(&config).start();
+    let older = Hello::v5("c").login("anna", "older");
+    assert_eq!(connack(&gateway, &older), 0);
+    User::add(&gateway, "anna", "--subscribe public/#");
+    run(&gateway, "user remove anna");
+    assert_eq!(connack(&gateway, &older), 0x86);
+}
+
+#[test]
+fn the_clients_of_a_removed_group_do_not_fall_back_on_wider_rights() {
+    for group in ["default", "anonymous"] {
+        let dir = scratch();
+        let gateway = Gateway::start(dir.path());
+        run(&gateway, &format!("group set {group} --publish public/#"));
+        let said = run(&gateway, &format!("group remove {group}"));
+        let mut client = Client::connect(gateway.mqtt(), &Hello::v5("c"));
+        assert!(!publishes(&mut client, "valve/7/set") && !publishes(&mut client, "public/a"));
+        run(&gateway, said.split_once("edge-broker ").unwrap().1);
+        assert!(publishes(&mut client, "valve/7/set"), "{said}");
+    }
+}
+
+#[test]
+fn the_denials_of_a_removed_group_stay_until_they_are_lifted() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    run(
+        &gateway,
+        "group set guests --publish lobby/# --deny plant/+/recipe",
+    );
+    let anna = User::add(&gateway, "anna", "--group guests --publish plant/#");
+    let said = run(&gateway, "group remove guests");
+    let mut client = anna.mqtt(&gateway, "c");
+    assert!(!publishes(&mut client, "plant/1/recipe") && !publishes(&mut client, "lobby/a"));
+    for command in said.split("edge-broker ").skip(1) {
+        run(&gateway, &command.replace("&&", ""));
+    }
+    assert!(publishes(&mut client, "plant/1/recipe"));
+    assert!(run(&gateway, "group list").starts_with("no groups yet"));
+}
+
+#[test]
+fn a_user_that_is_narrowed_keeps_the_denials_of_the_default_group() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    run(
+        &gateway,
+        "group set default --publish # --deny plant/+/recipe",
+    );
+    let anna = User::add(&gateway, "anna", "");
+    run(&gateway, "user set anna --publish plant/#");
+    let mut client = anna.mqtt(&gateway, "c");
+    assert!(publishes(&mut client, "plant/1/temp") && !publishes(&mut client, "plant/1/recipe"));
+}
+
+#[test]
+fn a_change_counts_for_the_very_next_message() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let anna = User::add(&gateway, "anna", "--publish # --subscribe #");
+    let mut client = anna.mqtt(&gateway, "c");
+    client.subscribe(&[("in/#", 1)]);
+    let mut sender = Client::connect(gateway.mqtt(), &Hello::v5("sender"));
+    for denied in ["a", "b", "c"] {
+        run(&gateway, &format!("user set anna --deny +/{denied}"));
+        assert!(!publishes(&mut client, &format!("out/{denied}")));
+        sender.publish_acked(&format!("in/{denied}"), b"x");
+        sender.publish_acked("in/other", b"x");
+        assert_eq!(client.receive().0, "in/other");
+    }
+}
