@@ -16,7 +16,10 @@ use support::proved;
 /// Output of `examples/firmware/run`, and whether it ended with PASS.
 fn trial(arguments: &str) -> (String, bool) {
     let mut run = Command::new("../examples/firmware/run");
-    run.args(["--gateway", env!("CARGO_BIN_EXE_edge-broker")]);
+    // Without arguments it runs as the manual prints it, and has to find a gateway by itself.
+    if !arguments.is_empty() {
+        run.args(["--gateway", env!("CARGO_BIN_EXE_edge-broker")]);
+    }
     run.args(arguments.split_whitespace());
     if let Ok(seed) = std::env::var("EDGE_SEED") {
         run.args(["--seed", &seed]);
@@ -35,7 +38,7 @@ fn verdict(said: &str) -> &str {
 
 #[test]
 fn every_message_of_real_firmware_is_in_the_log_once() {
-    for arguments in ["--messages 10000", "--messages 2000 --serial"] {
+    for arguments in ["", "--messages 2000 --serial"] {
         let (said, is_pass) = trial(arguments);
         assert!(is_pass, "{arguments}: {}", verdict(&said));
         proved("device", verdict(&said));
