@@ -30,6 +30,8 @@ mod kills;
 mod logins;
 #[path = "kafka/meeting.rs"]
 mod meeting;
+#[path = "kafka/readme.rs"]
+mod readme;
 #[path = "kafka/running.rs"]
 mod running;
 #[path = "kafka/tours.rs"]

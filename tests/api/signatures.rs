@@ -1,0 +1,105 @@
+//! Types of public fields, functions and constants, and items that other crates lend.
+//!
+//! cargo-semver-checks compares neither: to it, a parameter may change from `u32` to `&str`.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::rustdoc::{Item, Libraries};
+
+/// The signature at each public path.
+type Signatures = BTreeMap<String, Value>;
+
+/// A line for each path that is gone or has another signature. Its members are not listed again.
+pub fn changes(old: &Libraries, new: &Libraries) -> Vec<String> {
+    let (old, new) = (signatures(old), signatures(new));
+    println!(
+        "proved api: {} public paths compared by their types",
+        old.len()
+    );
+    let change = |(path, signature): (&String, &Value)| match new.get(path) {
+        None if !new.contains_key(path.rsplit_once("::").map_or(&path[..], |it| it.0)) => None,
+        None => Some(format!("{path} is gone")),
+        Some(today) => (today != signature).then(|| format!("{path} has another type")),
+    };
+    old.iter().filter_map(change).collect()
+}
+
+fn signatures(libraries: &Libraries) -> Signatures {
+    let mut all = Signatures::new();
+    for name in libraries.names() {
+        add(&mut all, libraries, name, libraries.root(name).unwrap());
+    }
+    all
+}
+
+fn add(all: &mut Signatures, libraries: &Libraries, path: &str, item: Item) {
+    all.insert(path.to_owned(), signature(item));
+    for member in members(item) {
+        let own_path = format!("{path}::{}", member.name());
+        if member.kind() != "use" {
+            add(all, libraries, &own_path, member);
+            continue;
+        }
+        match (
+            libraries.target_of(member),
+            member.inner()["is_glob"] == true,
+        ) {
+            (Some(target), true) => add(all, libraries, path, target),
+            (Some(target), false) => add(all, libraries, &own_path, target),
+            (None, _) => drop(all.insert(own_path, "of another project".into())),
+        }
+    }
+}
+
+fn members(item: Item<'_>) -> Vec<Item<'_>> {
+    let places = [
+        "/items",
+        "/variants",
+        "/kind/plain/fields",
+        "/kind/struct/fields",
+        "/kind/tuple",
+    ];
+    let mut members: Vec<Item> = places.iter().flat_map(|place| item.items(place)).collect();
+    // Variants, their fields, and the items of a trait are as public as their owner.
+    members
+        .retain(|member| member.is_public() || ["enum", "variant", "trait"].contains(&item.kind()));
+    let blocks = item.items("/impls").into_iter();
+    let inherent = blocks.filter(|block| block.inner()["trait"].is_null());
+    members.extend(
+        inherent
+            .flat_map(|block| block.items("/items"))
+            .filter(|it| it.is_public()),
+    );
+    members
+}
+
+fn signature(item: Item) -> Value {
+    let inner = item.inner();
+    let types = match item.kind() {
+        "function" => {
+            let inputs = inner["sig"]["inputs"].as_array().unwrap().iter();
+            let inputs: Vec<&Value> = inputs.map(|name_and_type| &name_and_type[1]).collect();
+            json!([inputs, inner["sig"]["output"], inner["header"]["is_async"]])
+        }
+        "struct_field" => inner.clone(),
+        _ => inner["type"].clone(),
+    };
+    by_names(&types)
+}
+
+/// The same types without what differs from build to build: ids, and the modules in paths.
+fn by_names(types: &Value) -> Value {
+    match types {
+        Value::Array(items) => items.iter().map(by_names).collect(),
+        Value::Object(fields) => {
+            let fields = fields.iter().filter(|(name, _)| *name != "id");
+            fields
+                .map(|(name, field)| (name, by_names(field)))
+                .collect()
+        }
+        Value::String(path) => path.rsplit("::").next().into(),
+        other => other.clone(),
+    }
+}
