@@ -16,6 +16,8 @@ use crate::check_filter;
 use crate::passwords::Stored;
 use crate::rights::Rules;
 
+const NO_LINE_FEED: &str = "a carriage return alone ends no line; save the file with line feeds";
+
 /// A line that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
@@ -45,7 +47,7 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     let mut names = BTreeSet::new();
     let mut mistakes = Vec::new();
     for (line, text) in (1..).zip(text.lines().map(str::trim_ascii)) {
-        if text.is_empty() || text.starts_with('#') {
+        if text.is_empty() || text.starts_with('#') && !text.contains('\r') {
             continue;
         }
         let mut mistake = |what: &str| {
@@ -55,6 +57,7 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
         let (name, password) = text.split_once(':').unwrap_or((text, ""));
         let name = name.trim_ascii_end();
         match password.trim_ascii_start().parse::<Stored>() {
+            _ if text.contains('\r') => mistake(NO_LINE_FEED),
             _ if name.is_empty() => mistake("no user name stands before the colon"),
             Ok(same) if users.get(name) == Some(&same) => mistake("an earlier line says the same"),
             _ if !names.insert(name) => {
@@ -79,6 +82,7 @@ impl AccessFile {
             let (word, rest) = first_word(text);
             let done = match word {
                 "" => Ok(()),
+                _ if text.contains('\r') => Err(NO_LINE_FEED.to_owned()),
                 comment if comment.starts_with('#') => Ok(()),
                 "user" if rest.is_empty() => Err("no name follows user".to_owned()),
                 "user" => {

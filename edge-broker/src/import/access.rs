@@ -160,6 +160,7 @@ const TEXTS: [&str; 8] = [
 fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
     let (key, word) = (line.key.as_str(), line.word());
     let remedy = match key {
+        _ if key.contains('\r') || line.value.contains('\r') => NO_LINE_FEED,
         _ if FLAGS.contains(&key) && line.flag().is_none() => NO_FLAG,
         _ if TEXTS.contains(&key) && line.value.is_empty() => NO_VALUE,
         _ if plugins::is_foreign(line) => PLUGINS,
@@ -188,6 +189,8 @@ fn takes_both_versions(line: &Line) -> bool {
     versions().any(|word| word == "4") && versions().any(|word| word == "5")
 }
 
+const NO_LINE_FEED: &str = "\
+A carriage return alone does not end a line for Mosquitto. Save the file with line feeds.";
 const NO_FLAG: &str = "Mosquitto takes true or false here. Correct the line and import again.";
 const NO_VALUE: &str = "This option needs a value. Correct the line and import again.";
 const NO_PORT: &str = "\
@@ -198,8 +201,8 @@ Only mqtt and websockets are spoken on a listener. For figures over HTTP there i
 const UNKNOWN: &str = "\
 This option is not known here, and it may restrict access. Correct or remove it, and import again.";
 const AMBIGUOUS: &str = "\
-Mosquitto 2.0 and 2.1 apply this line differently. Write each port as a `listener` with its options
-below it, set per_listener_settings at most once, and import again.";
+It is not certain how Mosquitto applies this line. Write each port as a `listener` with its options
+directly below it, set per_listener_settings at most once, and import again.";
 const IPV6_ONLY: &str = "\
 A listener on every IPv6 address also takes IPv4 clients here. Name one address, or use \":PORT\".";
 const TLS_VERSION: &str = "Clients may use TLS 1.2 as well as 1.3 here.";

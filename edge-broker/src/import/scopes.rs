@@ -121,6 +121,10 @@ impl Scopes {
             self.listeners[0].ambiguous = Some(line.clone());
             self.listeners[at].ambiguous = Some(line.clone());
         }
+        // Once an included file has added a listener, Mosquitto may lose the options of this one.
+        if at != 0 && at + 1 < self.listeners.len() {
+            self.listeners[at].ambiguous = Some(line.clone());
+        }
         self.listeners[at].lines.push(line);
     }
 }

@@ -83,7 +83,9 @@ fn lines_of(file: &Path) -> io::Result<Vec<Line>> {
 pub fn parse(name: &str, text: &str) -> Vec<Line> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = (1..).zip(text.lines().map(str::trim_ascii));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    // A comment with a carriage return in it is kept, because it may hide the rest of the file.
+    let is_comment = |line: &str| line.starts_with('#') && !line.contains('\r');
+    let lines = lines.filter(|(_, line)| !line.is_empty() && !is_comment(line));
     let line = |(number, line): (usize, &str)| {
         let (key, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
         Line {

@@ -71,6 +71,13 @@ fn a_tab_or_a_hard_space_grants_no_more_than_in_mosquitto() {
 }
 
 #[test]
+fn a_file_without_line_feeds_is_not_taken_for_one_comment() {
+    let mistakes = AccessFile::read("# rights\rtopic a\r").unwrap_err();
+    assert_eq!(mistakes[0].what, NO_LINE_FEED);
+    assert_eq!(read_passwords("# users\ranna:x\r").1, mistakes);
+}
+
+#[test]
 fn whatever_stands_in_the_files_is_read_without_a_crash() {
     const PIECES: [&str; 14] = [
         "user", "topic", "pattern", "read", "deny", " ", "\t", "\n", "#", "+", "/", "%u", ":",

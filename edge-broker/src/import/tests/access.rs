@@ -117,6 +117,13 @@ fn a_line_about_access_that_is_not_understood_closes_every_door() {
 }
 
 #[test]
+fn a_file_without_line_feeds_is_not_taken_for_one_comment() {
+    let made = import("# plant\rallow_anonymous false\r", &[]);
+    assert_eq!(doors(&made), ["localhost:1883 no"]);
+    check(&made, &[NEED_YOU, "carriage return"]);
+}
+
+#[test]
 fn the_kafka_door_is_open_only_where_anybody_could_use_every_topic() {
     let address = |text: &str| {
         accepted(&import(text, &[])).kafka.listener[0]
@@ -170,7 +177,7 @@ fn the_plugins_for_passwords_and_rights_bring_their_files() {
 #[test]
 fn an_option_belongs_to_a_listener_of_its_own_file() {
     let made = import(
-        "per_listener_settings true\nlistener 1\ninclude_dir HERE/d\nallow_anonymous true\n",
+        "per_listener_settings true\nlistener 1\nallow_anonymous true\ninclude_dir HERE/d\n",
         &[
             ("d/a.conf", "listener 2\n"),
             ("d/b.conf", "allow_anonymous true\n"),
@@ -178,6 +185,9 @@ fn an_option_belongs_to_a_listener_of_its_own_file() {
     );
     assert_eq!(doors(&made), [":1 yes", ":2 no"]);
     check(&made, &[NEED_YOU, "b.conf:1: allow_anonymous true"]);
+    let text = "per_listener_settings true\nlistener 1\ninclude_dir HERE/d\nallow_anonymous true\n";
+    let made = import(text, &[("d/a.conf", "listener 2\n")]);
+    assert_eq!(doors(&made), [":2 no"]);
     let text = "listener 1\nport 2\nlistener_allow_anonymous true\n";
     assert_eq!(doors(&import(text, &[])), ["localhost:1883 no"]);
 }
@@ -197,10 +207,10 @@ fn included_files_count_in_the_order_of_mosquitto() {
 #[test]
 fn no_name_of_a_file_and_no_value_becomes_a_setting() {
     let name = "d/x\n[[mqtt.listener]]\naddress = ':9'\n#.conf";
-    let files = [(name, "listener 1\nacl_file /a\u{202e}\u{7f}\"\rb\n")];
+    let files = [(name, "listener 1\nacl_file /a\u{202e}\u{7f}\"\u{1b}b\n")];
     let made = import("include_dir HERE/d\n", &files);
     assert_eq!(doors(&made), [":1 no"]);
     let acl_file = accepted(&made).bridge.mqtt.acl_file;
-    assert_eq!(acl_file, "/a\u{202e}\u{7f}\"\rb");
-    assert!(!made.contains(['\u{202e}', '\u{7f}', '\r']), "{made}");
+    assert_eq!(acl_file, "/a\u{202e}\u{7f}\"\u{1b}b");
+    assert!(!made.contains(['\u{202e}', '\u{7f}', '\u{1b}']), "{made}");
 }
