@@ -1,5 +1,6 @@
 //! Delivering: waiting messages to the client, as fast as it takes them.
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use edge_site::LossCause;
@@ -9,9 +10,10 @@ use smol::io::{AsyncRead, AsyncWrite};
 use super::{Connection, Polled};
 use crate::catch_up::{CatchUp, Caught};
 use crate::clients::Signal;
-use crate::codec::packet::{Limit, Reason};
+use crate::codec::packet::{Limit, Reason, Version};
+use crate::codec::text::is_accepted;
 use crate::conversation::{Close, TooLarge};
-use crate::message::{Delivery, Message};
+use crate::message::{Delivery, Message, name};
 use crate::retained::Moment;
 use crate::session::Subscription;
 use crate::sharing;
@@ -172,6 +174,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !hub.expiry.apply(&hub.site, &hub.notes, &mut mail) {
             return self.lost_for_client(LossCause::Expired, &mail);
         }
+        if !mail.message.publish.is_accepted() && !self.make_acceptable(&mut mail) {
+            return self.lost_for_client(LossCause::ControlCharacters, &mail);
+        }
         match self.conversation.deliver(&mail) {
             Ok(()) => {
                 self.hub.notes.counters.publishes_out.add(1);
@@ -200,6 +205,35 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Some(mail) = self.conversation.take_denied_held_back() {
             self.withhold(&mail);
         }
+    }
+
+    /// Leaves out the properties that the client might close its connection for. False if the topic
+    /// itself has such characters, so that the message has to be withheld.
+    #[cold]
+    fn make_acceptable(&self, mail: &mut Delivery) -> bool {
+        let topic = &mail.message.publish.topic;
+        let is_deliverable = is_accepted(topic);
+        if is_deliverable && self.conversation.version() == Version::V4 {
+            return true;
+        }
+        let outcome = match is_deliverable {
+            true => "is sent without the properties that have control characters",
+            false => "is withheld, because its topic has control characters",
+        };
+        if self.may_say(outcome) {
+            log::warn!(
+                "client {}: the message of {} on {} {outcome}; correct the sender, or set \
+                 mqtt.refuse_control_characters",
+                self.name(),
+                name(&mail.message.client_id),
+                name(topic)
+            );
+        }
+        if is_deliverable {
+            let properties = &mut Arc::make_mut(&mut mail.message).publish.properties;
+            properties.iter_mut().for_each(|all| all.keep_accepted());
+        }
+        is_deliverable
     }
 
     fn lost_for_client(&self, cause: LossCause, mail: &Delivery) {
