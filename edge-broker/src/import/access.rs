@@ -214,7 +214,8 @@ const PROXY: &str =
 const INTERFACE: &str = "\
 Give the listener an address of that interface: address = \"192.168.7.2:1883\".";
 const PREFIXES: &str = "\
-A client may have any id here, and ids are no secret. Give the clients users: `edge-broker user add`.";
+A client may have any id here, and ids are no secret. Give the clients users:
+`edge-broker user add`.";
 const MOUNT_POINT: &str = "\
 Topics have no prefix here. Give its clients rights to topics of their own instead, as in
 `edge-broker group set`, and let them use the whole topic.";
