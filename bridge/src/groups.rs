@@ -307,7 +307,8 @@ impl Group {
             return self.set_aside(&mut members, delivery);
         };
         let mut given = member.delivery(delivery);
-        if given.qos > QoS::AtMostOnce {
+        // An acknowledged message is leased at QoS 0, too, until it is written to the socket.
+        if given.qos > QoS::AtMostOnce || delivery.position.is_some() {
             member.given += 1;
             members.next += 1;
             let frame = delivery.position.map_or(0, |at: LogPosition| at.frame);

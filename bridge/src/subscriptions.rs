@@ -233,8 +233,12 @@ impl Subscriptions {
         let deliveries = messages
             .map(|(source, message)| (*source, receiver.delivery(message, source.position())));
         let put = receiver.mailbox.push_all(deliveries);
-        let shed = put.shed.iter();
-        shed.for_each(|one| self.topics.lost_by_slow(&one.message));
+        if !put.shed.is_empty() {
+            // A leased message goes back to its group.
+            let shed = put.shed.iter().filter(|one| one.lease.is_none());
+            shed.for_each(|one| self.topics.lost_by_slow(&one.message));
+            self.topics.warn_of_slow(&receiver.mailbox.client_id);
+        }
         put
     }
 

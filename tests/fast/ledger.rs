@@ -59,6 +59,20 @@ fn a_subscriber_at_qos_0_that_pauses_misses_no_acknowledged_message() {
 }
 
 #[test]
+fn a_member_at_qos_0_that_stops_reading_leaves_the_other_jobs_to_its_group() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    absent_subscriber(&gateway, "worker", "$share/w/bulk");
+    let mut stuck = Client::connect(gateway.mqtt(), &Hello::v3("stuck"));
+    stuck.subscribe(&[("$share/w/bulk", 0)]);
+    fill_store(&gateway);
+    drop(stuck);
+    // The socket of the first member took a few megabytes, which is less than half of them.
+    let mut worker = Client::connect(gateway.mqtt(), &kept_for("worker", 3600));
+    (0..45).for_each(|_| drop(worker.receive()));
+}
+
+#[test]
 fn the_expiry_of_a_kafka_record_counts_from_its_arrival() {
     let dir = scratch();
     let gateway = Gateway::start(dir.path());

@@ -12,7 +12,7 @@ use smol::io::{AsyncRead, AsyncWrite};
 use super::gathering::Sent;
 use super::{Connection, Polled};
 use crate::codec::frame_bytes;
-use crate::codec::packet::{Publish, QoS};
+use crate::codec::packet::{Publish, QoS, Version};
 use crate::message::Outcome;
 use crate::notes::wall_ms;
 use crate::order::InLine;
@@ -178,10 +178,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Counts a publish that the conversation refused. Nobody sends one at QoS 0 again.
     pub(super) fn count_refused_one(&self, publish: &Publish) {
         self.hub.notes.counters.publishes_refused.add(1);
-        if publish.qos == QoS::AtMostOnce {
+        // MQTT 3.1.1 has no code for a refusal: a client that stays connected was acknowledged.
+        if publish.qos == QoS::AtMostOnce || self.conversation.version() == Version::V4 {
+            let cause = match self.conversation.session().may_publish(&publish.topic) {
+                true => LossCause::QueueLimit,
+                false => LossCause::NotPermitted,
+            };
             let client_id = self.conversation.client_id();
-            let topics = &self.hub.topics;
-            topics.lost_one(LossCause::QueueLimit, publish, client_id);
+            self.hub.topics.dropped_one(cause, publish, client_id);
         }
     }
 

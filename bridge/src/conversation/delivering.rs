@@ -105,6 +105,7 @@ impl Conversation {
         let Delivery { qos, position, .. } = *delivery;
         let outbox = &mut self.session.outbox;
         if qos == QoS::AtMostOnce {
+            delivery.lease.iter().for_each(|lease| lease.done());
             return outbox.pass(position).then_some((0, false));
         }
         match outbox.send(position, qos, delivery.lease.as_ref()) {

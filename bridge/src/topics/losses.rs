@@ -8,7 +8,7 @@ use edge_site::{LossCause, Refused, TopicPartition};
 use super::Topics;
 use crate::codec::packet::{Publish, QoS};
 use crate::lock::lock;
-use crate::message::Message;
+use crate::message::{Message, name};
 use door::filters_overlap;
 
 /// By cause and topic; not more than there are topics.
@@ -78,6 +78,14 @@ impl Topics {
     pub(crate) fn lost_by_slow(&self, message: &Message) {
         let cause = LossCause::SlowSubscriber;
         self.dropped_one(cause, &message.publish, &message.client_id);
+    }
+
+    /// Names a subscriber that has just missed messages at QoS 0 in the log.
+    pub(crate) fn warn_of_slow(&self, client_id: &[u8]) {
+        if self.notes.may_say(client_id, "slow") {
+            let name = name(client_id);
+            log::warn!("client {name} does not read fast enough, and misses messages at QoS 0");
+        }
     }
 
     /// Retention took records of partitions before a subscriber came to them: counted once for each

@@ -25,6 +25,7 @@ use crate::support::{proved, reserved_address, scratch, setting};
 const ROUTES: &str = r#"
 [mqtt]
 session_messages_max = 24
+not_permitted = "ignore"
 [[route]]
 filter = "plant/#"
 topic = "plant"
@@ -72,6 +73,7 @@ enum Step {
     EndWithConnection,
     Overflow,
     ChangeRights,
+    PublishWithoutRight,
     DeleteRecords,
     DeleteTopic,
     DeleteTopicByKafka,
@@ -83,7 +85,7 @@ enum Step {
 }
 
 /// After these steps the ledger has exactly the messages that are missing.
-const EXACT_STEPS: [Step; 17] = [
+const EXACT_STEPS: [Step; 18] = [
     Step::Read,
     Step::Read,
     Step::Read,
@@ -95,6 +97,7 @@ const EXACT_STEPS: [Step; 17] = [
     Step::EndWithConnection,
     Step::Overflow,
     Step::ChangeRights,
+    Step::PublishWithoutRight,
     Step::DeleteRecords,
     Step::DeleteTopic,
     Step::DeleteTopicByKafka,
@@ -269,6 +272,16 @@ impl Model {
         self.for_central += u64::from(FORWARDED.contains(&topic));
     }
 
+    /// MQTT 3.1.1 cannot refuse a message, so it is acknowledged and dropped.
+    fn publish_without_right(&mut self) {
+        let deny = ["user", "set", "intruder", "--deny-publish", "plant/#"];
+        self.gateway.ask(&deny);
+        let hello = Hello::v3("mute").login("intruder", &self.intruder_password);
+        Client::connect(self.gateway.mqtt(), &hello).publish_acked("plant/temp", b"0");
+        self.missing += 1;
+        self.explained.insert("not_permitted");
+    }
+
     /// A subscriber reads all that waits, and acknowledges the first `acknowledges` of it.
     fn read(&mut self, at: usize, expiry_s: u32, mut acknowledges: usize) {
         self.explained
@@ -429,6 +442,7 @@ impl Model {
                     .ask(&["user", "set", "hmi", "--deny-subscribe", denied]);
                 self.read(0, 3600, usize::MAX);
             }
+            Step::PublishWithoutRight => self.publish_without_right(),
             Step::Restart | Step::Kill => self.restart(step),
             _ => self.remove_records(step),
         }
