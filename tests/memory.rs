@@ -12,6 +12,8 @@ mod support;
 mod allocator;
 #[path = "memory/clients.rs"]
 mod clients;
+#[path = "memory/kafka.rs"]
+mod kafka;
 #[path = "memory/kinds.rs"]
 mod kinds;
 #[path = "memory/loads.rs"]
