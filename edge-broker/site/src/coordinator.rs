@@ -26,7 +26,7 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
-use edge_log::TopicPartition;
+use edge_log::{TopicId, TopicPartition};
 
 pub use self::call::{
     Assigned, Beat, Call, Description, Fetched, GroupCall, GroupPhase, Join, Joined, Listed,
@@ -85,8 +85,8 @@ pub struct Coordinator {
     look_at_ms: u64,
     quota: Quota,
     is_counted: bool,
-    /// Aborted transactions that readers have to know of.
-    aborted: usize,
+    /// Aborted transactions that readers have to know of: in all, and in each topic.
+    aborted: (usize, BTreeMap<TopicId, usize>),
     out: Outputs,
 }
 
@@ -106,7 +106,7 @@ impl Coordinator {
             look_at_ms: now_ms,
             quota: Quota::default(),
             is_counted: false,
-            aborted: 0,
+            aborted: Default::default(),
             out: Outputs::default(),
         };
         coordinator.abort_orphans(partitions);
@@ -143,7 +143,7 @@ impl Coordinator {
         self.expire_groups();
         self.expire_consumers();
         self.expire_transactions();
-        self.aborted = partitions.aborted_count();
+        self.aborted = (partitions.aborted_count(), partitions.aborted_by_topic());
         if !std::mem::replace(&mut self.is_counted, true) {
             self.count_bytes();
         }

@@ -274,6 +274,9 @@ impl State {
         }
         if about.producer_id >= 0 && !about.is_control() && self.level >= Level::SECOND {
             let writer = Writer::Producer(about.producer_id, tp);
+            if self.level >= Level::SEVENTH {
+                self.writers.thin_crowded_topic(&writer);
+            }
             self.writers.writes(writer, index).note_batch(&about);
         }
         applied.mends_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);

@@ -2,7 +2,7 @@
 //!
 //! A user gets something new only while it then holds no more than is still free. So a user alone
 //! gets half, the next one half of the rest, and nobody can take the room of those who need little.
-//! What is there may grow a little further, so that a full user's groups still rebalance and commit.
+//! Existing groups may grow a little further, so that they still rebalance and commit.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) struct Quota {
     bytes: usize,
     by_owner: BTreeMap<Owner, usize>,
     bytes_max: usize,
-    /// What the gateway's budget has left for anything new.
+    /// The memory that the gateway's budget has left for anything new.
     budget_bytes: usize,
     /// The user whose call is being carried out.
     pub caller: Owner,

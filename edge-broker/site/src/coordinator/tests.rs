@@ -397,3 +397,17 @@ fn a_transaction_that_no_id_knows_is_aborted() {
     let producer = ProducerEpoch { id: 9, epoch: 0 };
     assert_eq!(written.decided[0].markers, [(tp(0), producer, false)]);
 }
+
+#[test]
+fn a_topic_full_of_aborted_transactions_leaves_room_for_other_topics() {
+    let mut desk = Desk::new();
+    let producer = desk.init(None).unwrap();
+    desk.coordinator.aborted = (150_000, [(tp(0).topic, 150_000)].into());
+    let other = TopicPartition {
+        topic: TopicId::from_u128(7),
+        partition: 0,
+    };
+    let mut add = |tp| desk.transaction::<()>(TransactionCall::AddPartitions(producer, vec![tp]));
+    assert_eq!(add(other), Ok(()));
+    assert_eq!(add(tp(0)), Err(ErrorCode::POLICY_VIOLATION));
+}

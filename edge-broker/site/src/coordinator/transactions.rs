@@ -20,8 +20,8 @@ pub const TIMEOUT_MS_MAX: i32 = 900_000;
 /// Memory of a partition in a transaction, about.
 const PARTITION_BYTES: usize = 48;
 
-/// With so many aborted transactions in the log no new one begins: readers have to know them all.
-/// They go with their records.
+/// The most aborted transactions in the log: readers have to know them all. They go with their
+/// records. A topic takes no transactions once it has three times as many as are left for others.
 const ABORTED_MAX: usize = 200_000;
 
 impl Coordinator {
@@ -122,10 +122,12 @@ impl Coordinator {
         group: Option<String>,
     ) -> Result<(), ErrorCode> {
         let known = self.own(id, producer)?;
-        if known.phase != TransactionPhase::Ongoing && self.aborted >= ABORTED_MAX {
+        partitions.retain(|tp| !known.writes_to(*tp));
+        let (left, by_topic) = (ABORTED_MAX.saturating_sub(self.aborted.0), &self.aborted.1);
+        let is_full = |tp: &TopicPartition| *by_topic.get(&tp.topic).unwrap_or(&0) >= 3 * left;
+        if partitions.iter().any(is_full) {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
-        partitions.retain(|tp| !known.writes_to(*tp));
         let group = group.filter(|group| !known.groups.contains_key(group));
         let group_bytes = group.as_ref().map_or(0, |id| ENTRY_BYTES + id.len());
         let bytes = partitions.len() * PARTITION_BYTES + group_bytes;

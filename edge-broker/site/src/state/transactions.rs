@@ -53,6 +53,15 @@ impl Transactions {
         self.aborted.values().map(Vec::len).sum()
     }
 
+    /// The number of aborted transactions of each topic that has any.
+    pub(crate) fn aborted_by_topic(&self) -> BTreeMap<TopicId, usize> {
+        let mut counts = BTreeMap::new();
+        for (tp, aborted) in &self.aborted {
+            *counts.entry(tp.topic).or_default() += aborted.len();
+        }
+        counts
+    }
+
     /// Partition and producer id of each open transaction.
     pub fn open(&self) -> impl Iterator<Item = (TopicPartition, i64)> + '_ {
         self.open.keys().copied()

@@ -12,6 +12,8 @@
 //! Bounded by number: once there are 30,000 writers, half of the producers or of the devices are
 //! forgotten: those that wrote longest ago in the log. No clock decides. A forgotten writer is
 //! taken for a new one: should it send its last records again just then, they are stored twice.
+//! From level 7 on a topic with an eighth of all rows gives up its own first, so that a crowd of
+//! producers in one topic makes nobody else forgotten.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -189,6 +191,30 @@ impl Writers {
         let written = self.0.entry(writer).or_default();
         written.index = index;
         written
+    }
+
+    /// Before a new writer comes to a full table: forgets the older half of the producers of the
+    /// topic that has most, if it is crowded.
+    pub(super) fn thin_crowded_topic(&mut self, new: &Writer) {
+        if self.0.len() < WRITERS_MAX || self.0.contains_key(new) {
+            return;
+        }
+        let mut indexes = BTreeMap::<_, Vec<u64>>::new();
+        for (writer, written) in &self.0 {
+            if let Writer::Producer(_, tp) = writer {
+                indexes.entry(tp.topic).or_default().push(written.index);
+            }
+        }
+        let most = indexes.into_iter().max_by_key(|(_, rows)| rows.len());
+        let Some((topic, mut rows)) = most.filter(|(_, rows)| rows.len() >= WRITERS_MAX / 8) else {
+            return;
+        };
+        let half = rows.len() / 2;
+        let (_, &mut middle, _) = rows.select_nth_unstable(half);
+        let is_there =
+            |writer: &Writer| matches!(writer, Writer::Producer(_, tp) if tp.topic == topic);
+        self.0
+            .retain(|writer, written| !is_there(writer) || written.index > middle);
     }
 
     /// One device cannot make the gateway forget others, however often it boots.
