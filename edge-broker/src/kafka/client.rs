@@ -10,18 +10,24 @@ use door::accounts::Access;
 use door::parse_address;
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
-use edge_site::state::Owner;
+use edge_site::state::{GroupState, Owner, State};
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
 use super::connection::{Answer, Closed};
 use super::login::Sasl;
 use super::requests::Consumer;
 use super::rights::Resource;
-use super::room::Taken;
+use super::room::{Need, Taken};
 use super::{Door, Listener};
 
 /// A client id is cut after so many letters.
 const ID_LETTERS_MAX: usize = 200;
+
+/// The memory that is set aside for a list while it is made.
+const LIST_BYTES: usize = 2 << 20;
+
+/// An answer of this size is a small one: it does not wait behind records.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// A client. It counts as a connection until it is dropped.
 pub(super) struct Client {
@@ -66,7 +72,7 @@ impl Client {
             access: None,
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
-            consumer: Consumer::new(door.kept.share_of(Owner::default())),
+            consumer: Consumer::new(door.kept.nothing()),
         }
     }
 
@@ -74,8 +80,14 @@ impl Client {
         &self.door.site
     }
 
+    /// The client is logged in with these rights. Its fetch session is charged to its user.
+    pub fn let_in(&mut self, access: Access) {
+        self.access = Some(access);
+        self.consumer = Consumer::new(self.door.kept.share_of(self.owner()));
+    }
+
     /// The user who is charged for what the client makes the gateway keep.
-    pub fn owner(&self) -> Owner {
+    fn owner(&self) -> Owner {
         Owner::of(self.access.as_ref().and_then(|access| access.user()))
     }
 
@@ -143,6 +155,31 @@ impl Client {
                 }
             })
         }
+    }
+
+    /// Waits for memory for an answer that lists all groups, transactions or producers. Each is
+    /// made from a copy, so only a few may be under way at once.
+    pub async fn reserve_for_list(&mut self) {
+        self.answer = self.door.answers.take(Need::Usual, LIST_BYTES).await;
+    }
+
+    /// The same for an answer about these groups, by what it tells of each.
+    pub async fn reserve_for_groups(
+        &mut self,
+        ids: Vec<String>,
+        bytes_of: fn(&GroupState) -> usize,
+    ) {
+        let count = move |state: &State| {
+            let groups = ids.iter().filter_map(|id| state.coordinated.groups.get(id));
+            groups.map(|group| 2 * bytes_of(group)).sum()
+        };
+        let bytes = self.site().ask(count).await.unwrap_or_default();
+        let need = if bytes <= SMALL_BYTES_MAX {
+            Need::Small
+        } else {
+            Need::Usual
+        };
+        self.answer = self.door.answers.take(need, bytes).await;
     }
 
     /// An answer that waits for the log while the next requests are read. The request keeps its

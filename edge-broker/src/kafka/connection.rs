@@ -88,7 +88,6 @@ pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket,
 /// Answers requests until the connection ends.
 pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), Closed> {
     let idle = Duration::from_secs(client.door.settings.idle_s_max);
-    client.consumer = requests::Consumer::new(client.door.kept.share_of(client.owner()));
     let mut line: VecDeque<Later> = VecDeque::new();
     loop {
         let mut first = None;

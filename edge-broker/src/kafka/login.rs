@@ -68,7 +68,7 @@ impl Client {
             ..self.login()
         };
         let access = Access::log_in(&self.door.accounts, login).await;
-        self.access = Some(access.map_err(|denied| match denied.why {
+        self.let_in(access.map_err(|denied| match denied.why {
             Why::NoName => {
                 let what = "it has to log in by SASL, as a user of edge-broker user add; or see \
                             kafka.listener.allow_anonymous";
@@ -108,7 +108,7 @@ impl Client {
             Sasl::Challenged { challenge, .. } => {
                 let proven = challenge.finish(&accounts, &self.login(), &text);
                 proven.map(|(access, reply)| {
-                    self.access = Some(access);
+                    self.let_in(access);
                     reply
                 })
             }
@@ -129,7 +129,8 @@ impl Client {
             password: parts.next(),
             ..self.login()
         };
-        self.access = Some(Access::log_in(&self.door.accounts, login).await?);
+        let access = Access::log_in(&self.door.accounts, login).await?;
+        self.let_in(access);
         Ok(String::new())
     }
 

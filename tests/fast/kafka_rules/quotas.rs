@@ -2,11 +2,12 @@
 
 use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
+use rustix::process::Signal;
 
 use super::metrics::{committing, limited};
 use crate::support::gateway::{Gateway, Setup};
 use crate::support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
-use crate::support::raw_kafka::topics::fetching;
+use crate::support::raw_kafka::topics::{batch, fetching, producing};
 use crate::support::raw_kafka::{Client, PATIENCE, text};
 use crate::support::{eventually, scratch};
 
@@ -169,10 +170,64 @@ fn one_user_cannot_take_the_memory_of_all_fetch_sessions() {
         (client.ask(12, &fetch).session_id != 0).then_some(client)
     };
     let mut held = Vec::new();
-    for partitions in [5000, 500] {
+    for partitions in [4000, 500] {
         held.extend(std::iter::from_fn(|| session(&greedy, partitions)).take(100));
     }
     assert!((10..100).contains(&held.len()), "{} sessions", held.len());
     assert!(session(&modest, 1000).is_some());
     assert_pressure(&gateway);
+}
+
+#[test]
+fn a_crowd_of_producers_in_one_topic_makes_no_other_producer_forgotten() {
+    let dir = scratch();
+    let gateway = limited(Setup::on(dir.path())).start();
+    let mut client = Client::connect(gateway.kafka_address());
+    client.create("orders", 1, &[]);
+    client.create("wide", 1000, &[]);
+    let order = batch(&["order 1"]).with_producer(7, 0, 0);
+    assert_eq!(client.produce("orders", &order), Ok(0));
+    for id in 100..132 {
+        let mut crowd = producing("wide", batch(&["v"]).with_producer(id, 0, 0).into_bytes());
+        let first = crowd.topic_data[0].partition_data[0].clone();
+        let all = (0..1000).map(|index| PartitionProduceData {
+            index,
+            ..first.clone()
+        });
+        crowd.topic_data[0].partition_data = all.collect();
+        client.produced(&crowd).unwrap();
+    }
+    assert_eq!(client.produce("orders", &order), Ok(0), "a repeat");
+}
+
+#[test]
+fn many_clients_that_ask_for_large_groups_at_once_take_turns() {
+    let dir = scratch();
+    let mut gateway = limited(Setup::on(dir.path())).start();
+    let mut client = Client::connect(gateway.kafka_address());
+    client.create("wide", 1000, &[]);
+    let commit = committing("large", 1000, "");
+    for some in commit.topics[0].partitions.chunks(100) {
+        let mut commit = commit.clone();
+        let long = some.iter().map(|one| {
+            one.clone()
+                .with_committed_metadata(Some(text(&"m".repeat(4000))))
+        });
+        commit.topics[0].partitions = long.collect();
+        assert_eq!(client.commit(&commit), ErrorCode::NONE);
+    }
+    // An answer has 4 MB, and nobody reads it.
+    let all = OffsetFetchRequest::default()
+        .with_group_id(text("large"))
+        .with_topics(None);
+    let mut deaf: Vec<_> = (0..300)
+        .map(|_| Client::connect(gateway.kafka_address()))
+        .collect();
+    deaf.iter_mut()
+        .for_each(|one| _ = one.ask(0, &ApiVersionsRequest::default()));
+    gateway.signal(Signal::STOP);
+    deaf.iter_mut().for_each(|one| one.send(7, &all));
+    gateway.signal(Signal::CONT);
+    assert_eq!(client.commit(&committing("small", 1, "")), ErrorCode::NONE);
+    assert!(gateway.is_running() && gateway.memory_bytes() < 200 << 20);
 }

@@ -3,7 +3,7 @@
 //! A classic group is not found here. Tools then ask DescribeGroups.
 
 use edge_site::coordinator::GroupCall;
-use edge_site::state::{Consumers, Partitions, State};
+use edge_site::state::{Consumers, Partitions};
 use kafka_wire::protocol::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
@@ -14,7 +14,6 @@ use kafka_wire::protocol::{
 
 use super::{Api, Client, api, by_topic, each_once, text};
 use crate::kafka::rights::Action;
-use crate::kafka::room::Need;
 
 pub(super) const API: Api = api!(Request, 0..=1, answer, "");
 
@@ -26,7 +25,10 @@ async fn answer(client: &mut Client, version: i16, request: Request) -> Response
         Response::default(),
         each_once(request.group_ids, KafkaString::to_string),
     );
-    take_room(client, &ids).await;
+    let names = ids.iter().map(KafkaString::to_string).collect();
+    client
+        .reserve_for_groups(names, |group| group.consumers.bytes())
+        .await;
     for id in ids {
         let group = client.call_group(&id, GroupCall::DescribeConsumers).await;
         let group = group.and_then(|group| described(client, version, &group));
@@ -34,17 +36,6 @@ async fn answer(client: &mut Client, version: i16, request: Request) -> Response
         response.groups.push(group.with_group_id(id));
     }
     response
-}
-
-/// The groups come as copies, and one can have megabytes.
-async fn take_room(client: &mut Client, ids: &[KafkaString]) {
-    let ids: Vec<String> = ids.iter().map(KafkaString::to_string).collect();
-    let count = move |state: &State| {
-        let groups = ids.iter().filter_map(|id| state.coordinated.groups.get(id));
-        groups.map(|group| 2 * group.consumers.bytes()).sum()
-    };
-    let bytes = client.site().ask(count).await.unwrap_or_default();
-    client.answer = client.door.answers.take(Need::Usual, bytes).await;
 }
 
 fn described(

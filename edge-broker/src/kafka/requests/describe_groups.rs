@@ -1,6 +1,7 @@
 //! DescribeGroups: the phase and the members of groups.
 
 use edge_site::coordinator::{Description, GroupCall, GroupPhase};
+use edge_site::state::{GroupMember, GroupState};
 use kafka_wire::protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::protocol::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, KafkaString};
 
@@ -8,9 +9,25 @@ use super::{Api, Client, api, each_once, text};
 
 pub(super) const API: Api = api!(DescribeGroupsRequest, 0..=5, answer, "");
 
-async fn answer(client: &Client, _: i16, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+async fn answer(
+    client: &mut Client,
+    _: i16,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let mut response = DescribeGroupsResponse::default();
-    for id in each_once(request.groups, KafkaString::to_string) {
+    let ids = each_once(request.groups, KafkaString::to_string);
+    let members = |group: &GroupState| {
+        group
+            .generation
+            .members
+            .values()
+            .map(GroupMember::bytes)
+            .sum()
+    };
+    client
+        .reserve_for_groups(ids.iter().map(KafkaString::to_string).collect(), members)
+        .await;
+    for id in ids {
         let group = match client.call_group(&id, GroupCall::Describe).await {
             Ok(description) => described(description),
             Err(ErrorCode::GROUP_ID_NOT_FOUND) => {

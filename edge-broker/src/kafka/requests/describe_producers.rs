@@ -18,10 +18,11 @@ pub(super) const API: Api = api!(
 );
 
 async fn answer(
-    client: &Client,
+    client: &mut Client,
     _: i16,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
+    client.reserve_for_list().await;
     let mut response = DescribeProducersResponse::default();
     for asked in each_once(request.topics, |topic| topic.name.to_string()) {
         let (topic, mut partitions) = (client.topic(&asked.name, Action::Read), Vec::new());

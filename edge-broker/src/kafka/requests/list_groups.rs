@@ -17,7 +17,8 @@ fn kind(group: &Listed) -> &'static str {
     }
 }
 
-async fn answer(client: &Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
+async fn answer(client: &mut Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
+    client.reserve_for_list().await;
     let all: Vec<Listed> = match client.site().call(Call::ListGroups).await {
         Ok(all) => all,
         Err(code) => return ListGroupsResponse::default().with_error_code(code.0),

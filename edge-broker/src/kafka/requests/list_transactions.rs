@@ -16,11 +16,12 @@ pub(super) const API: Api = api!(ListTransactionsRequest, 0..=1, answer, "");
 const OTHER_PHASES: [&str; 4] = ["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"];
 
 async fn answer(
-    client: &Client,
+    client: &mut Client,
     _: i16,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     client.door.is_caught_up().await;
+    client.reserve_for_list().await;
     let is_unknown = |name: &&KafkaString| {
         !TransactionPhase::NAMES.contains(&name.as_str()) && !OTHER_PHASES.contains(&name.as_str())
     };

@@ -5,6 +5,7 @@
 
 use edge_site::Topic;
 use edge_site::coordinator::{Fetched, GroupCall};
+use edge_site::state::{Committed, GroupState};
 use kafka_wire::protocol::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -19,8 +20,20 @@ use crate::kafka::rights::{Action, partition};
 
 pub(super) const API: Api = api!(OffsetFetchRequest, 1..=9, answer, "");
 
-async fn answer(client: &Client, version: i16, request: OffsetFetchRequest) -> OffsetFetchResponse {
+async fn answer(
+    client: &mut Client,
+    version: i16,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let mut response = OffsetFetchResponse::default();
+    let ids = request
+        .groups
+        .iter()
+        .map(|group| &group.group_id)
+        .chain([&request.group_id]);
+    let ids = each_once(ids.map(|id| id.to_string()).collect(), String::clone);
+    let offsets = |group: &GroupState| group.offsets.values().map(Committed::bytes).sum();
+    client.reserve_for_groups(ids, offsets).await;
     if version >= 8 {
         for asked in each_once(request.groups, |group| group.group_id.to_string()) {
             let mut group = of_group(client, asked, request.require_stable).await;
