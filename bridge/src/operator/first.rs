@@ -11,7 +11,7 @@ pub struct Listed<T> {
     pub rows: Vec<T>,
 }
 
-/// A list ends with the row that brings its texts to this size, because clients choose their length.
+/// A list ends with the row that brings its texts to this size: clients choose their length.
 const TEXT_BYTES_MAX: usize = 4 << 20;
 
 /// Takes all rows and keeps the first ones. Twice as many as these are in memory at most.

@@ -226,7 +226,7 @@ impl RetainedIndex {
     }
 
     /// Takes out messages that are expired by now and returns their topics, which have about
-    /// `bytes_max` in the index at most. `mended` corrects the timestamp of the record at an offset.
+    /// `bytes_max` in the index at most. `mended` corrects the timestamp at an offset.
     ///
     /// One whose topic has a publish under way is left for that to replace.
     pub(super) fn expire(

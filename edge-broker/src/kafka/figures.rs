@@ -45,7 +45,7 @@ const METRICS: [(&str, &str, Lines); 5] = [
     ),
 ];
 
-/// What a metric has one line for, and how its value is found.
+/// The things that a metric has one line for, and the way to their values.
 #[derive(Clone, Copy)]
 enum Lines {
     Partitions(fn(&PartitionState) -> i64),

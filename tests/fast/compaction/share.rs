@@ -169,7 +169,7 @@ fn values_that_wait_for_central_are_refused_before_they_fill_the_store() {
     let setup = Setup::on(dir.path()).config(SMALL);
     let gateway = setup.central(&reserved_address().to_string()).start();
     let mut client = Client::connect(gateway.kafka_address());
-    client.create("state", 1, &[COMPACT]);
+    client.create("state", 1, &[COMPACT, ("edge.forward", "true")]);
     let taken = until_refused(|_| put(&mut client, "state", 1, Some(VALUE_BYTES)).is_ok());
     assert!((180..240).contains(&taken), "{taken} values");
     assert!(put(&mut client, "state", 1, None).is_ok());

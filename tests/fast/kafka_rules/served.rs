@@ -124,8 +124,12 @@ fn what_version_0_1_stored_is_served_uncompressed() {
     assert!(unpacked.unwrap().success());
     let gateway = Gateway::start(&dir.path().join("d"));
     for topic in ["mqtt", "states"] {
-        let stored = gateway.log(topic);
-        let served = plain_values(&answers(&gateway, 12, fetching(topic, stored[0].offset)));
+        let mut stored = gateway.log(topic);
+        let partition = stored[0].partition;
+        stored.retain(|record| record.partition == partition);
+        let mut request = fetching(topic, stored[0].offset);
+        request.topics[0].partitions[0].partition = partition.cast_signed();
+        let served = plain_values(&answers(&gateway, 12, request));
         assert_eq!(served.len(), stored.len(), "{topic}");
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps compacted topics within their share: which keys to read next, whom to refuse, the alarm.
 //!
 //! The keys are read in rounds, one read at a time. A round reaches the ends that the partitions
-//! had when it began, and then the verdict is renewed. Nothing is refused before the first one ends.
+//! had when it began, and then the verdict is renewed. Nothing is refused until one has ended.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const ROUND_MS_MAX: u64 = 1000;
 
 const ALARM: &str = "storage.compacted";
 
-/// What this gateway knows of the compacted topics.
+/// The keys of the compacted topics, and how far this gateway has read them.
 #[derive(Default)]
 pub(super) struct Compacted {
     /// None while they are far below their share.
