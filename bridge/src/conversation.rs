@@ -179,12 +179,7 @@ impl Conversation {
             // It comes again after the held one, in order, on the client's next connection.
             return Step::Idle;
         }
-        if self.version == Version::V5
-            && let Err(violation) = self.check_v5(&mut publish)
-        {
-            return Step::Close(violation.into());
-        }
-        if let Err(violation) = self.limits.check_characters(&publish) {
+        if let Err(violation) = self.check_publish(&mut publish) {
             return Step::Close(violation.into());
         }
         let levels_max = self.limits.topic_levels_max;
@@ -197,13 +192,7 @@ impl Conversation {
         if publish.qos == QoS::ExactlyOnce
             && let Some(mark) = self.session.marks.get(&publish.pkid)
         {
-            // Being stored, it is answered when that is done.
-            match mark {
-                Mark::Storing => {}
-                Mark::Stored => return Step::Again(publish),
-                Mark::Releasing => self.answer_again(publish.pkid),
-            }
-            return Step::Idle;
+            return self.handle_repeat(*mark, publish);
         }
         if publish.qos == QoS::ExactlyOnce && !self.has_room_for_mark() {
             let what = "the gateway has no memory for more unreleased messages at QoS 2";
@@ -211,6 +200,25 @@ impl Conversation {
             return Step::Close(close.by(Limit::of(MEMORY_BYTES_MAX)));
         }
         Step::Append(publish)
+    }
+
+    /// Takes a publish at QoS 2 that came before.
+    fn handle_repeat(&mut self, mark: Mark, publish: Publish) -> Step {
+        match mark {
+            // Being stored, it is answered when that is done.
+            Mark::Storing => {}
+            Mark::Stored => return Step::Again(publish),
+            Mark::Releasing => self.answer_again(publish.pkid),
+        }
+        Step::Idle
+    }
+
+    /// The rules whose violation ends the connection.
+    fn check_publish(&mut self, publish: &mut Publish) -> Result<(), Violation> {
+        if self.version == Version::V5 {
+            self.check_v5(publish)?;
+        }
+        self.limits.check_characters(publish)
     }
 
     /// Says once more that a publish at QoS 2 was received.

@@ -63,44 +63,45 @@ fn push_sequence(out: &mut String, letter: char, syntax: Syntax) {
 }
 
 /// Whether a character acts on a terminal or cannot be seen there.
-///
-/// These are Unicode's categories Cc, Cf, Zl and Zp, its default ignorable code points and its
-/// noncharacters. The two selectors that belong to ordinary emoji, U+FE0E and U+FE0F, are shown.
 fn is_hidden(letter: char) -> bool {
     let code = u32::from(letter);
-    let is_listed = matches!(
-        code,
-        0x00..=0x1f
-            | 0x7f..=0x9f
-            | 0xad
-            | 0x34f
-            | 0x600..=0x605
-            | 0x61c
-            | 0x6dd
-            | 0x70f
-            | 0x890..=0x891
-            | 0x8e2
-            | 0x115f..=0x1160
-            | 0x17b4..=0x17b5
-            | 0x180b..=0x180f
-            | 0x200b..=0x200f
-            | 0x2028..=0x202e
-            | 0x2060..=0x206f
-            | 0x3164
-            | 0xfdd0..=0xfdef
-            | 0xfe00..=0xfe0d
-            | 0xfeff
-            | 0xffa0
-            | 0xfff0..=0xfffb
-            | 0x110bd
-            | 0x110cd
-            | 0x13430..=0x1343f
-            | 0x1bca0..=0x1bca3
-            | 0x1d173..=0x1d17a
-            | 0xe0000..=0xe0fff
-    );
-    is_listed || code & 0xfffe == 0xfffe
+    let is_noncharacter = code & 0xfffe == 0xfffe;
+    let mut begun = HIDDEN.iter().take_while(|(first, _)| *first <= code);
+    is_noncharacter || begun.any(|(_, last)| code <= *last)
 }
+
+/// Unicode's categories Cc, Cf, Zl and Zp, its default ignorable code points and its block of
+/// noncharacters, as ascending ranges. U+FE0E and U+FE0F belong to ordinary emoji and are shown.
+const HIDDEN: &[(u32, u32)] = &[
+    (0x00, 0x1f),
+    (0x7f, 0x9f),
+    (0xad, 0xad),
+    (0x34f, 0x34f),
+    (0x600, 0x605),
+    (0x61c, 0x61c),
+    (0x6dd, 0x6dd),
+    (0x70f, 0x70f),
+    (0x890, 0x891),
+    (0x8e2, 0x8e2),
+    (0x115f, 0x1160),
+    (0x17b4, 0x17b5),
+    (0x180b, 0x180f),
+    (0x200b, 0x200f),
+    (0x2028, 0x202e),
+    (0x2060, 0x206f),
+    (0x3164, 0x3164),
+    (0xfdd0, 0xfdef),
+    (0xfe00, 0xfe0d),
+    (0xfeff, 0xfeff),
+    (0xffa0, 0xffa0),
+    (0xfff0, 0xfffb),
+    (0x110bd, 0x110bd),
+    (0x110cd, 0x110cd),
+    (0x13430, 0x1343f),
+    (0x1bca0, 0x1bca3),
+    (0x1d173, 0x1d17a),
+    (0xe0000, 0xe0fff),
+];
 
 #[cfg(test)]
 mod tests;

@@ -194,11 +194,8 @@ const NUMBERS: [(&str, &str); 5] = [
 ];
 
 fn take_general(draft: &mut Draft, line: &Line) {
-    let number = line
-        .word()
-        .parse::<i64>()
-        .ok()
-        .filter(|number| *number >= 0);
+    let number = line.word().parse::<i64>().ok();
+    let number = number.filter(|number| *number >= 0);
     let known = NUMBERS.iter().find(|(option, _)| *option == line.key);
     match (line.key.as_str(), number) {
         ("log_type", _) => take_log_type(draft, line),
