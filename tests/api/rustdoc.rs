@@ -184,6 +184,12 @@ fn document(workspace: &Path, into: &Path) {
         .arg("--manifest-path")
         .arg(workspace.join("Cargo.toml"));
     cargo.arg("--target-dir").arg(target).current_dir(root());
+    // Build scripts also watch the variables that cargo gave this test.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
     output_of(cargo.env("RUSTDOC", rustdoc).env("RUSTDOCFLAGS", FLAGS));
     fs::create_dir_all(&part).unwrap();
     for name in library_names(workspace) {

@@ -35,7 +35,9 @@ fn signatures(libraries: &Libraries) -> Signatures {
 }
 
 fn add(all: &mut Signatures, libraries: &Libraries, path: &str, item: Item) {
-    all.insert(path.to_owned(), signature(item));
+    // A function may have the name of a field or of a module.
+    let mark = if item.kind() == "function" { "()" } else { "" };
+    all.insert(format!("{path}{mark}"), signature(item));
     for member in members(item) {
         let own_path = format!("{path}::{}", member.name());
         if member.kind() != "use" {

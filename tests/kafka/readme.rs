@@ -1,6 +1,6 @@
 //! The commands of the README, taken from the page and given to a shell as they are printed.
 //!
-//! They run in a network of their own, where the usual ports are free. Two commands have a stand-in,
+//! They run in a network of their own, where the usual ports are free. Two of them have a stand-in,
 //! because each takes many minutes:
 //!
 //! - `cargo install` is not run. Cargo resolves the package that it names, with its `--locked`, and
