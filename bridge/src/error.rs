@@ -39,6 +39,11 @@ impl From<BindError> for StartError {
 }
 
 impl StartError {
+    /// Whether another program has the address of a listener.
+    pub fn is_address_in_use(&self) -> bool {
+        matches!(self, StartError::Bind(bind) if bind.error.kind() == std::io::ErrorKind::AddrInUse)
+    }
+
     /// A value that cannot work.
     #[allow(clippy::needless_pass_by_value)] // so that callers can say what they have
     pub(crate) fn config(

@@ -112,6 +112,9 @@ settings::settings! {
     }
 }
 
+impl Eq for TlsConfig {}
+impl Eq for SaslConfig {}
+
 /// How to prove who we are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {

@@ -12,9 +12,11 @@ const NEEDS_TLS: &str = "needs TLS, which alone shows certificates: set cert_fil
 const NOBODY_ASKED: &str = "has no effect without client_ca_file: set that, too, or leave it out";
 
 /// Clients that may connect without an account.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Anonymous {
     /// Programs on this machine.
+    #[default]
     Loopback,
     /// Everybody who can reach the listener.
     Yes,

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use crate::compression;
 use crate::header::{ATTRIBUTES_AT, CRC_AT, LENGTH_PREFIX_BYTES, MAGIC, put};
 use crate::varint::{Small, varlong_len};
-use crate::{BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch};
+use crate::{
+    BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch, RecordParts,
+};
 
 /// Collects records and makes a batch of them, again and again.
 pub struct BatchBuilder {
@@ -46,7 +48,30 @@ impl BatchBuilder {
         record.parts().put(&mut self.records);
     }
 
-    /// The same with parts that were written by [`RecordParts::put`](crate::RecordParts::put), or
+    /// The same with borrowed parts. `headers` is called twice, to measure and to write them.
+    ///
+    /// # Panics
+    /// When the batch would exceed 2 GiB, which the limits of every caller forbid.
+    pub fn push_parts<'a, I>(
+        &mut self,
+        timestamp_ms: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Fn() -> I,
+    ) where
+        I: ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    {
+        let parts = || RecordParts {
+            key,
+            value,
+            // This shortens the lifetime of the headers to that of the key and the value.
+            headers: headers().map(|header| (header.0, header.1)),
+        };
+        self.begin_record(timestamp_ms, parts().bytes());
+        parts().put(&mut self.records);
+    }
+
+    /// The same with parts that were written by [`RecordParts::put`], or
     /// come from another batch.
     ///
     /// # Panics

@@ -258,6 +258,11 @@ impl<D: Disk> Store<D> {
         self.room.append_bytes_left()
     }
 
+    /// The first raft index that is still kept, as in [`Usage`]; cheap.
+    pub fn first_index(&self) -> u64 {
+        self.shared.catalog().first_index
+    }
+
     /// The figures of the store. Takes time for every slice: for status, not for appends.
     pub fn usage(&self) -> Usage {
         let disk = &self.shared.disk;

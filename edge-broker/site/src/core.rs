@@ -82,7 +82,9 @@ use self::pair::Pair;
 use self::pending::{Pending, Waiting};
 use self::persist::Persisting;
 use self::spooling::Spooling;
-pub use self::words::{CoreConfig, Fetch, Lack, Message, Output, PeerMessage, PersistJob, SiteOp};
+pub use self::words::{
+    CoreConfig, Fetch, Lack, Message, Output, PeerMessage, PersistJob, SiteOp, SiteOp as TopicOp,
+};
 use crate::append::Now;
 use crate::control::Control;
 use crate::state::{ApplyError, State, Writer, Written};

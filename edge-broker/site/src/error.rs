@@ -58,6 +58,10 @@ pub enum Refused {
 }
 
 impl Refused {
+    /// Another name for [`Refused::NoLeader`], which works in patterns, too.
+    #[allow(non_upper_case_globals)]
+    pub const NotLeader: Refused = Refused::NoLeader;
+
     /// Whether sending the same again later can succeed.
     pub fn is_retriable(&self) -> bool {
         match self {

@@ -4,11 +4,13 @@
 //! They ride with the next frame, and ask for one of their own after a second. Nothing refuses
 //! them: while the log takes no writes they wait, and those that add up stay one entry.
 
-use edge_log::TopicPartition;
+use edge_log::{TopicId, TopicPartition};
 
 use super::SiteCore;
 use crate::append::Now;
 use crate::control::Control;
+use crate::ledger::LossCause;
+use crate::link::LinkUse;
 
 /// Notes that are in no frame yet.
 #[derive(Default)]
@@ -29,6 +31,28 @@ impl<T> SiteCore<T> {
         }
         entry.add_to(&mut self.notes.entries);
         self.notes.since_ms.get_or_insert(now.mono_ms);
+    }
+
+    /// Notes the first offset of each partition that central does not have.
+    pub fn handle_progress(&mut self, now: Now, progress: Vec<(TopicPartition, i64)>) {
+        self.handle_note(now, Control::Forwarded { progress });
+    }
+
+    /// Notes bytes that went over the link to central.
+    pub fn handle_link(&mut self, now: Now, used: LinkUse) {
+        self.handle_note(now, Control::Link { used });
+    }
+
+    /// Notes records that were shed before they got an offset.
+    pub fn handle_shed(&mut self, now: Now, cause: LossCause, topic: Option<TopicId>, count: u64) {
+        self.handle_note(
+            now,
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            },
+        );
     }
 
     /// Progress shows at once where the log cannot take it.

@@ -21,6 +21,7 @@ mod drops;
 mod figures;
 mod gathering;
 mod holes;
+mod notes;
 mod read_only;
 mod refusing;
 mod repeats;
@@ -192,8 +193,7 @@ impl Driver {
     }
 
     fn progress(&mut self, progress: Vec<(TopicPartition, i64)>) {
-        let note = Control::Forwarded { progress };
-        self.core.handle_note(self.now, note);
+        self.core.handle_progress(self.now, progress);
     }
 
     fn alarm(&self, code: &str) -> &Alarm {
