@@ -26,6 +26,8 @@ mod doors;
 mod end_to_end;
 #[path = "fast/escaping.rs"]
 mod escaping;
+#[path = "fast/firmware_script.rs"]
+mod firmware_script;
 #[path = "fast/first_minutes.rs"]
 mod first_minutes;
 #[path = "fast/half_open.rs"]
@@ -56,3 +58,5 @@ mod restarts;
 mod rights;
 #[path = "fast/signals.rs"]
 mod signals;
+#[path = "fast/version_0_1.rs"]
+mod version_0_1;

@@ -67,6 +67,8 @@ settings::settings! {
         #[serde(with = "settings::size")]
         subscription_bytes_max: usize = 256 << 10, Bytes(KIB, 64 * MIB),
             "memory for the filters that one client subscribes to";
+        subscriptions_max: usize = 0, Int(0, 1_000_000),
+            "filters that one client may subscribe to; 0 = only subscription_bytes_max counts";
         topic_levels_max: usize = 64, Int(1, 1024),
             "levels of a topic or filter; a/b/c has three";
         #[serde(with = "settings::size")]
@@ -113,6 +115,9 @@ settings::settings! {
         bind_sessions_to_users: bool = false, Bool,
             "a kept session belongs to its user: true = another user with the same client id is \
              refused | false = it takes the session, and what the first one loses is counted";
+        puback_properties: bool = false, Bool,
+            "the edge-… properties in an MQTT 5 PUBACK say where the message is: false = for \
+             clients that ask for problem information | true = for all that do not decline it";
         refuse_control_characters: bool = false, Bool,
             "a message with control characters or noncharacters in its topic: false = it is stored \
              and forwarded, but withheld from MQTT subscribers | true = it is refused, as by \
@@ -201,3 +206,7 @@ settings::settings! {
             "inherit = as storage.when_full | drop-oldest | refuse", unset "\"inherit\"";
     }
 }
+
+impl Eq for MqttConfig {}
+impl Eq for ListenerConfig {}
+impl Eq for RouteConfig {}

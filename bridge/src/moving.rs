@@ -198,10 +198,10 @@ fn check(hub: &Hub, client: &str, kept: &ClientSession) -> Result<(), String> {
         return Err("mqtt.sessions_max allows no more sessions".to_owned());
     }
     let (limits, mut bytes) = (Limits::of(&hub.config.mqtt), 0);
-    for filter in kept.subscriptions.keys() {
+    for (count, filter) in (1..).zip(kept.subscriptions.keys()) {
         bytes += filter.len();
-        let checked =
-            check_filter(filter).and_then(|()| limits.check_filter(filter.as_bytes(), bytes));
+        let checked = check_filter(filter)
+            .and_then(|()| limits.check_filter(filter.as_bytes(), count, bytes));
         checked.map_err(|violation| format!("{violation}: {filter}"))?;
     }
     if !hub.sessions.admit_stored(client.as_bytes(), kept) {

@@ -243,11 +243,11 @@ impl Session {
         filters.len() > FILTERS_LOOKED_AT || filters.any(|filter| filter_matches(filter, topic))
     }
 
-    /// Bytes that all filters take with this one.
-    pub(crate) fn filter_bytes_with(&self, filter: &Bytes) -> usize {
+    /// The number and the bytes of all filters once this one is among them.
+    pub(crate) fn filters_with(&self, filter: &Bytes) -> (usize, usize) {
         match self.filters.contains(filter) {
-            true => self.filter_bytes,
-            false => self.filter_bytes + filter.len(),
+            true => (self.filters.len(), self.filter_bytes),
+            false => (self.filters.len() + 1, self.filter_bytes + filter.len()),
         }
     }
 

@@ -48,9 +48,6 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     let mut config = Config::load(args)?;
     logger::start(&config.log);
     logger::log_panics();
-    for note in &config.notes {
-        log::warn!("{note}");
-    }
     let files = machine::raise_file_limit();
     config.storage.dir = data_folder(&config.storage.dir)?;
     finish_joining(&config.storage.dir)?;

@@ -49,8 +49,7 @@ fn a_packet_that_is_too_large_closes_with_its_reason() {
 #[test]
 fn what_a_setting_refuses_is_named_with_client_and_key() {
     let dir = scratch();
-    let config = "[mqtt]\nsubscriptions_max = 5000\nsubscription_bytes_max = 1024\n\
-                  packet_bytes_max = 10_000\n";
+    let config = "[mqtt]\nsubscription_bytes_max = 1024\npacket_bytes_max = 10_000\n";
     let gateway = Setup::on(dir.path()).config(config).start();
     let mut home = Client::connect(gateway.mqtt(), &Hello::v3("home"));
     let (fits, too_much) = ("a".repeat(1000), "b".repeat(100));
@@ -67,7 +66,6 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
         .collect();
     drop(twins);
     for words in [
-        "mqtt.subscriptions_max has no effect since 2026-12: mqtt.subscription_bytes_max replaces",
         "client home: a subscription is refused, the client's filters take too many bytes: bbb",
         "bbb: 1100, mqtt.subscription_bytes_max is 1024",
         "the packet is too large: 20009, mqtt.packet_bytes_max is 10000",

@@ -139,7 +139,7 @@ fn connect_properties(from: &theirs::ConnectProperties) -> ConnectProperties {
         session_expiry_s: from.session_expiry_interval.unwrap_or(0),
         receive_maximum: from.receive_maximum.unwrap_or(u16::MAX),
         packet_bytes_max: from.max_packet_size,
-        problem_information: from.request_problem_info == Some(1),
+        problem_information: from.request_problem_info.map(|asks| asks == 1),
         topic_alias_max: from.topic_alias_max.unwrap_or(0),
         authentication_method: from.authentication_method.is_some(),
     }

@@ -239,9 +239,9 @@ pub struct ConnectProperties {
     pub receive_maximum: u16,
     /// The largest packet the client takes; `None` = any.
     pub packet_bytes_max: Option<u32>,
-    /// Whether the client asks for more than a code in acknowledgements. The standard takes silence
-    /// for yes; clients that check PUBACK by its length take that for a mistake.
-    pub problem_information: bool,
+    /// Whether the client asks for more than a code in acknowledgements. The standard takes `None`
+    /// for yes, but clients that check PUBACK by its length take that for a mistake.
+    pub problem_information: Option<bool>,
     /// Topic aliases that it takes.
     pub topic_alias_max: u16,
     /// Asks for enhanced authentication.
@@ -254,7 +254,7 @@ impl Default for ConnectProperties {
             session_expiry_s: 0,
             receive_maximum: u16::MAX,
             packet_bytes_max: None,
-            problem_information: false,
+            problem_information: None,
             topic_alias_max: 0,
             authentication_method: false,
         }

@@ -29,10 +29,13 @@ pub(crate) struct Limits {
     pub(crate) in_flight_max: u16,
     pub(crate) packet_bytes_max: usize,
     pub(crate) subscription_bytes_max: usize,
+    /// 0 = no limit.
+    pub(crate) subscriptions_max: usize,
     pub(crate) topic_levels_max: usize,
     pub(crate) hold_ms_max: u64,
     pub(crate) keep_alive_s_max: u16,
     pub(crate) session_expiry_s_max: u32,
+    pub(crate) puback_properties: bool,
     pub(crate) refuse_control_characters: bool,
 }
 
@@ -43,10 +46,12 @@ impl Limits {
             in_flight_max: mqtt.in_flight_max,
             packet_bytes_max: mqtt.packet_bytes_max,
             subscription_bytes_max: mqtt.subscription_bytes_max,
+            subscriptions_max: mqtt.subscriptions_max,
             topic_levels_max: mqtt.topic_levels_max,
             hold_ms_max: mqtt.hold_s_max * 1000,
             keep_alive_s_max: mqtt.keep_alive_s_max,
             session_expiry_s_max: mqtt.session_expiry_s_max,
+            puback_properties: mqtt.puback_properties,
             refuse_control_characters: mqtt.refuse_control_characters,
         }
     }
@@ -160,7 +165,9 @@ impl Conversation {
             version: connect.version,
             is_bridge: connect.is_bridge,
             limits,
-            problem_information: properties.problem_information,
+            problem_information: properties
+                .problem_information
+                .unwrap_or(limits.puback_properties),
             packet_bytes_max: properties
                 .packet_bytes_max
                 .map_or(usize::MAX, |b| b as usize),

@@ -8,14 +8,24 @@ use crate::codec::topic::{check_filter, level_count, shared};
 use crate::session::{GROUP_QOS, Subscription};
 
 impl Limits {
-    /// The limits on one more filter of a session, for clients and for imported sessions. `bytes`:
-    /// the length of all its filters with this one.
-    pub(crate) fn check_filter(&self, filter: &[u8], bytes: usize) -> Result<(), Violation> {
+    /// The limits on one more filter of a session, for clients and for imported sessions. `count`
+    /// and `bytes` are the number and the length of all its filters with this one.
+    pub(crate) fn check_filter(
+        &self,
+        filter: &[u8],
+        count: usize,
+        bytes: usize,
+    ) -> Result<(), Violation> {
         let (levels, levels_max) = (level_count(filter), self.topic_levels_max);
         if levels > levels_max {
             let what = "a subscription is refused, its filter has too many levels";
             let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
             return Err(Violation::new(Reason::TOPIC_FILTER_INVALID, what).by(limit));
+        }
+        if self.subscriptions_max > 0 && count > self.subscriptions_max {
+            let what = "a subscription is refused, the client has too many";
+            let limit = Limit::passed("mqtt.subscriptions_max", count, self.subscriptions_max);
+            return Err(Violation::new(Reason::QUOTA_EXCEEDED, what).by(limit));
         }
         let bytes_max = self.subscription_bytes_max;
         if bytes > bytes_max {
@@ -73,8 +83,8 @@ impl Conversation {
             self.refusals.add(what, &filter.filter, Some(limit));
             return Err(Reason::UNSPECIFIED);
         }
-        let bytes = self.session.filter_bytes_with(&filter.filter);
-        if let Err(violation) = self.limits.check_filter(&filter.filter, bytes) {
+        let (count, bytes) = self.session.filters_with(&filter.filter);
+        if let Err(violation) = self.limits.check_filter(&filter.filter, count, bytes) {
             self.refusals
                 .add(violation.what, &filter.filter, violation.limit);
             return Err(violation.reason);

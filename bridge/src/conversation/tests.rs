@@ -13,10 +13,12 @@ const LIMITS: Limits = Limits {
     in_flight_max: 3,
     packet_bytes_max: 1000,
     subscription_bytes_max: 256 << 10,
+    subscriptions_max: 0,
     topic_levels_max: 4,
     hold_ms_max: 60_000,
     keep_alive_s_max: u16::MAX,
     session_expiry_s_max: 3600,
+    puback_properties: false,
     refuse_control_characters: false,
 };
 

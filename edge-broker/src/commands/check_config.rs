@@ -19,7 +19,7 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
     match Config::from_text(&text, &source, &flags) {
         Ok(config) => accepted(args, &config),
         Err(refused) if args.common.json => {
-            print_json(&answer(&source, &refused.problems, &[], &[]))?;
+            print_json(&answer(&source, &refused.problems, &[]))?;
             Ok(ExitCode::from(Exit::CONFIG))
         }
         Err(refused) => Err(refused.into()),
@@ -30,17 +30,11 @@ fn accepted(args: &CheckConfigArgs, config: &Config) -> Result<ExitCode, Failure
     match (args.effective, args.common.json) {
         (true, true) => print_json(&config.effective_json()),
         (true, false) => print(&config.effective()),
-        (false, true) => {
-            let answer = answer(&config.source, &[], &warnings(config), &config.notes);
-            print_json(&answer)
-        }
+        (false, true) => print_json(&answer(&config.source, &[], &warnings(config))),
         (false, false) => {
-            let warnings = warnings(config).into_iter();
-            let warnings = warnings.map(|warning| format!("warning: {warning}"));
-            let notes = config.notes.iter().map(|note| format!("note: {note}"));
-            for line in warnings.chain(notes) {
+            for warning in warnings(config) {
                 // A closed stderr leaves nobody to tell.
-                let _ = writeln!(std::io::stderr(), "{line}");
+                let _ = writeln!(std::io::stderr(), "warning: {warning}");
             }
             print(&format!("ok: {}\n", config.source))
         }
@@ -57,17 +51,13 @@ fn warnings(config: &Config) -> Vec<String> {
         .collect()
 }
 
-fn answer(
-    source: &Source,
-    problems: &[Problem],
-    warnings: &[String],
-    notes: &[Problem],
-) -> serde_json::Value {
+fn answer(source: &Source, problems: &[Problem], warnings: &[String]) -> serde_json::Value {
     serde_json::json!({
         "ok": problems.is_empty(),
         "source": source.to_string(),
         "problems": problems,
         "warnings": warnings,
-        "notes": notes,
+        // Programs may read this field. No key has a note today.
+        "notes": [],
     })
 }

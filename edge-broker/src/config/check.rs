@@ -12,7 +12,6 @@ use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
 use super::nearest::nearest;
-use super::retired::{Retired, retired};
 use super::schema::{self, SECTIONS, Section, key_named, section_named};
 
 /// One thing that is wrong, and where.
@@ -88,8 +87,6 @@ pub struct Checked {
     pub lines: BTreeMap<String, usize>,
     /// Everything that is wrong.
     pub problems: Vec<Problem>,
-    /// Keys that an older version knew: not wrong, without effect.
-    pub notes: Vec<Problem>,
 }
 
 /// Reads `text`; `place` is how problems name it.
@@ -99,7 +96,6 @@ pub fn check(text: &str, place: &str) -> Checked {
         place,
         lines: BTreeMap::new(),
         problems: Vec::new(),
-        notes: Vec::new(),
     };
     let mut given = Table::new();
     match DeTable::parse(text) {
@@ -110,7 +106,6 @@ pub fn check(text: &str, place: &str) -> Checked {
         values: with_defaults(given),
         lines: reader.lines,
         problems: reader.problems,
-        notes: reader.notes,
     }
 }
 
@@ -156,7 +151,6 @@ struct Reader<'a> {
     place: &'a str,
     lines: BTreeMap<String, usize>,
     problems: Vec<Problem>,
-    notes: Vec<Problem>,
 }
 
 impl Reader<'_> {
@@ -173,8 +167,6 @@ impl Reader<'_> {
                 self.value(schema, &full_path, line, value, into);
             } else if let Some(section) = section {
                 self.section(section, &full_path, line, value.get_ref(), into);
-            } else if let Some(retired) = retired(&full_name) {
-                self.retired(retired, &full_path, line);
             } else {
                 self.unknown(name, &full_path, key.get_ref(), line, value.get_ref());
             }
@@ -260,13 +252,6 @@ impl Reader<'_> {
             "" => format!("sections: {}", known.join(", ")),
             _ => format!("in [{section}]: {}", known.join(", ")),
         });
-    }
-
-    fn retired(&mut self, retired: &Retired, path: &str, line: usize) {
-        let Retired { since, instead, .. } = retired;
-        let message = format!("{path} has no effect since {since}: {instead} replaces it");
-        self.notes
-            .push(Problem::at(self.place, line, path, message));
     }
 
     fn wrong_shape(&mut self, section: &Section, path: &str, line: usize) {

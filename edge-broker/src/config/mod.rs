@@ -13,7 +13,6 @@ mod check;
 pub mod nearest;
 mod paths;
 mod render;
-mod retired;
 mod schema;
 mod site;
 pub mod units;
@@ -65,8 +64,6 @@ pub struct Config {
     pub memory: MemorySettings,
     /// `[log]`
     pub log: Log,
-    /// Keys that are gone: no mistakes, and to be changed all the same.
-    pub notes: Vec<Problem>,
     values: Table,
 }
 
@@ -131,10 +128,7 @@ impl Config {
             .collect();
         problems.extend(across);
         match problems.is_empty() {
-            true => Ok(Config {
-                notes: checked.notes,
-                ..config
-            }),
+            true => Ok(config),
             false => Err(Refused::sorted(problems)),
         }
     }
@@ -195,7 +189,6 @@ impl Config {
             admin: sections.admin,
             memory: sections.memory,
             log: sections.log,
-            notes: Vec::new(),
             values,
         })
     }

@@ -145,25 +145,6 @@ fn an_unknown_key_names_line_and_nearest_key() {
     assert!(text.contains("in [storage]: dir, bytes_max"), "{text}");
 }
 
-/// An unknown key refuses the start: each key that went would have stopped every gateway with it.
-#[test]
-fn a_key_that_is_gone_is_a_note_and_no_mistake() {
-    let config = read("[mqtt]\nsubscriptions_max = 5000\nhold_s_max = 7\n").unwrap();
-    let notes: Vec<String> = config.notes.iter().map(Problem::to_string).collect();
-    let said = "gateway.toml:2: mqtt.subscriptions_max has no effect since 2026-12: \
-                mqtt.subscription_bytes_max replaces it";
-    assert_eq!(notes, [said]);
-    assert_eq!(config.bridge.mqtt.hold_s_max, 7);
-    for gone in retired::RETIRED {
-        assert!(schema::key_named(gone.key).is_none(), "{}", gone.key);
-        assert!(
-            schema::key_named(gone.instead).is_some(),
-            "{}",
-            gone.instead
-        );
-    }
-}
-
 #[test]
 fn a_memory_that_cannot_hold_its_parts_is_refused() {
     let text = problem("[memory]\nbytes_max = \"40MiB\"\n");

@@ -86,8 +86,7 @@ fn same(ours: &Verdict, theirs: &Theirs) -> bool {
             ours.properties.session_expiry_s == properties.session_expiry_interval.unwrap_or(0)
                 && ours.properties.receive_maximum == properties.receive_max.unwrap_or(u16::MAX)
                 && ours.properties.packet_bytes_max == properties.max_packet_size
-                && ours.properties.problem_information
-                    == properties.request_problem_info.unwrap_or(false)
+                && ours.properties.problem_information == properties.request_problem_info
                 && ours.password.as_deref() == theirs.password.as_deref()
                 && same_connect(
                     ours,

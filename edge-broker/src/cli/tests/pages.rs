@@ -25,12 +25,8 @@ const FOREIGN: &[&str] = &[
     "topic readwrite $kafka/#",
 ];
 
-/// Sources that define dotted names other than keys: alarms, retired keys and record headers.
-const DOTTED_NAMES: [&str; 3] = [
-    "edge-broker/src/admin/alarms.rs",
-    "edge-broker/src/config/retired.rs",
-    "bridge/src/message.rs",
-];
+/// Sources that define dotted names other than keys: alarms and record headers.
+const DOTTED_NAMES: [&str; 2] = ["edge-broker/src/admin/alarms.rs", "bridge/src/message.rs"];
 
 /// Sources that define metrics.
 const METRICS: [&str; 2] = [
