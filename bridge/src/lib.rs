@@ -470,7 +470,7 @@ impl Bridge {
         // Nothing is ever sent: it closes when the last connection is gone.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
         within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
-        self.hub.sessions.note_places();
+        self.hub.sessions.note_last_places();
         self.hub.topics.report_shed().await;
     }
 }

@@ -109,6 +109,14 @@ impl Sessions {
         page.await.unwrap_or_default()
     }
 
+    /// Before a stop: every session for which something waits gets a place of its own. With a
+    /// shared mark, messages that were delivered or dropped in the last second would wait again.
+    pub(crate) fn note_last_places(&self) {
+        let before = self.subscriptions.dispatching().saturating_sub(1);
+        self.mark.fetch_max(before, Ordering::Relaxed);
+        self.note_places();
+    }
+
     /// The first frame in which something may wait for a session.
     fn first_frame(&self, kept: &ClientSession) -> u64 {
         // Older frames have nothing for a session that is younger.
@@ -215,8 +223,12 @@ impl Sessions {
                     self.look_through(&topics, &frame, &mut found)
                 }
                 Ok(_) => break,
-                // Its clients hear of it when they read on.
-                Err(FrameReadError::Gone { .. }) => {}
+                // Records went before anybody counted them since the start.
+                Err(FrameReadError::Gone { partitions }) => {
+                    let everything = Bytes::from_static(b"#");
+                    self.topics
+                        .count_gap([&everything].into_iter(), &partitions);
+                }
                 Err(error) => {
                     return log::warn!("messages that wait for clients cannot be counted: {error}");
                 }
