@@ -40,7 +40,8 @@ fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
     to
 }
 
-fn decode(bytes: &[u8]) -> Option<Checkpoint> {
+/// The data stays where it was read: with many sessions it has tens of megabytes.
+fn decode(bytes: &Bytes) -> Option<Checkpoint> {
     let (body, mut crc) = bytes.split_at_checked(bytes.len().checked_sub(4)?)?;
     if crc.get_u32_le() != crc32c::crc32c(body) {
         return None;
@@ -52,7 +53,7 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     possible.then(|| Checkpoint {
         index,
         term,
-        data: Bytes::copy_from_slice(data),
+        data: bytes.slice_ref(data),
     })
 }
 
@@ -74,7 +75,7 @@ pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
     let mut useless = Vec::new();
     for name in names(disk)? {
         match DiskError::unless_denied(read(disk, &name))? {
-            Ok(bytes) => match bytes.and_then(|bytes| decode(&bytes)) {
+            Ok(bytes) => match bytes.and_then(|bytes| decode(&bytes.into())) {
                 Some(whole) => loaded.take(whole),
                 None => {
                     log::error!("{name} is damaged and does not count");
@@ -130,9 +131,12 @@ pub fn save<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError>
 /// Writes a checkpoint that is there a second time, and the first one anew if that went bad. A
 /// second one that is there already may never have been synced.
 pub fn copy<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
-    let (first, bytes) = (name(checkpoint.index), encode(checkpoint));
+    let first = name(checkpoint.index);
+    // The file is compared and freed before the bytes to write take their memory.
     let found = disk.read_file(&first, usize::MAX).ok().flatten();
-    if found.as_ref() != Some(&bytes) {
+    let is_whole = found.and_then(|bytes| decode(&bytes.into())).as_ref() == Some(checkpoint);
+    let bytes = encode(checkpoint);
+    if !is_whole {
         disk.replace_file(&first, &bytes)?;
     }
     disk.replace_file(&copy_name(checkpoint.index), &bytes)?;
