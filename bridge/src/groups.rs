@@ -151,7 +151,9 @@ impl Group {
         let mut members = lock(&self.members);
         members.waker = Some(cx.waker().clone());
         if members.here.is_empty() {
-            members.is_served = false;
+            // A waker would keep the memory of the distributor's task.
+            (members.is_served, members.waker) = (false, None);
+            members.here.shrink_to_fit();
         }
         !members.is_served
     }

@@ -149,6 +149,10 @@ pub(crate) const PUT_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4;
 /// Mailboxes stop at this part of what the doors may hold: slow readers fall behind and read the
 /// log, before anybody is refused or closed for want of memory.
 const MAILBOXES_PERCENT: usize = 85;
+/// Messages from the log stop earlier: they can wait there, before QoS 0 is shed for their sake.
+const LOGGED_PERCENT: usize = 70;
+/// An empty queue takes a message of this size as long as there is any room.
+const SMALL_BYTES_MAX: usize = 2 << 10;
 
 impl Mailbox {
     pub(crate) fn new(id: u64, client_id: Bytes, all_bytes: Arc<Gauge>) -> Mailbox {
@@ -435,12 +439,14 @@ impl Mailbox {
             (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),
             _ => (contents.qos_1_bytes, QUEUE_BYTES_MAX),
         };
-        if queued_bytes == 0 {
-            return self.all_bytes.bytes() < self.all_bytes.bytes_max();
-        }
-        let bytes = delivery.bytes();
-        queued_bytes + bytes <= bytes_max
-            && self.all_bytes.bytes() + bytes <= self.mailboxes_bytes_max()
+        let (bytes, all_bytes) = (delivery.bytes(), self.all_bytes.bytes());
+        let percent = match delivery.position {
+            _ if queued_bytes == 0 && bytes <= SMALL_BYTES_MAX => 100,
+            Some(_) => LOGGED_PERCENT,
+            None => MAILBOXES_PERCENT,
+        };
+        (queued_bytes == 0 || queued_bytes + bytes <= bytes_max)
+            && all_bytes + bytes <= self.all_bytes.bytes_max() / 100 * percent
     }
 
     /// Whether all connections together hold so much that slow readers have to make do with less.

@@ -275,6 +275,8 @@ impl Sessions {
                 .note_client(&text(&client_id), ClientChange::Ended);
         }
         session.park();
+        // The session charges its will from here on.
+        mailbox.note_held(0);
         let unacknowledged = session.outbox.frames();
         let earlier = taken.frames.iter().copied().chain(unacknowledged);
         let dispatching = || self.subscriptions.dispatching();

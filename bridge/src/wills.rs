@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use door::accounts::Identity;
 use edge_site::{
-    AckLevel, AppendRequest, ReadError, RecordBatch, Site, Topic, TopicError, Unpacked,
+    AckLevel, AppendRequest, Held, ReadError, RecordBatch, Site, Topic, TopicError, Unpacked,
     next_readable, read_up_to_damage,
 };
 
@@ -29,6 +29,7 @@ use crate::codec::packet::{Publish, PublishProperties, Will};
 use crate::lock::lock;
 use crate::message::{AsRecord, MqttRecord};
 use crate::notes::{Notes, wall_ms};
+use crate::session::{text_bytes, will_bytes};
 
 /// Name of the internal topic.
 pub(crate) const TOPIC: &str = "_wills";
@@ -49,7 +50,7 @@ pub(crate) struct Wills {
     site: Site,
     notes: Arc<Notes>,
     /// By client; with the will itself if it is from before this start.
-    stored: Mutex<HashMap<Bytes, Option<Box<Will>>>>,
+    stored: Mutex<HashMap<Bytes, Option<Box<(Will, Held)>>>>,
 }
 
 /// Wills as the log has them, each with the store id of its gateway; 0 = not known.
@@ -125,7 +126,11 @@ impl Wills {
         let ours = logged.filter(|(client_id, (_, gateway))| {
             (is_alone || *gateway == own) && !others.contains(&client_id[..])
         });
-        let ours = ours.map(|(client_id, (will, _))| (client_id, Some(Box::new(will))));
+        let ours = ours.map(|(client_id, (will, _))| {
+            let mut held = Held::of(self.site.memory().kept());
+            held.set(size_of::<(Will, Held)>() + text_bytes(&client_id) + will_bytes(&will));
+            (client_id, Some(Box::new((will, held))))
+        });
         lock(&self.stored).extend(ours);
     }
 
@@ -169,7 +174,7 @@ impl Wills {
         }
         let mut stored = lock(&self.stored);
         let due = stored.iter_mut();
-        let due = due.filter_map(|(client_id, will)| Some((client_id.clone(), *will.take()?)));
+        let due = due.filter_map(|(client_id, will)| Some((client_id.clone(), will.take()?.0)));
         due.collect()
     }
 }

@@ -85,10 +85,10 @@ impl Bench {
     /// Fills the site's buffers of recent frames with the same frames each time, which have their
     /// own share of the budget.
     fn flush(&self) {
-        for _ in 0..12 {
+        for _ in 0..220 {
             let filler = self
                 .bridge
-                .publish("filler", vec![7; 900_000].into(), Vec::new(), false);
+                .publish("filler", vec![7; 40_000].into(), Vec::new(), false);
             smol::block_on(filler).unwrap();
         }
     }
@@ -318,12 +318,14 @@ fn sessions(bench: &mut Bench) {
         bench.leave(50);
     });
     bench.measure("marks of QoS 2", |bench| {
-        for socket in bench.connect(3, |n, _| (hello(&format!("marks-{n}"), true), Vec::new())) {
-            let all = (1..=12_000).flat_map(|id| publish(4, "marked", b"", 2, false, id));
-            socket.write_all(&all.collect::<Vec<_>>()).unwrap();
-            (0..12_000).for_each(|_| assert_eq!(packet(socket).0, 0x50));
+        for socket in bench.connect(5, |n, _| (hello(&format!("marks-{n}"), true), Vec::new())) {
+            for first in (1..14_000).step_by(500) {
+                let all = (first..first + 500).flat_map(|id| publish(4, "q", b"", 2, false, id));
+                socket.write_all(&all.collect::<Vec<_>>()).unwrap();
+                (0..500).for_each(|_| assert_eq!(packet(socket).0, 0x50));
+            }
         }
-        bench.leave(3);
+        bench.leave(5);
     });
     bench.measure("unacknowledged messages", |bench| {
         let client = |n, _: &mut Rng| (hello(&format!("mute-{n}"), true), vec!["mute".into()]);

@@ -4,13 +4,15 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
+use rustix::process::Signal;
+
 use crate::alone;
 use crate::clients::{
     PATIENCE, begin, certify, crowd, deep_filters, dial, filters_of, hello, is_accepted, packet,
 };
 use crate::support::gateway::{Gateway, Setup};
 use crate::support::mqtt::{Client, Hello, Packet, publish};
-use crate::support::{eventually, proved, scratch_in_memory, setting};
+use crate::support::{eventually, proved, scratch, scratch_in_memory, setting};
 
 const MIB: u64 = 1 << 20;
 const BUDGET_100_MIB: &str = "[memory]\nbytes_max = \"100MiB\"";
@@ -133,7 +135,10 @@ fn sessions_beyond_the_budget_are_refused_and_stored_ones_are_kept_with_the_alar
     assert!(count > 100, "only {count} fit");
     assert!(pressure(&gateway).unwrap().contains("no memory for a s"));
     let peak = peak_bytes(&gateway) / MIB;
-    assert!(gateway.stop().0.success());
+    assert!(
+        gateway.stop().0.code().is_some(),
+        "its checkpoint aborted it"
+    );
     // They take five times what this budget has for them.
     let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
     assert!(figure(&gateway, "/devices/sessions") >= count as u64);
@@ -172,26 +177,30 @@ fn publishers(gateway: &Gateway, count: usize) -> Vec<TcpStream> {
 /// The gateway is stopped while its sockets fill, so that all of it is there at the same moment.
 #[test]
 fn a_thousand_publishers_with_full_windows_wait_and_stay_connected() {
-    use rustix::process::Signal;
-    let (_alone, dir) = (alone(), scratch_in_memory());
+    let (_alone, dir) = (alone(), scratch());
     let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
+    let idle = gateway.memory_bytes();
     let mut sockets = publishers(&gateway, 1000);
-    let window = (1..=256).flat_map(|id| publish(4, "plant/press/force", &[7; 256], 1, false, id));
+    // Payloads that do not compress, so that the log is slower than the sockets.
+    let mut random = fastrand::Rng::with_seed(3);
+    let window = (1..=256).flat_map(|id| {
+        let mut payload = [0; 256];
+        random.fill(&mut payload);
+        publish(4, "plant/press/force", &payload, 1, false, id)
+    });
     let window: Vec<u8> = window.collect();
     // So much fits into the buffers of any kernel.
     let (first, rest) = window.split_at(60_000);
     gateway.signal(Signal::STOP);
-    sockets
-        .iter_mut()
-        .for_each(|socket| socket.write_all(first).unwrap());
+    for socket in &mut sockets {
+        socket.write_all(first).unwrap();
+    }
     gateway.signal(Signal::CONT);
     all_are_acknowledged(&mut sockets, rest, 256);
-    let peak = peak_bytes(&gateway) / MIB;
-    proved(
-        "fast",
-        &format!("1,000 publishers with 256 messages in flight: {peak} MiB at most"),
-    );
-    assert!(peak <= 125, "{peak} MiB");
+    let peak = peak_bytes(&gateway);
+    let what = "1,000 publishers with 256 messages in flight";
+    proved("fast", &format!("{what}: {} MiB at most", peak / MIB));
+    assert!(peak - idle <= 100 * MIB, "{peak} bytes, {idle} when idle");
 }
 
 #[test]

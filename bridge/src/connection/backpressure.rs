@@ -1,4 +1,4 @@
-//! Backpressure by memory: once the doors' buffers are half full, clients wait and are not closed.
+//! Backpressure by memory: when the doors' buffers fill up, clients wait and are not closed.
 //!
 //! Every socket is then read in small pieces, and the rest stays in the kernel. Whatever needs more
 //! memory needs a permit, of which the gateway has a few: reading a large packet to its end, and
@@ -79,7 +79,7 @@ impl Permit {
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Begins or ends backpressure, by the memory that all connections hold now.
     pub(super) fn look_at_memory(&mut self) {
-        match self.hub.site.memory().doors().is_half_full() {
+        match self.hub.site.memory().wants_backpressure() {
             true => drop(self.permits.get_or_insert_default()),
             false => self.permits = None,
         }

@@ -130,8 +130,10 @@ fn a_task_that_panics_leaves_nothing_behind_but_its_will() {
     assert_eq!(door.bridge.stats().subscriptions, 1);
     assert_eq!(watcher.message().2, "gone");
     soon("its id is free", || door.bridge.stats().connected == 1);
+    drop(watcher);
     soon("its memory is given back", || {
-        hub.site.memory().doors().bytes() == 0
+        let memory = hub.site.memory();
+        memory.doors().bytes() + memory.connections().bytes() == 0
     });
     soon("its retained publish has ended", || {
         hub.retained.index().find(b"kept", Moment::MAX) == Some(Source::Logged(1))

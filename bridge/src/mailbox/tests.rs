@@ -48,7 +48,10 @@ impl Mailbox {
     }
 
     fn committed(&self, position: LogPosition, topic: &'static str, payload_bytes: usize) {
-        let delivery = delivery(QoS::AtLeastOnce, topic, payload_bytes);
+        let delivery = Delivery {
+            position: Some(position),
+            ..delivery(QoS::AtLeastOnce, topic, payload_bytes)
+        };
         assert!(self.push_one(Source::Log(position), delivery).is_empty());
     }
 
@@ -225,4 +228,14 @@ fn where_all_mailboxes_together_are_full_a_quarter_goes_at_once() {
     shed.retain(|count| *count > 0);
     assert!((20..30).contains(&shed[0]), "{shed:?}");
     assert!(shed.len() < 50, "{shed:?}");
+}
+
+/// A large message for many clients filled all of the share, and one of them was closed.
+#[test]
+fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
+    let all_bytes = roomy();
+    all_bytes.add(all_bytes.bytes_max() / 100 * LOGGED_PERCENT);
+    let mailbox = mailbox(&all_bytes);
+    mailbox.committed(at(7, 0), "firmware", 900_000);
+    assert_eq!(mailbox.lock().standing, Standing::Behind { from: at(7, 0) });
 }

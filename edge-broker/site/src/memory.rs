@@ -16,8 +16,8 @@
 //! | kept and connections: 75 % of the doors' share | nothing new is kept |
 //! | the same: 85 % | new clients: refused for now |
 //! | buffers: 50 % of their room | sockets are read in small pieces, so publishers wait |
+//! | 70 % | mailboxes: slow subscribers fall behind and read the log |
 //! | 80 % | QoS 0 without the retain flag: neither delivered nor stored, counted in the ledger |
-//! | 85 % | mailboxes: slow subscribers fall behind and read the log |
 //! | 90 % | new clients: refused for now |
 //! | 97 % | the client that holds the most: closed, one every 20 ms |
 //!
@@ -161,11 +161,6 @@ impl Gauge {
     pub fn bytes_max(&self) -> usize {
         let beside = self.beside.as_deref().map_or(0, Residents::charged_bytes);
         self.bytes_max.saturating_sub(beside)
-    }
-
-    /// Whether half of the share is used: time to slow down whatever can wait.
-    pub fn is_half_full(&self) -> bool {
-        self.bytes() >= self.bytes_max() / 2
     }
 
     /// Like [`Memory::note_refusal`], for those who only know the gauge of the doors' buffers.
@@ -388,6 +383,14 @@ impl Memory {
         let site = self.queue.bytes() + self.window.bytes() + self.recent.bytes();
         let clients = self.kept().bytes() + self.connections().bytes() + self.doors.bytes();
         self.caches + site + self.forwarder.bytes() + clients
+    }
+
+    /// Whether the doors should take in as little as they can. While the queue is nearly full that
+    /// begins early, because whatever they read would only wait in their buffers.
+    pub fn wants_backpressure(&self) -> bool {
+        let (bytes, room) = (self.doors.bytes(), self.doors.bytes_max());
+        let is_queue_full = || self.queue.bytes() >= self.queue.bytes_max() / 4 * 3;
+        bytes >= room / 8 && (bytes >= room / 2 || is_queue_full())
     }
 
     /// The step that the doors should take. The other parts bound themselves, and closing a client
