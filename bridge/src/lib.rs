@@ -64,6 +64,7 @@ use smol::channel::Receiver;
 
 pub use clients::ClientInfo;
 pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, RouteConfig};
+pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
 pub use moving::{StoredMessage, TakenOver};
@@ -240,7 +241,7 @@ async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
 
 impl Bridge {
     /// The addresses that listen, with their real ports, and who may connect without account.
-    pub fn addresses(&self) -> Vec<(SocketAddr, door::Anonymous)> {
+    pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
         let doors = self.clients_doors.iter();
         let addresses = doors.filter_map(|door| Some((door.address?, door.anonymous)));
         addresses.collect()

@@ -1,7 +1,6 @@
 //! Settings and library items of version 0.1 that still work beside those of today.
 
-use bridge::{BridgeConfig, ListenerConfig, MqttConfig, RouteConfig};
-use door::Anonymous;
+use bridge::{Anonymous, BridgeConfig, ListenerConfig, MqttConfig, RouteConfig};
 use edge_log::sim::MemDisk;
 use edge_log::{Checkpoint, Store, StoreConfig, SyncTimes};
 use edge_site::core::{SiteOp, TopicOp};
