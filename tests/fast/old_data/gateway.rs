@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::archive::{after_a_boot, notes, save_notes};
+use super::archive::{after_a_boot, can_boot, notes, save_notes};
 use super::{accounts, devices, kafka, mqtt};
 use crate::support::gateway::{Gateway, Setup};
 use crate::support::mqtt::{Client, Hello, SOON};
@@ -89,7 +89,9 @@ pub fn check(folder: &Path) {
     let central = Gateway::start(central_data.path());
     let gateway = setup(folder, &central).start();
     let recorded = notes["answers"].as_object().unwrap();
-    let questions: Vec<String> = recorded.keys().cloned().collect();
+    // With this machine's own uptime, the open transactions may time out and get a marker.
+    let is_steady = |question: &&String| can_boot() || !question.contains("-payments");
+    let questions: Vec<String> = recorded.keys().filter(is_steady).cloned().collect();
     for (question, answer) in answers(&gateway, &questions) {
         assert_includes(&answer, &recorded[&question], &question);
     }
