@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use kafka_wire::protocol::ErrorCode;
+use kafka_wire::protocol::{ErrorCode, ProduceRequest};
 use kafka_wire::{Compression, Record};
 
 use crate::support::gateway::{Gateway, Setup};
 use crate::support::load::value;
 use crate::support::mqtt::{self, Hello, Packet};
 use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::topics::{batch_of, offset_at, record};
+use crate::support::raw_kafka::topics::{batch_of, offset_at, producing, record};
 use crate::support::{eventually, reserved_address, scratch};
 
 /// The share of compacted topics is 6 MiB.
@@ -175,4 +175,34 @@ fn values_that_wait_for_central_are_refused_before_they_fill_the_store() {
     assert!(put(&mut client, "state", 1, None).is_ok());
     flood(&gateway, 20);
     assert_eq!(gateway.log("state").len(), taken as usize + 1);
+}
+
+/// The queue of appends is larger than this store's share.
+#[test]
+fn a_producer_that_does_not_wait_for_answers_cannot_fill_the_store() {
+    let dir = scratch();
+    let gateway = Setup::on(dir.path()).config(SMALL).start();
+    let mut client = Client::connect(gateway.kafka_address());
+    client.create("state", 1, &[COMPACT]);
+    for key in 0..60 {
+        put(&mut client, "state", key, Some(VALUE_BYTES)).unwrap();
+    }
+    let picture = record(value(0, 0, 500_000));
+    for key in 0..60 {
+        let key = Some(format!("picture-{key}").into());
+        let batch = batch_of(
+            Compression::None,
+            &[Record {
+                key,
+                ..picture.clone()
+            }],
+        );
+        client.send(11, &producing("state", batch.into_bytes()));
+    }
+    let answers = (0..60).map(|_| client.receive::<ProduceRequest>(11).responses.remove(0));
+    let taken = answers
+        .filter(|topic| topic.partition_responses[0].error_code == 0)
+        .count();
+    assert!((1..20).contains(&taken), "{taken} of 500 KB");
+    flood(&gateway, 15);
 }

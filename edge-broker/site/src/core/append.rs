@@ -32,6 +32,7 @@ impl<T> SiteCore<T> {
         self.count_refused(now, &request, &refused);
         let out: Vec<usize> = refused.iter().map(|one| one.item).collect();
         request.take_out(&out);
+        self.note_admitted(&request);
         let mut sender = Sender {
             ticket: Some(ticket),
             refused,

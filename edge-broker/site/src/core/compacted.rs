@@ -2,6 +2,9 @@
 //!
 //! The keys are read in rounds, one read at a time. A round reaches the ends that the partitions
 //! had when it began, and then the verdict is renewed. Nothing is refused until one has ended.
+//!
+//! The queue of appends can hold more than a small store's share. So new keys are also refused
+//! while the records that were let in and not read yet could take the topics to their upper limit.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +29,10 @@ pub(super) struct Compacted {
     /// None while they are far below their share.
     keys: Option<Keys>,
     fill: CompactedFill,
+    /// The bytes that were kept when the last round ended; none before the first one has.
+    kept_bytes: Option<u64>,
+    /// The bytes that were let into compacted topics and that no round has counted yet, about.
+    unread_bytes: u64,
     /// The offset up to which each partition was read.
     read: BTreeMap<TopicPartition, i64>,
     /// The partitions that this round still has to read, each with its end.
@@ -139,7 +146,14 @@ impl<T> SiteCore<T> {
         };
         let kept_bytes = keys.kept_bytes(&self.state, &disk.usage, &disk.compaction);
         disk.compacted.fill = CompactedFill::of(kept_bytes, share_bytes);
-        let refused = match disk.compacted.fill {
+        disk.compacted.kept_bytes = Some(kept_bytes);
+        let under_way = (self.pending.bytes + self.inflight_bytes) as u64;
+        disk.compacted.unread_bytes = disk.compacted.unread_bytes.min(under_way);
+        self.alarm_compacted(now, kept_bytes, share_bytes);
+    }
+
+    fn alarm_compacted(&mut self, now: Now, kept_bytes: u64, share_bytes: u64) {
+        let refused = match self.disk.compacted.fill {
             CompactedFill::Room => return self.clear(ALARM),
             CompactedFill::Full => "new keys",
             CompactedFill::Overfull => "new keys and new values",
@@ -156,12 +170,44 @@ impl<T> SiteCore<T> {
         self.raise(now, ALARM, text, &fix);
     }
 
+    /// Notes the records for compacted topics in a request that was let in.
+    pub(super) fn note_admitted(&mut self, request: &AppendRequest) {
+        if self.disk.compacted.keys.is_none() {
+            return;
+        }
+        let items = request
+            .items
+            .iter()
+            .map(|item| (&item.partition, item.bytes()));
+        let batches = request
+            .batches
+            .iter()
+            .map(|(tp, batch)| (tp, batch.bytes().len()));
+        let parts = items
+            .chain(batches)
+            .filter(|(tp, _)| self.disk.compaction.contains_key(tp));
+        self.disk.compacted.unread_bytes += parts.map(|(_, bytes)| bytes as u64).sum::<u64>();
+    }
+
+    /// The step that decides about the next record.
+    fn fill_with_unread(&self) -> CompactedFill {
+        let compacted = &self.disk.compacted;
+        let bytes = compacted
+            .kept_bytes
+            .map_or(0, |kept| kept + compacted.unread_bytes);
+        match CompactedFill::of(bytes, self.compacted_share_bytes()) {
+            CompactedFill::Overfull => compacted.fill.max(CompactedFill::Full),
+            _ => compacted.fill,
+        }
+    }
+
     /// The numbers of the records and batches of a request that the share has no room for.
     ///
     /// The gateway's own topics are never refused here. The bridge asks before it retains.
     pub(super) fn beyond_share(&self, request: &AppendRequest) -> Vec<usize> {
-        let Compacted { keys, fill, .. } = &self.disk.compacted;
-        let Some(keys) = keys.as_ref().filter(|_| *fill != CompactedFill::Room) else {
+        let keys = self.disk.compacted.keys.as_ref();
+        let known = keys.map(|keys| (keys, self.fill_with_unread()));
+        let Some((keys, fill)) = known.filter(|(_, fill)| *fill != CompactedFill::Room) else {
             return Vec::new();
         };
         let is_limited = |tp: TopicPartition| {
