@@ -36,7 +36,7 @@ use crate::mailbox::Mailbox;
 
 /// The task of a connection, its socket and timer in the reactor, and its entry among the clients.
 /// The test `memory` measures this.
-const SURROUNDINGS_BYTES: usize = 1400;
+const SURROUNDINGS_BYTES: usize = 1000;
 
 /// Bytes that may stay allocated for a connection that is quiet.
 const IDLE_BYTES_MAX: usize = 1024;

@@ -62,8 +62,8 @@ const PLAIN_HTTP: &str = "this is HTTP or a WebSocket without TLS, and the port 
 const NO_TLS: &str = "the port speaks TLS, and this is something else";
 
 /// The memory of an open connection's layer while it is quiet. The test `memory` measures both.
-const TLS_BYTES: usize = 8 << 10;
-const WEBSOCKET_BYTES: usize = 200;
+const TLS_BYTES: usize = 7500;
+const WEBSOCKET_BYTES: usize = 500;
 
 impl Layers {
     /// The memory that they take for each connection.
