@@ -50,8 +50,11 @@ pub(crate) struct Wills {
     site: Site,
     notes: Arc<Notes>,
     /// By client; with the will itself if it is from before this start.
-    stored: Mutex<HashMap<Bytes, Option<Box<(Will, Held)>>>>,
+    stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
 }
+
+/// A will from before this start, and the charge for its memory.
+type Loaded = (Will, Held);
 
 /// Wills as the log has them, each with the store id of its gateway; 0 = not known.
 type Logged = HashMap<Bytes, (Will, u64)>;
@@ -128,7 +131,7 @@ impl Wills {
         });
         let ours = ours.map(|(client_id, (will, _))| {
             let mut held = Held::of(self.site.memory().kept());
-            held.set(size_of::<(Will, Held)>() + text_bytes(&client_id) + will_bytes(&will));
+            held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
             (client_id, Some(Box::new((will, held))))
         });
         lock(&self.stored).extend(ours);
