@@ -325,30 +325,6 @@ impl Control {
                 progress.sort_unstable_by_key(|&(tp, offset)| (tp, Reverse(offset)));
                 progress.dedup_by_key(|&mut (tp, _)| tp);
             }
-            (
-                Control::Shed {
-                    cause,
-                    topic,
-                    count,
-                },
-                Control::Shed {
-                    cause: of,
-                    topic: from,
-                    count: more,
-                },
-            )
-            | (
-                Control::Dropped {
-                    cause,
-                    topic,
-                    count,
-                },
-                Control::Dropped {
-                    cause: of,
-                    topic: from,
-                    count: more,
-                },
-            ) if (&*cause, &*topic) == (of, from) => *count += more,
             (Control::Link { used }, Control::Link { used: more }) if used.month == more.month => {
                 used.sent_bytes += more.sent_bytes;
                 used.received_bytes += more.received_bytes;
@@ -411,6 +387,38 @@ impl Control {
                     reached: further,
                 },
             ) if id == of => *reached = *further,
+            (entry, other) => return entry.join_counts(other),
+        }
+        true
+    }
+
+    /// Adds the count of another loss of the same kind, cause and topic.
+    fn join_counts(&mut self, other: &Control) -> bool {
+        match (self, other) {
+            (
+                Control::Shed {
+                    cause,
+                    topic,
+                    count,
+                },
+                Control::Shed {
+                    cause: of,
+                    topic: from,
+                    count: more,
+                },
+            )
+            | (
+                Control::Dropped {
+                    cause,
+                    topic,
+                    count,
+                },
+                Control::Dropped {
+                    cause: of,
+                    topic: from,
+                    count: more,
+                },
+            ) if (&*cause, &*topic) == (of, from) => *count += more,
             _ => return false,
         }
         true
