@@ -2,7 +2,7 @@
 //!
 //! Pure. Called by `gather`.
 
-use super::report::{Alarm, Degree, Forward, Report, Verdict};
+use super::report::{Alarm, Degree, Forward, Report, Topic, Verdict};
 use crate::config::units::{show_age, show_count};
 
 /// Codes that alone do not make a gateway degraded: notes.
@@ -90,6 +90,9 @@ fn devices_and_central(report: &Report) -> String {
         None => {
             "All messages are stored here; none goes to Kafka, central.bootstrap is empty.".into()
         }
+        Some(Forward { waiting: 0, .. }) if report.topics.iter().any(stays_here) => {
+            "All messages are stored here, and central has those of the forwarded topics.".into()
+        }
         Some(Forward { waiting: 0, .. }) => {
             "All messages are stored here, and central has them.".into()
         }
@@ -98,6 +101,11 @@ fn devices_and_central(report: &Report) -> String {
             messages(forward.waiting)
         ),
     }
+}
+
+/// Whether it is a topic of clients that is not forwarded.
+fn stays_here(topic: &Topic) -> bool {
+    topic.state == "local" && !edge_site::is_internal(&topic.name)
 }
 
 /// `central unreachable for 3 h 12 min. Devices are served; … wait on disk; room for …; next try …`
@@ -265,6 +273,20 @@ mod tests {
         );
         report.log.bytes_used = 100;
         assert!(verdict(&report, true).text.ends_with("central has them."));
+    }
+
+    #[test]
+    fn central_is_not_said_to_have_topics_that_stay_here() {
+        let mut report = report(vec![]);
+        report.forward = Some(Forward::default());
+        report.topics = vec![Topic {
+            name: "_users".into(),
+            state: "local".into(),
+            ..Topic::default()
+        }];
+        assert!(verdict(&report, true).text.ends_with("central has them."));
+        report.topics[0].name = "orders".into();
+        assert!(verdict(&report, true).text.ends_with("forwarded topics."));
     }
 
     #[test]
