@@ -323,6 +323,7 @@ fn example(app: &App, name: &str, user: &User) -> Option<String> {
         .filter_map(|group| tables.groups.get(group));
     let rules = groups.map(|group| &group.rules).chain([&user.rules]);
     let filters = rules.flat_map(|rules| rules.publish.iter());
+    let filters = filters.filter(|filter| !filter.starts_with("$kafka/"));
     let topics = filters.map(|filter| {
         let named = filter.replace("%u", name).replace("%c", name);
         named.replace(['+', '#'], "test")
