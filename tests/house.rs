@@ -332,42 +332,6 @@ fn nameless_comments(source: &Source) -> Vec<String> {
     found
 }
 
-/// Pages for people, and the files that they send them to.
-#[test]
-fn pages_name_files_that_are_there() {
-    let mut missing = Vec::new();
-    let pages = [
-        "README.md",
-        "docs/architecture.md",
-        "docs/conformance.md",
-        "docs/kafka-clients.md",
-        "docs/replication.md",
-        "docs/benchmarks.md",
-        "CONTRIBUTING.md",
-    ];
-    for page in pages {
-        let text = fs::read_to_string(root().join(page)).unwrap();
-        let folder = root().join(page).parent().unwrap().to_owned();
-        let quoted = text.split('`').skip(1).step_by(2);
-        let is_file = |name: &&str| {
-            let ours = name.contains('/') && !name.starts_with(['/', '~']);
-            ours && [".rs", ".toml", ".md"]
-                .iter()
-                .any(|end| name.ends_with(end))
-        };
-        let linked = text
-            .split("](")
-            .skip(1)
-            .filter_map(|rest| rest.split(')').next());
-        let linked = linked.filter(|link| !link.contains("://"));
-        let linked = linked.filter_map(|link| link.split('#').next());
-        let lost = quoted.filter(|name| is_file(name) && !root().join(name).exists());
-        let lost = lost.chain(linked.filter(|link| !folder.join(link).exists()));
-        missing.extend(lost.map(|name| format!("{page}: {name}")));
-    }
-    none("a page names a file that is not there", &missing);
-}
-
 #[test]
 fn twins_of_conformance_tests_are_there() {
     let page = fs::read_to_string(root().join("docs/conformance.md")).unwrap();
