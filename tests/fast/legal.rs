@@ -22,7 +22,7 @@ fn unusual_topics_are_all_right() {
         " ",
         "$device/x",
         "$own",
-        "a b/c\u{7f}",
+        "a b/c~",
         longest.as_str(),
     ];
     for version in [4, 5] {

@@ -333,7 +333,10 @@ mod tests {
     fn a_refused_reload_names_the_first_problem() {
         let text = "gateway.toml:3: unknown key log.levl\n  did you mean log.level?\n\
                     error: gateway.toml:4: storage.dir cannot be 1";
-        let alarm = of_reload(&Failure::new(78, text), 5);
+        let mut failure = Failure::new(78, "");
+        // A refused configuration is the one failure that keeps its lines.
+        failure.message = text.into();
+        let alarm = of_reload(&failure, 5);
         let expected = "nothing changed: gateway.toml:3: unknown key log.levl (and 1 more)";
         assert!(alarm.message.ends_with(expected), "{}", alarm.message);
         assert!(CODES.contains(&alarm.code.as_str()));

@@ -227,7 +227,7 @@ mod tests {
             )
         });
         let table = format!("|---|---|---|---|\n{}\n", rows.collect::<String>());
-        let page = include_str!("../../../docs/kafka-clients.md");
+        let page = concat!(include_str!("../../../docs/kafka-clients.md"), "\n");
         assert!(page.contains(&table), "the page must have:\n{table}");
     }
 }

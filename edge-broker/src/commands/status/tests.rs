@@ -322,7 +322,7 @@ disk.written_bytes disk.written_bytes_per_day disk.written_bytes_per_day_max doo
 doors.mqtt[] doors.socket forward.dead_lettered forward.forwarded forward.guarantee \
 forward.next_try_ms forward.oldest_age_ms forward.out_per_s forward.reachable forward.since_ms \
 forward.waiting joining.bytes joining.bytes_total joining.site \
-ledger.entries[].cause ledger.entries[].count ledger.entries[].first_ms \
+ledger.entries[].cause ledger.entries[].chosen ledger.entries[].count ledger.entries[].first_ms \
 ledger.entries[].last_ms ledger.entries[].topic ledger.entries[].words ledger.lost \
 ledger.lost_offsets[].first ledger.lost_offsets[].last ledger.lost_offsets[].partition \
 ledger.lost_offsets[].topic ledger.shed letters.newest letters.since_ms letters.unseen \
