@@ -268,7 +268,7 @@ pub struct Will {
     pub delay_s: u32,
     /// The message itself.
     pub publish: Publish,
-    /// Who left it, once the client is logged in. Version 0.2 did not store that.
+    /// The user who left it, once the client is logged in. Version 0.2 did not store that.
     pub owner: Option<door::accounts::Identity>,
 }
 

@@ -12,7 +12,7 @@ use edge_site::state::ClientChange;
 
 use super::{END_TIMEOUT, Sessions, text};
 
-/// What the log says about the owner of a session.
+/// The owner of a session according to the log.
 #[derive(Default)]
 pub(crate) struct Ownership {
     owner: Option<Identity>,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use self::rules::{ALLOCATION_BYTES, KAFKA, Names, Side};
 use crate::filter_matches;
 
-/// What a client does with a resource.
+/// The thing that a client does with a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {

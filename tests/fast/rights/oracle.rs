@@ -66,7 +66,7 @@ struct Model {
     is_member: bool,
 }
 
-/// What is granted, by door.
+/// The rights that are granted, by door.
 type Granted = BTreeMap<&'static str, BTreeSet<String>>;
 
 /// Doors that decide about the same right to an MQTT topic. The first is that of MQTT itself.

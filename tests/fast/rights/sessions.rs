@@ -1,4 +1,4 @@
-//! What outlives a connection: wills, the messages of a shared subscription, a kept session.
+//! Things that outlive a connection: wills, the messages of a shared subscription, a kept session.
 
 use std::time::Duration;
 

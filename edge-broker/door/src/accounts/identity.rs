@@ -1,4 +1,4 @@
-//! Who a client is, in a form that can be stored with its will or its session.
+//! The identity of a client, in a form that can be stored with its will or its session.
 
 use std::fmt;
 

@@ -55,7 +55,7 @@ pub struct User {
 const REMOVED_MS: i64 = i64::MIN;
 
 impl User {
-    /// What stays of a user that was removed. To version 0.2 it is a locked user without rights.
+    /// The entry that stays of a removed user. To version 0.2 it is a locked user without rights.
     pub fn tombstone() -> User {
         User {
             locked: true,
@@ -193,7 +193,7 @@ impl Tables {
         self.decoys.get(at as usize)
     }
 
-    /// What has to stay of a group that is removed, so that nobody gains a right by that.
+    /// The part of a removed group that has to stay, so that nobody gains a right by the removal.
     ///
     /// The clients of `default` and `anonymous` would fall back on wider rights, and a denial
     /// matters as long as a member has a rule elsewhere that allows something.
