@@ -128,7 +128,10 @@ fn fetch(client: &mut raw_kafka::Client, topic: &str) -> Option<Vec<Record>> {
     }
     assert_eq!(found.error_code, 0);
     let mut all = Vec::new();
-    for batch in batches(&found) {
+    for batch in batches(&found)
+        .iter()
+        .filter(|one| !one.header().is_control())
+    {
         let records = batch.records(1 << 20).unwrap();
         all.extend(records.map(|found| found.unwrap().1));
     }

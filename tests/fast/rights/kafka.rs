@@ -179,11 +179,10 @@ fn a_consumer_does_not_get_records_whose_mqtt_topic_is_denied() {
         Vec::from_iter(got.into_iter().flat_map(|one| one.key)),
         ["open"]
     );
-    // It does not get stuck at them either.
-    assert_eq!(
-        batches(&client.fetched(&fetching("orders", 3)))[0].next_offset(),
-        4
-    );
+    // It does not get stuck at them either, for which KafkaJS needs a batch with a record.
+    let last = batches(&client.fetched(&fetching("orders", 3))).remove(0);
+    assert!(last.header().is_control());
+    assert_eq!((last.next_offset(), last.record_count()), (4, 1));
 }
 
 #[test]

@@ -31,12 +31,19 @@ async fn readable(access: &Access, mut batches: Bytes) -> Result<Bytes, BatchErr
         topic.is_none_or(|topic| access.allows(Action::Read, Resource::Records(topic)))
     };
     let mut left = BytesMut::with_capacity(batches.len());
+    let mut skipped = None;
     while let Some(batch) = RecordBatch::split_first(&mut batches)? {
         let kept = batch.retain(DECOMPRESSED_BYTES_MAX, may_read)?;
-        // An empty batch takes the consumer past these offsets.
-        let kept = kept.unwrap_or_else(|| RecordBatch::empty(batch.last_offset()));
-        left.extend_from_slice(kept.bytes());
+        skipped = kept.is_none().then_some(batch);
+        kept.inspect(|kept| left.extend_from_slice(kept.bytes()));
         smol::future::yield_now().await;
+    }
+    if let Some(last) = skipped {
+        // A commit marker of no producer takes every client past these offsets. KafkaJS would ask
+        // for an empty batch again and again.
+        let marker = RecordBatch::marker(-1, -1, true, last.max_timestamp_ms());
+        let epoch = last.header().partition_leader_epoch;
+        left.extend_from_slice(marker.with_base_offset(last.last_offset(), epoch).bytes());
     }
     Ok(left.freeze())
 }
