@@ -68,6 +68,19 @@ pub(crate) enum Caught {
     Failed(String),
 }
 
+fn piece_bytes_max(mailbox: &Mailbox) -> usize {
+    match mailbox.is_memory_short() {
+        true => PIECE_BYTES_MIN,
+        false => PIECE_BYTES_MAX,
+    }
+}
+
+/// Counts a message whose topic was deleted before the session had it.
+fn count_deleted(hub: &Hub, partition: TopicPartition) {
+    hub.topics
+        .dropped(LossCause::RemovedUnread, Some(partition), 1);
+}
+
 impl CatchUp {
     pub(crate) fn new(hub: &Hub, from: LogPosition) -> CatchUp {
         CatchUp {
@@ -95,8 +108,7 @@ impl CatchUp {
         cx: &mut Context,
     ) -> Poll<Caught> {
         loop {
-            if let Some(delivery) = self.found.pop_front() {
-                self.found_bytes -= delivery.bytes();
+            if let Some(delivery) = self.take_found() {
                 return Poll::Ready(Caught::Delivery(delivery));
             }
             if let Some(caught) = self.look_up(hub, mailbox, cursor) {
@@ -120,6 +132,17 @@ impl CatchUp {
         }
     }
 
+    fn add_found(&mut self, delivery: Delivery) {
+        self.found_bytes += delivery.bytes();
+        self.found.push_back(delivery);
+    }
+
+    fn take_found(&mut self) -> Option<Delivery> {
+        let delivery = self.found.pop_front()?;
+        self.found_bytes -= delivery.bytes();
+        Some(delivery)
+    }
+
     /// The deliveries of a frame, or as many of them as may be in memory at once.
     fn take_piece(
         &mut self,
@@ -128,11 +151,7 @@ impl CatchUp {
         may_want: impl Fn(&[u8]) -> bool,
         frame: &CommittedFrame,
     ) {
-        let bytes_max = match mailbox.is_memory_short() {
-            true => PIECE_BYTES_MIN,
-            false => PIECE_BYTES_MAX,
-        };
-        let table = hub.site.topics();
+        let (bytes_max, table) = (piece_bytes_max(mailbox), hub.site.topics());
         let is_open = |TopicPartition { topic, .. }| match table.by_id(topic) {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
@@ -147,14 +166,11 @@ impl CatchUp {
                     return self.read_from(hub, frame.index);
                 }
                 let subscriptions = &hub.subscriptions;
-                let delivery = subscriptions.delivery_for(mailbox.id, position, &record);
-                if is_deleted {
-                    let (cause, count) = (LossCause::RemovedUnread, u64::from(delivery.is_some()));
-                    hub.topics.dropped(cause, Some(first.partition), count);
-                    continue;
+                match subscriptions.delivery_for(mailbox.id, position, &record) {
+                    Some(_) if is_deleted => count_deleted(hub, first.partition),
+                    Some(delivery) => self.add_found(delivery),
+                    None => {}
                 }
-                self.found_bytes += delivery.as_ref().map_or(0, Delivery::bytes);
-                self.found.extend(delivery);
             }
         }
         self.passed = frame.index;

@@ -281,11 +281,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     true
                 }
                 Poll::Ready(Ok(count)) => {
-                    let before = if self.received.is_empty() {
-                        0
-                    } else {
-                        self.received_bytes
-                    };
+                    let is_new = self.received.is_empty();
+                    let before = if is_new { 0 } else { self.received_bytes };
                     receive(&mut self.received, &scratch[..count]);
                     self.received_bytes = before.max(self.received.capacity());
                     true
@@ -375,11 +372,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Takes a publish: QoS 0 goes to subscribers as soon as the order of its topic allows, all go
     /// to the log.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
+        self.count_received(&publish);
         let (hub, client_id) = (&self.hub, self.conversation.client_id());
-        let counters = &hub.notes.counters;
-        counters.publishes_in.add(1);
-        counters.payload_bytes_in.add(publish.payload.len() as u64);
-        self.mailbox.figures.received.add_one();
         let can_be_told =
             publish.qos > QoS::AtMostOnce && self.conversation.version() == Version::V5;
         if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
@@ -408,6 +402,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.wait_for_way(publish, turn);
         Ok(true)
+    }
+
+    fn count_received(&self, publish: &Publish) {
+        let counters = &self.hub.notes.counters;
+        counters.publishes_in.add(1);
+        counters.payload_bytes_in.add(publish.payload.len() as u64);
+        self.mailbox.figures.received.add_one();
     }
 
     /// Gathers a publish whose way is known.

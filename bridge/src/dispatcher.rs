@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::{
-    CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicTable,
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicPartition,
+    TopicTable,
 };
 
 use crate::hub::Hub;
@@ -51,15 +52,7 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader) {
                 // Frames can follow each other without a pause; connections have to run, too.
                 smol::future::yield_now().await;
             }
-            Err(FrameReadError::Gone { partitions }) => {
-                log::warn!("live delivery was too slow: retention removed messages first");
-                let mut filters = Vec::new();
-                hub.subscriptions.any_filter(|filter| {
-                    filters.push(Bytes::copy_from_slice(filter));
-                    false
-                });
-                hub.topics.count_gap(filters.iter(), &partitions);
-            }
+            Err(FrameReadError::Gone { partitions }) => count_gap(&hub, &partitions),
             Err(FrameReadError::Storage(what)) => {
                 log::warn!("committed messages cannot be read for delivery, trying again: {what}");
                 smol::Timer::after(Duration::from_secs(1)).await;
@@ -67,6 +60,17 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader) {
             Err(FrameReadError::Stopping) => return,
         }
     }
+}
+
+/// Counts that records left the log before they were dispatched.
+fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
+    log::warn!("live delivery was too slow: retention removed messages first");
+    let mut filters = Vec::new();
+    hub.subscriptions.any_filter(|filter| {
+        filters.push(Bytes::copy_from_slice(filter));
+        false
+    });
+    hub.topics.count_gap(filters.iter(), partitions);
 }
 
 #[derive(Default)]

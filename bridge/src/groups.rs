@@ -271,15 +271,7 @@ impl Group {
         if members.arrivals != arrivals {
             return Vec::new();
         }
-        let here: HashSet<_> = members
-            .here
-            .iter()
-            .map(|one| one.mailbox.client_id.clone())
-            .collect();
-        let away = subscribers
-            .iter()
-            .filter(|(id, _)| !here.contains(id.as_bytes()));
-        let away: Vec<_> = away.map(|(_, rights)| rights.as_ref()).collect();
+        let away = members.rights_of_absent(subscribers);
         let (mut readable, mut unwanted) = (Vec::new(), Vec::new());
         for delivery in members.unreadable.take() {
             let topic = Resource::Topic(&delivery.message.publish.topic);
@@ -394,6 +386,19 @@ impl Member {
 }
 
 impl Members {
+    /// The rights of those subscribers that are not connected.
+    fn rights_of_absent<'a>(
+        &self,
+        subscribers: &'a [(String, Option<Rights>)],
+    ) -> Vec<Option<&'a Rights>> {
+        let ids = self.here.iter().map(|one| &one.mailbox.client_id[..]);
+        let here: HashSet<&[u8]> = ids.collect();
+        let away = subscribers
+            .iter()
+            .filter(|(id, _)| !here.contains(id.as_bytes()));
+        away.map(|(_, rights)| rights.as_ref()).collect()
+    }
+
     /// Takes a member out; those before it go behind the others.
     fn take(&mut self, at: usize) -> Option<Member> {
         self.here.rotate_left(at);

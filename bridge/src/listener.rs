@@ -263,18 +263,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     async fn find_place(&self, admitted: &Admitted) -> Result<(Registered, Found), NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         let (sessions, mqtt) = (&self.hub.sessions, &self.hub.config.mqtt);
-        let (who, expiry_s) = (
-            Identity::of(&admitted.access),
-            Limits::of(mqtt).expiry_s(connect),
-        );
+        let who = Identity::of(&admitted.access);
+        let expiry_s = Limits::of(mqtt).expiry_s(connect);
         let ownership = sessions.ownership(client_id, expiry_s > 0).await;
         let other = ownership.other_than(&who);
         // Before the connection of the owner is told to make way.
-        let taken_from = other
-            .map(|owner| self.take_from(owner, &who, client_id))
-            .transpose()?;
-        let will = connect.will.as_ref();
-        if !self.hub.sessions.admit(client_id, expiry_s, will) {
+        let take = |owner| self.take_from(owner, &who, client_id);
+        let taken_from = other.map(take).transpose()?;
+        if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
             return Err(NoPlace::Full(no_memory()));
         }
         let (clients, footprint) = (&self.hub.clients, footprint(&admitted.access, &self.layers));

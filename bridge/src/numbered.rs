@@ -137,14 +137,8 @@ impl Gathered {
             return Ok(());
         }
         let record = AsRecord::new(&publish, &self.client_id, &way.key, &way.topic.config);
-        let (bytes, bytes_max) = (record.bytes(), way.topic.config.max_message_bytes as usize);
-        if bytes > bytes_max {
-            return Err(Refused::TooLarge { bytes, bytes_max }.into());
-        }
-        if !self.lines.contains_key(&publish.topic) {
-            let in_line = hub.turns.line_up(&publish.topic).await;
-            self.lines.insert(publish.topic.clone(), in_line);
-        }
+        check_size(record.bytes(), way.topic.config.max_message_bytes as usize)?;
+        line_up(&mut self.lines, hub, &publish.topic).await;
         let (item, number) = (self.request.items.len(), message.number as i64);
         let writer = (&*numbers.device, numbers.boot);
         let change = Change::numbered((item, way.partition), writer, number);
@@ -204,5 +198,20 @@ impl Future for UnderWay {
             *end = (*end).max(offset + 1);
         }
         Poll::Ready(Ok((appended.level, ends)))
+    }
+}
+
+/// Takes a place in the order of a topic, unless it has one.
+async fn line_up(lines: &mut BTreeMap<Bytes, InLine>, hub: &Hub, topic: &Bytes) {
+    if !lines.contains_key(topic) {
+        let in_line = hub.turns.line_up(topic).await;
+        lines.insert(topic.clone(), in_line);
+    }
+}
+
+fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Refused> {
+    match bytes > bytes_max {
+        true => Err(Refused::TooLarge { bytes, bytes_max }),
+        false => Ok(()),
     }
 }

@@ -138,13 +138,11 @@ pub(crate) fn subscriptions(
         let is_theirs = stands_for(pattern, filter) || stands_for(pattern, client_id);
         is_theirs && topic.is_none_or(|topic| filter_matches(inner, topic.as_bytes()))
     };
-    let mut first = First::new(
-        count_max,
-        |one: &SubscriptionInfo, other: &SubscriptionInfo| {
-            (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
-        },
-    )
-    .sized_by(|one| one.filter.len() + one.client_id.len());
+    let order = |one: &SubscriptionInfo, other: &SubscriptionInfo| {
+        (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
+    };
+    let size = |one: &SubscriptionInfo| one.filter.len() + one.client_id.len();
+    let mut first = First::new(count_max, order).sized_by(size);
     // That of a group stands for those of its clients, which come below.
     let of_client = |filter: &[u8], client_id: &Bytes| {
         filter_of(client_id).is_none() && wanted(filter, filter, client_id)

@@ -160,6 +160,13 @@ impl Sessions {
                 self.store_end(client_id).await;
             }
         }
+        Some(Found {
+            will,
+            ..self.open_new(client_id, expiry_s)
+        })
+    }
+
+    fn open_new(&self, client_id: &Bytes, expiry_s: u32) -> Found {
         let mailbox = self.mailbox(client_id);
         if expiry_s > 0 {
             self.begin(client_id, &mailbox, expiry_s);
@@ -167,11 +174,11 @@ impl Sessions {
             self.note_here(client_id);
         }
         let session = Session::new(client_id.clone(), expiry_s);
-        Some(Found {
+        Found {
             opened: Opened::new(session),
             mailbox,
-            will,
-        })
+            will: None,
+        }
     }
 
     /// The client of a session is back.

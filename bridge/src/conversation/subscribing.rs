@@ -89,11 +89,8 @@ impl Conversation {
                 .add(violation.what, &filter.filter, violation.limit);
             return Err(violation.reason);
         }
-        let Some(room) = self
-            .room
-            .bytes
-            .checked_sub(self.session.cost_of(&filter.filter))
-        else {
+        let cost = self.session.cost_of(&filter.filter);
+        let Some(room) = self.room.bytes.checked_sub(cost) else {
             let what = "a subscription is refused, the gateway has no memory for it";
             let limit = Limit::of(MEMORY_BYTES_MAX);
             self.refusals.add(what, &filter.filter, Some(limit));

@@ -132,6 +132,14 @@ pub(crate) struct PageLimits {
     pub(crate) looked_at_max: usize,
 }
 
+impl PageLimits {
+    fn are_reached(&self, page: &Page, looked_at: usize) -> bool {
+        page.found.len() >= self.count_max
+            || page.topic_bytes >= self.topic_bytes_max
+            || looked_at >= self.looked_at_max
+    }
+}
+
 /// Some of the retained messages that a subscription gets.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
@@ -256,14 +264,14 @@ impl RetainedIndex {
         });
         let topics: Vec<_> = expired.map(|(topic, _)| topic).collect();
         (self.bytes, self.kept) = (self.bytes - bytes, self.kept - topics.len());
-        // Each look goes over all entries, so the next one waits unless this one was cut short.
-        let pause_ms = if bytes < bytes_max {
-            EXPIRY_PAUSE_MS
-        } else {
-            0
-        };
-        self.next_expiry_ms = (next_ms < i64::MAX).then_some(next_ms.max(now_ms + pause_ms));
+        self.plan_expiry(now_ms, next_ms, bytes >= bytes_max);
         topics
+    }
+
+    /// Each look goes over all entries, so the next one waits unless this one was cut short.
+    fn plan_expiry(&mut self, now_ms: i64, next_ms: i64, was_cut: bool) {
+        let pause_ms = if was_cut { 0 } else { EXPIRY_PAUSE_MS };
+        self.next_expiry_ms = (next_ms < i64::MAX).then_some(next_ms.max(now_ms + pause_ms));
     }
 
     /// The entry of a topic, made where there is none.
@@ -397,10 +405,7 @@ impl RetainedIndex {
                 page.found
                     .push((Bytes::copy_from_slice(topic), source.offset()));
             }
-            let is_full = page.found.len() >= limits.count_max
-                || page.topic_bytes >= limits.topic_bytes_max
-                || looked_at >= limits.looked_at_max;
-            if is_full {
+            if limits.are_reached(&page, looked_at) {
                 page.rest_after = Some(Bytes::copy_from_slice(topic));
                 break;
             }

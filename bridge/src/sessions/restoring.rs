@@ -143,10 +143,9 @@ impl Sessions {
         }
         let marks = kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored));
         session.marks.extend(marks);
-        let delivered = kept.delivered.iter().copied();
-        session
-            .outbox
-            .restore(delivered, kept.unfinished.iter().copied());
+        let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
+        let outbox = &mut session.outbox;
+        outbox.restore(delivered.copied(), unfinished.copied());
         let dispatching = || self.subscriptions.dispatching().max(committed);
         mailbox.look_back(self.first_frame(kept), dispatching);
         session.shrink();
@@ -210,10 +209,8 @@ impl Sessions {
         if sessions.is_empty() || from > to {
             return;
         }
-        let mut found: Found = sessions
-            .into_iter()
-            .map(|id| (id, Backlog::default()))
-            .collect();
+        let empty = |id| (id, Backlog::default());
+        let mut found: Found = sessions.into_iter().map(empty).collect();
         let mut frames = self.site.frames(Some(from));
         // A topic that is deleted meanwhile still counts here, so that its loss is noticed.
         let topics = self.site.topics();
@@ -225,9 +222,8 @@ impl Sessions {
                 Ok(_) => break,
                 // Records went before anybody counted them since the start.
                 Err(FrameReadError::Gone { partitions }) => {
-                    let everything = Bytes::from_static(b"#");
-                    self.topics
-                        .count_gap([&everything].into_iter(), &partitions);
+                    let everything = [Bytes::from_static(b"#")];
+                    self.topics.count_gap(everything.iter(), &partitions);
                 }
                 Err(error) => {
                     return log::warn!("messages that wait for clients cannot be counted: {error}");

@@ -160,19 +160,14 @@ impl SiteLoop {
             Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
-            Event::Keys(read) => {
-                self.core.handle_keys(now, *read);
-                self.publish_fill();
-            }
+            Event::Keys(read) => self.handle_keys(now, *read),
             Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {
                 self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
             }
             Event::CopyOver => self.core.handle_copy_over(),
-            Event::Stop => {
-                self.stopping_since.get_or_insert_with(Instant::now);
-            }
+            Event::Stop => _ = self.stopping_since.get_or_insert_with(Instant::now),
         }
     }
 
@@ -195,6 +190,11 @@ impl SiteLoop {
         if let Some(left) = self.core.take_wear_note(now) {
             self.jobs.post(Job::WearNote(left));
         }
+    }
+
+    fn handle_keys(&mut self, now: Now, read: crate::compacted::ReadKeys) {
+        self.core.handle_keys(now, read);
+        self.publish_fill();
     }
 
     /// Reads keys of a compacted partition on a blocking thread; they come back as an event.

@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use edge_log::{Frame, FrameHeader, Item, TopicId, TopicPartition};
-use kafka_wire::RecordBatch;
+use kafka_wire::{BatchHeader, RecordBatch};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::clients::News;
@@ -256,7 +256,7 @@ impl State {
         batch: RecordBatch,
         applied: &mut Applied,
     ) {
-        let (site_time_ms, index) = (self.site_time_ms, self.applied_index);
+        let site_time_ms = self.site_time_ms;
         let Some(marks) = self.partition_mut(tp) else {
             return applied.dropped.push(tp);
         };
@@ -273,14 +273,20 @@ impl State {
             self.transactions.note(tp, &batch);
         }
         if about.producer_id >= 0 && !about.is_control() && self.level >= Level::SECOND {
-            let writer = Writer::Producer(about.producer_id, tp);
-            if self.level >= Level::SEVENTH {
-                self.writers.thin_crowded_topic(&writer);
-            }
-            self.writers.writes(writer, index).note_batch(&about);
+            self.note_producer(tp, &about);
         }
         applied.mends_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);
         applied.batches.push((tp, batch));
+    }
+
+    /// Notes a batch in the table of writers.
+    fn note_producer(&mut self, tp: TopicPartition, about: &BatchHeader) {
+        let writer = Writer::Producer(about.producer_id, tp);
+        if self.level >= Level::SEVENTH {
+            self.writers.thin_crowded_topic(&writer);
+        }
+        let index = self.applied_index;
+        self.writers.writes(writer, index).note_batch(about);
     }
 
     /// The gateway whose words these are; 0 = the only one, of a site that was never founded.

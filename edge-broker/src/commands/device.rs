@@ -33,19 +33,21 @@ pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
             }
         }
         DeviceCommand::Watch { common, name } => watch(common, name),
-        DeviceCommand::Revoke { common, name, yes } => {
-            let gateway = Gateway::find(common)?;
-            let question = format!("revoke {name}? Its key and its waiting commands are deleted.");
-            if !yes && has_terminal() && !confirm(&question)? {
-                return print("nothing was done\n");
-            }
-            let named = DeviceNamed { name: name.clone() };
-            let done: DeviceNamed = gateway.ask(path::REVOKE, &named)?;
-            match common.json {
-                true => print_json(&done),
-                false => print(&format!("revoked {}\n", done.name)),
-            }
-        }
+        DeviceCommand::Revoke { common, name, yes } => revoke(common, name, *yes),
+    }
+}
+
+fn revoke(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
+    let gateway = Gateway::find(common)?;
+    let question = format!("revoke {name}? Its key and its waiting commands are deleted.");
+    if !yes && has_terminal() && !confirm(&question)? {
+        return print("nothing was done\n");
+    }
+    let named = DeviceNamed { name: name.into() };
+    let done: DeviceNamed = gateway.ask(path::REVOKE, &named)?;
+    match common.json {
+        true => print_json(&done),
+        false => print(&format!("revoked {}\n", done.name)),
     }
 }
 

@@ -470,16 +470,12 @@ impl Visit {
         open.check(&self.door).await?;
         let topic = Resource::Topic(command.topic.as_bytes());
         if !open.rights.allows(Action::Read, topic) {
-            self.door.site.count_dropped(
-                LossCause::ReadDenied,
-                Some(command.behind().partition.topic),
-                1,
-            );
-            let noted = self
-                .door
-                .commands
-                .done(&open.numbers.device, &command)
-                .await;
+            let topic = Some(command.place.partition.topic);
+            self.door
+                .site
+                .count_dropped(LossCause::ReadDenied, topic, 1);
+            let name = &open.numbers.device;
+            let noted = self.door.commands.done(name, &command).await;
             return noted.map_err(End::Refused);
         }
         match session.command(command.id, &command.topic, &command.payload) {

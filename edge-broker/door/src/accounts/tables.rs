@@ -245,18 +245,23 @@ impl Tables {
             .into_iter()
             .for_each(|rules| rights.add(rules, Dollar::Included));
         if let Some(file) = &self.access {
-            let own = match &name {
-                Some(name) => file.users.get(name),
-                None => Some(&file.anonymous),
-            };
-            own.inspect(|rules| rights.add_literal(rules, Dollar::Named));
-            // As in Mosquitto, no pattern grants anything to a name with a wildcard in it.
-            let is_wild = |name: &str| name.contains(['+', '#']);
-            match is_wild(rights.client_id()) || name.as_deref().is_some_and(is_wild) {
-                true => rights.add(&denials_of(&file.patterns), Dollar::Named),
-                false => rights.add(&file.patterns, Dollar::Named),
-            }
+            add_file(file, name.as_deref(), rights);
         }
+    }
+}
+
+/// Gives a client the rules of an access file.
+fn add_file(file: &AccessFile, name: Option<&str>, rights: &mut Rights) {
+    let own = match name {
+        Some(name) => file.users.get(name),
+        None => Some(&file.anonymous),
+    };
+    own.inspect(|rules| rights.add_literal(rules, Dollar::Named));
+    // As in Mosquitto, no pattern grants anything to a name with a wildcard in it.
+    let is_wild = |name: &str| name.contains(['+', '#']);
+    match is_wild(rights.client_id()) || name.is_some_and(is_wild) {
+        true => rights.add(&denials_of(&file.patterns), Dollar::Named),
+        false => rights.add(&file.patterns, Dollar::Named),
     }
 }
 

@@ -30,14 +30,7 @@ pub fn rewrite<D: Disk>(
     let opened = open_all(shared, sources)?;
     let (taken, compacted) = (RefCell::default(), RefCell::default());
     let mut frames = opened.iter().flat_map(|(source, index, slice)| {
-        let alive = move |frame: &Result<Found, DiskError>| match frame {
-            Ok(frame) => frame.envelope.index < source.summary.void_from,
-            Err(error) => {
-                shared.note_failed_read(source.number, error);
-                true
-            }
-        };
-        let frames = read_all(slice, index).filter(alive);
+        let frames = read_all(slice, index).filter(move |frame| is_alive(shared, source, frame));
         let reduce = |frame| reduce(frame, starts, filter, &taken, &compacted);
         frames.filter_map(move |frame| frame.map(reduce).transpose())
     });
@@ -53,6 +46,21 @@ pub fn rewrite<D: Disk>(
         taken: taken.into_inner(),
         compacted: compacted.into_inner(),
     })
+}
+
+/// Whether a frame was not overwritten. A failed read is noted and passed on.
+fn is_alive<D: Disk>(
+    shared: &Shared<D>,
+    source: &Source,
+    frame: &Result<Found, DiskError>,
+) -> bool {
+    match frame {
+        Ok(frame) => frame.envelope.index < source.summary.void_from,
+        Err(error) => {
+            shared.note_failed_read(source.number, error);
+            true
+        }
+    }
 }
 
 /// A source with what is needed to read it.

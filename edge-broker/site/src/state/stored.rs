@@ -40,8 +40,14 @@ impl State {
         let out = postcard::to_extend(&self.clocks, out).unwrap_or_default();
         let out = postcard::to_extend(&self.link, out).unwrap_or_default();
         let out = postcard::to_extend(&self.ages, out).unwrap_or_default();
-        // Parts of a level come only with it: an older program may have to read the others.
-        let mut out = postcard::to_extend(&self.holes, out).unwrap_or_default();
+        let out = postcard::to_extend(&self.holes, out).unwrap_or_default();
+        let out = self.encode_levels(out);
+        assert!(!out.is_empty(), "the state can be encoded");
+        Bytes::from(out)
+    }
+
+    /// Appends the parts of a level only with it: an older program may have to read the others.
+    fn encode_levels(&self, mut out: Vec<u8>) -> Vec<u8> {
         if self.level >= Level::SECOND {
             out = postcard::to_extend(&(self.level, &self.writers), out).unwrap_or_default();
             out = postcard::to_extend(&self.sessions, out).unwrap_or_default();
@@ -68,8 +74,7 @@ impl State {
             out = postcard::to_extend(&self.coordinated.owners, out).unwrap_or_default();
             out = postcard::to_extend(self.clients.owners(), out).unwrap_or_default();
         }
-        assert!(!out.is_empty(), "the state can be encoded");
-        Bytes::from(out)
+        out
     }
 
     /// Reads a checkpoint's bytes: whole and of a version known here, or not at all. A part that
@@ -108,14 +113,18 @@ impl State {
         }
         state.clients.set_gateways(gateways, marks);
         state.sessions.set_gateways(of_devices.0, of_devices.1);
-        for (&id, topic) in &state.topics {
-            // An older program took no note of it.
-            if topic.config.cleanup_policy.compacts() {
-                state.holes.note_compacted(id);
-            }
-        }
+        state.note_compacted_topics();
         let is_known = (Level::FIRST..=Level::NEWEST).contains(&state.level);
         (rest.is_empty() && is_known).then_some(state)
+    }
+
+    fn note_compacted_topics(&mut self) {
+        for (&id, topic) in &self.topics {
+            // An older program took no note of it.
+            if topic.config.cleanup_policy.compacts() {
+                self.holes.note_compacted(id);
+            }
+        }
     }
 }
 

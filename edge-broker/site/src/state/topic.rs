@@ -96,13 +96,11 @@ impl State {
     ) {
         let partitions = self.topics.get(&id).map_or(0, |one| one.partitions.len());
         for partition in 0..partitions as u32 {
-            self.count_unread_by_groups(
-                TopicPartition {
-                    topic: id,
-                    partition,
-                },
-                i64::MAX,
-            );
+            let tp = TopicPartition {
+                topic: id,
+                partition,
+            };
+            self.count_unread_by_groups(tp, i64::MAX);
         }
         let Some(topic) = self.topics.remove(&id) else {
             return;

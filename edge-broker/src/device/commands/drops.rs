@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use edge_site::{FrameReadError, LogPosition, LossCause, TopicId};
 
-use super::boxes::{Boxes, Mailbox, Message, is_matched};
+use super::boxes::{Boxes, Command, Mailbox, Message, is_matched};
 use super::{Commands, READ_BYTES};
 
 /// The log is asked this often whether records were removed.
@@ -76,16 +76,9 @@ impl Commands {
             let mut boxes = self.boxes();
             let to = boxes.looked_to;
             let Some(one) = boxes.of(name) else { return 0 };
-            let unwanted = one
-                .waiting
-                .iter()
-                .filter(|one| !is_matched(filters, &one.topic));
-            (
-                unwanted.count() as u64,
-                one.session.filters.clone(),
-                one.behind,
-                to,
-            )
+            let is_unwanted = |one: &&Command| !is_matched(filters, &one.topic);
+            let count = one.waiting.iter().filter(is_unwanted).count() as u64;
+            (count, one.session.filters.clone(), one.behind, to)
         };
         let Some(from) = behind else { return count };
         let mut frames = self.site.frames(Some(from.frame)).reading(READ_BYTES);

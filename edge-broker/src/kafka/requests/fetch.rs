@@ -114,11 +114,7 @@ impl Consumer {
 }
 
 async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> FetchResponse {
-    let reading = Reading {
-        version,
-        is_committed: request.isolation_level == 1,
-        bytes_max: (request.max_bytes.max(0) as usize).min(BYTES_MAX),
-    };
+    let reading = reading_of(version, &request);
     let bytes_min = (request.min_bytes.max(0) as usize).min(reading.bytes_max / 2 + 1);
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
     let taken = client.consumer.take(version, &request);
@@ -144,6 +140,14 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
         session_id,
         responses,
         ..FetchResponse::default()
+    }
+}
+
+fn reading_of(version: i16, request: &FetchRequest) -> Reading {
+    Reading {
+        version,
+        is_committed: request.isolation_level == 1,
+        bytes_max: (request.max_bytes.max(0) as usize).min(BYTES_MAX),
     }
 }
 
@@ -191,9 +195,8 @@ async fn poll(
         if update_places(client, &mut places) {
             continue;
         }
-        let has_error = found.iter().any(|one| one.error_code != 0);
         let left = until.saturating_duration_since(Instant::now());
-        if bytes >= bytes_min || has_error || left.is_zero() {
+        if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.error_code != 0) {
             return found;
         }
         drop(found);

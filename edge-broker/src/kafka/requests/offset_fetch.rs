@@ -26,14 +26,7 @@ async fn answer(
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let mut response = OffsetFetchResponse::default();
-    let ids = request
-        .groups
-        .iter()
-        .map(|group| &group.group_id)
-        .chain([&request.group_id]);
-    let ids = each_once(ids.map(|id| id.to_string()).collect(), String::clone);
-    let offsets = |group: &GroupState| group.offsets.values().map(Committed::bytes).sum();
-    client.reserve_for_groups(ids, offsets).await;
+    reserve(client, &request).await;
     if version >= 8 {
         for asked in each_once(request.groups, |group| group.group_id.to_string()) {
             let mut group = of_group(client, asked, request.require_stable).await;
@@ -57,6 +50,18 @@ async fn answer(
         .filter(|_| version == 1 || group.error_code == 0);
     response.error_code = group.error_code;
     response.with_topics(topics.map(older).collect())
+}
+
+/// Waits for the memory that the offsets of these groups take in the answer.
+async fn reserve(client: &mut Client, request: &OffsetFetchRequest) {
+    let ids = request
+        .groups
+        .iter()
+        .map(|group| &group.group_id)
+        .chain([&request.group_id]);
+    let ids = each_once(ids.map(|id| id.to_string()).collect(), String::clone);
+    let offsets = |group: &GroupState| group.offsets.values().map(Committed::bytes).sum();
+    client.reserve_for_groups(ids, offsets).await;
 }
 
 fn asked_for(

@@ -110,12 +110,7 @@ impl<'b> Request<'b> {
                 }
                 Err(refused) => return Err(failure(refused.to_string())),
             };
-            if refused > 0 {
-                let (cause, to) = (LossCause::TooLarge, Some(self.to.id));
-                self.site.count_dropped(cause, to, refused as u64);
-                let name = &self.to.name;
-                log::error!("{refused} messages are larger than topic {name} of the site takes");
-            }
+            count_too_large(self.site, self.to, refused);
             return Ok((count - refused) as u64);
         }
     }
@@ -130,6 +125,14 @@ fn hash(partition: &TopicPartition) -> u64 {
     let mut hasher = DefaultHasher::new();
     partition.hash(&mut hasher);
     hasher.finish()
+}
+
+fn count_too_large(site: &Site, to: &Topic, count: usize) {
+    if count > 0 {
+        site.count_dropped(LossCause::TooLarge, Some(to.id), count as u64);
+        let name = &to.name;
+        log::error!("{count} messages are larger than topic {name} of the site takes");
+    }
 }
 
 /// Its headers; an MQTT message says that no client gets it: it is old, and had its subscribers.

@@ -151,7 +151,11 @@ impl Reading {
                 !stored.is_empty() && stored.into_iter().all(|one| served.add(one, room));
             next = served.next_read(end, room.0).filter(|_| has_more);
         }
-        let batches = served.batches;
+        self.check_codecs(served.batches)
+    }
+
+    /// Refuses batches in a codec that this version of the request cannot carry.
+    fn check_codecs(&self, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>, ErrorCode> {
         let is_zstd = |batch: &RecordBatch| batch.compression() == Compression::Zstd;
         match self.version < ZSTD_VERSION && batches.iter().any(is_zstd) {
             true => Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),
