@@ -414,7 +414,7 @@ fn since(since_ms: i64, now_ms: i64) -> String {
 fn ledger(report: &Report) -> String {
     let ledger = &report.ledger;
     let mut text = format!(
-        "lost {}   shed on purpose {}\n",
+        "lost {}   dropped {}\n",
         show_count(ledger.lost),
         show_count(ledger.shed)
     );

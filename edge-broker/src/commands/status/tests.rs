@@ -206,7 +206,7 @@ central.unreachable   since 09:41 UTC   kafka-1.example.com:9093: connection tim
 topic.parked          since 17 Nov      recipes: central refuses Write on plant.recipes to
                                         edge-north
                                         grant it, then: edge-broker central retry recipes
-lost 5   shed on purpose 3
+lost 5   dropped 3
   3 of mqtt: QoS 0, shed under load   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
   5 of mqtt: lost by the disk   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
   lost offsets mqtt[0]  100 to 104
