@@ -184,7 +184,7 @@ How to read it:
   behind, WAITING   messages that central does not have yet
   PARKED            central rejects this topic; a line below gives the reason and the remedy
   lost              messages that the disk lost
-  shed on purpose   messages dropped by a limit or a setting, counted by cause
+  dropped           messages dropped for any other cause; edge-broker ledger explains each
 
 The exit code is 0 if all is well, 1 if devices are served but an alarm needs your attention, 2 if
 messages are not being stored, and 3 if no gateway answers.";
@@ -308,8 +308,9 @@ How to read it:
 
 /// `edge-broker site remove --help`.
 pub const SITE_REMOVE: &str = "\
-The removed gateway keeps its log and continues alone. To replace it with a new one in a single
-step, see edge-broker site join --help.
+Move its clients to the other gateways first. The removed gateway keeps its log, but messages that
+it takes afterwards may wait on its disk until you invite it again. To replace it with a new one in
+a single step, see edge-broker site join --help.
 
 Example:
   edge-broker site remove gw2";
