@@ -178,6 +178,7 @@ impl Session {
         self.is_told_nothing() || self.allows(Action::Read, Resource::Filter(filter))
     }
 
+    #[inline(always)]
     fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
         let access = self.access.as_ref();
         access.is_none_or(|access| access.allows(action, resource))

@@ -8,9 +8,23 @@ use super::packet::{Publish, PublishProperties};
 /// Whether every client accepts these bytes as a string.
 #[inline]
 pub(crate) fn is_accepted(text: &[u8]) -> bool {
-    // Without an early exit the compiler turns this into vector instructions.
-    let is_ascii = (text.iter()).fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
-    is_ascii || str::from_utf8(text).is_ok_and(|text| !text.contains(is_rejected))
+    is_printable_ascii(text) || is_accepted_unicode(text)
+}
+
+/// Runs for every delivery, so it takes eight bytes at a time, with vector instructions. The last
+/// eight overlap those before them, which leaves no rest for a slower loop.
+#[inline]
+fn is_printable_ascii(text: &[u8]) -> bool {
+    let add = |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~');
+    let Some(last) = text.last_chunk::<8>() else {
+        return text.iter().fold(true, add);
+    };
+    let is_printable = |chunk: &[u8; 8]| chunk.iter().fold(true, add);
+    is_printable(last) && text.as_chunks::<8>().0.iter().all(is_printable)
+}
+
+fn is_accepted_unicode(text: &[u8]) -> bool {
+    str::from_utf8(text).is_ok_and(|text| !text.contains(is_rejected))
 }
 
 fn is_rejected(letter: char) -> bool {
@@ -20,6 +34,7 @@ fn is_rejected(letter: char) -> bool {
 
 impl Publish {
     /// Whether every client accepts its topic and the strings among its properties.
+    #[inline]
     pub(crate) fn is_accepted(&self) -> bool {
         let mut properties = self.properties.iter();
         is_accepted(&self.topic) && properties.all(|properties| properties.are_accepted())
@@ -39,5 +54,22 @@ impl PublishProperties {
         self.content_type.take_if(|text| !is_accepted(text));
         self.response_topic.take_if(|text| !is_accepted(text));
         (self.user).retain(|(name, value)| is_accepted(name) && is_accepted(value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_accepted;
+
+    #[test]
+    fn a_control_character_is_found_at_every_place_of_every_length() {
+        for length in 1..40 {
+            assert!(is_accepted(&vec![b'a'; length]));
+            for at in 0..length {
+                let mut text = vec![b'a'; length];
+                text[at] = b'\r';
+                assert!(!is_accepted(&text), "{at} of {length}");
+            }
+        }
     }
 }

@@ -154,6 +154,7 @@ impl Accounts {
     }
 
     /// Grows with each change.
+    #[inline]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }

@@ -150,15 +150,24 @@ impl Rights {
     }
 
     /// Decides whether this client may do something. Every door asks here.
-    #[inline]
+    #[inline(always)]
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
+        // Each message asks one of the first two questions, so they are answered without a call.
+        let (side, topic) = match (action, resource) {
+            (Action::Read, Resource::Topic(topic)) => (&self.subscribe, topic),
+            (Action::Write, Resource::Topic(topic)) => (&self.publish, topic),
+            _ => return self.allows_other(action, resource),
+        };
+        is_for_clients(action, topic) && (side.is_all() || side.allows_topic(topic))
+    }
+
+    fn allows_other(&self, action: Action, resource: Resource<'_>) -> bool {
         let side = match action {
             Action::Read => &self.subscribe,
             Action::Write => &self.publish,
             Action::Manage | Action::Describe => return self.allows_of_kafka(action, resource),
         };
         match resource {
-            Resource::Topic(topic) => is_for_clients(action, topic) && side.allows_topic(topic),
             Resource::Filter(filter) => !is_own(filter) && side.allows_filter(filter),
             Resource::PartOf(filter) => !is_own(filter) && side.allows_part_of(filter),
             Resource::Records(filter) => !side.denies_part_of(filter),
@@ -266,6 +275,7 @@ impl Rights {
 }
 
 /// Names of the gateway's own topics, as `_users`. Nobody reads or writes them.
+#[inline]
 pub fn is_own(topic: &[u8]) -> bool {
     topic.first() == Some(&b'_') && !topic.contains(&b'/')
 }

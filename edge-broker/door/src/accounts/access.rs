@@ -35,11 +35,16 @@ impl Access {
 
     /// Decides by the accounts as they are at this moment, also if they changed since the last
     /// [`Access::renew`]. A client whose login is no longer good may do nothing.
-    #[inline]
+    #[inline(always)]
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
-        if self.is_current() {
-            return self.rights.allows(action, resource);
+        match self.is_current() {
+            true => self.rights.allows(action, resource),
+            false => self.allows_after_change(action, resource),
         }
+    }
+
+    #[cold]
+    fn allows_after_change(&self, action: Action, resource: Resource<'_>) -> bool {
         let renewed = self.accounts.renew(&self.rights);
         renewed.is_some_and(|rights| rights.allows(action, resource))
     }

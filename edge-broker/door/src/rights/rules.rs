@@ -70,6 +70,7 @@ impl Side {
     }
 
     /// Whether it allows everything.
+    #[inline]
     pub(super) fn is_all(&self) -> bool {
         self.is_open && self.denied.is_empty()
     }
