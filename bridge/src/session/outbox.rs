@@ -46,13 +46,23 @@ pub(crate) struct Outbox {
 pub(crate) struct Progress {
     /// It has those before this place, but for the unacknowledged ones.
     pub(crate) next: Option<LogPosition>,
-    pub(crate) unacknowledged: Vec<LogPosition>,
+    unacknowledged: Vec<LogPosition>,
+    /// Messages in flight that were counted as dropped already, in the order of the log.
+    counted: Vec<LogPosition>,
 }
 
 impl Progress {
-    /// Whether the client still lacks the message at this place.
+    /// Whether the client still lacks the message at this place, and nobody has counted it.
     pub(crate) fn lacks(&self, position: LogPosition) -> bool {
-        Some(position) >= self.next || self.unacknowledged.contains(&position)
+        let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
+        lacks && self.counted.binary_search(&position).is_err()
+    }
+
+    /// Counts the messages in flight, so that a later pass over the log leaves them out.
+    pub(crate) fn count_in_flight(&mut self) -> u64 {
+        self.counted = std::mem::take(&mut self.unacknowledged);
+        self.counted.sort_unstable();
+        self.counted.len() as u64
     }
 }
 
@@ -376,6 +386,7 @@ impl Outbox {
         Progress {
             next: self.next,
             unacknowledged: places.filter(|at| at.frame > 0).collect(),
+            counted: Vec::new(),
         }
     }
 

@@ -164,7 +164,7 @@ impl Sessions {
         // The backlog of an absent client includes the messages that were in flight to it.
         let in_flight = match mailbox.is_away() {
             true => 0,
-            false => std::mem::take(&mut progress.unacknowledged).len() as u64,
+            false => progress.count_in_flight(),
         };
         let waited = self.abandon(mailbox, session.filters(), in_flight, progress, cause);
         if waited.is_some() {
@@ -202,7 +202,9 @@ impl Sessions {
         mut progress: Progress,
         cause: LossCause,
     ) -> Option<u64> {
-        let abandoned = mailbox.abandon(|| self.subscriptions.dispatching())?;
+        // A message is acknowledged before the dispatcher comes to it.
+        let committed = self.site.committed_index();
+        let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
         let known = abandoned.counted + held;
         self.count_ended(mailbox, cause, known);
         if abandoned.uncounted.is_empty() {
