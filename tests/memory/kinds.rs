@@ -231,8 +231,9 @@ fn connections(bench: &mut Bench) {
             (hello(&text(random, 900..1024), false), Vec::new())
         });
     });
+    // Storing wills also leaves up to a megabyte allocated that does not grow with their number.
     bench.measure("wills", |bench| {
-        bench.connect(100, |number, random| {
+        bench.connect(600, |number, random| {
             let will = text(random, 5000..30_000);
             (plain(number).will("gone", &will, 0, false), Vec::new())
         });
