@@ -61,6 +61,7 @@ use edge_site::state::ClientSession;
 use edge_site::{RecordView, Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::Receiver;
+use smol::future::Boxed;
 
 pub use clients::ClientInfo;
 pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, RouteConfig};
@@ -109,6 +110,17 @@ const LOOK_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Routes are checked, their topics are created where they can be, and the retained messages
 /// are found before the first connection is taken.
 pub async fn start(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
+    boxed_start(config, site).await
+}
+
+/// A future is compiled in the crate that polls it, with every task that it spawns. Boxed here, the
+/// connections get this crate's optimisation and not the lower one of the program.
+#[inline(never)]
+fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartError>> {
+    Box::pin(open(config, site))
+}
+
+async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     let routes = Routes::compile(&config.site_name, &config.routes)?;
     let bound = listener::bind(&config.mqtt)?;
     let hub = Arc::new(Hub::new(config, routes, site));
