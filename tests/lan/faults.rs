@@ -83,9 +83,9 @@ impl Plant {
             Fault::Lonely => {
                 let alone = if self.rng.bool() { leader } else { follower };
                 let others = self.others_than(alone);
-                others.iter().for_each(|other| self.lan.part(alone, *other));
+                self.cut_off(alone);
                 self.served(load, time, &[&[alone], &in_a_pair(&others)[..]].concat());
-                others.iter().for_each(|other| self.lan.join(alone, *other));
+                self.rejoin(alone);
             }
             Fault::Loss => {
                 self.places.iter().for_each(|at| self.lan.lose(*at, 10));
@@ -134,7 +134,7 @@ impl Plant {
     }
 
     /// All that a gateway talks to.
-    fn others_than(&self, place: u8) -> Vec<u8> {
+    pub fn others_than(&self, place: u8) -> Vec<u8> {
         let places = self.places.iter().copied().chain([REFEREE]);
         places.filter(|one| *one != place).collect()
     }

@@ -3,13 +3,15 @@
 //! ```text
 //! Plant::start ─▶ gateway, recorded by the shim ─▶ cut_power ─▶ an image of its disk ─▶ start
 //! ```
-//! A gateway never starts on the files as the kernel's cache has them: [`Plant::cut_power`] draws
-//! what a disk could hold. Faults are in `faults`, the comparison of the logs in `ledger`.
+//! After [`Plant::cut_power`] a gateway starts on what a disk could hold, and not on the files as
+//! the kernel's cache has them. Faults are in `faults`, the comparison of the logs in `ledger`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
 
 use crate::gateways::{AGREED, Referee, invite, join};
 use crate::ledger::Ledger;
@@ -32,7 +34,12 @@ pub struct Plant {
     referee: Option<Referee>,
     /// Places of its gateways, running or not.
     pub places: Vec<u8>,
+    pub seed: u64,
     pub rng: fastrand::Rng,
+    /// Another program that gateways run from their next start on, such as the last release.
+    pub program: Option<PathBuf>,
+    /// The output of each gateway's processes that have ended.
+    said_earlier: BTreeMap<u8, Vec<String>>,
     /// Size of a message.
     pub payload_bytes: usize,
     /// For a [`crate::watcher::Watcher`].
@@ -60,13 +67,21 @@ impl Plant {
 
     /// The same in this network. In `settings`, `{place}` stands for the place of each gateway.
     pub fn on(lan: Lan, count: u8, settings: &str) -> Plant {
+        Plant::of_program(None, lan, count, settings)
+    }
+
+    /// The same with gateways that run another program, if one is given.
+    pub fn of_program(program: Option<PathBuf>, lan: Lan, count: u8, settings: &str) -> Plant {
         let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
         println!("EDGE_SEED={seed}");
         let mut plant = Plant {
             gateways: BTreeMap::new(),
             referee: None,
             places: (1..=count).collect(),
+            seed,
             rng: fastrand::Rng::with_seed(seed),
+            program,
+            said_earlier: BTreeMap::new(),
             payload_bytes: 150,
             alone: Alone::default(),
             ledger: Ledger::default(),
@@ -114,7 +129,13 @@ impl Plant {
             .recording_to(&disk.with_extension("trace"))
             .steered_by(&syncs);
         let before = Folder::read(&disk);
-        let wrapper = self.lan.at(place);
+        let mut wrapper = self.lan.at(place);
+        if let Some(program) = &self.program {
+            // The shell drops the usual program, which follows the wrapper.
+            let shell = ["sh", "-c", r#"shift; exec "$0" "$@""#];
+            wrapper.extend(shell.map(str::to_owned));
+            wrapper.push(program.display().to_string());
+        }
         let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
         let gateway = Setup::on(&disk)
             .config(&self.config().replace("{place}", &place.to_string()))
@@ -151,8 +172,7 @@ impl Plant {
     /// Cuts the power of a gateway, and puts on its disk what such a cut could leave: bytes that no
     /// sync covered are lost, kept or torn.
     pub fn cut_power(&mut self, place: u8) {
-        let running = self.gateways.remove(&place).expect("a gateway that runs");
-        running.gateway.kill9();
+        let running = self.end(place, Signal::KILL);
         let disk = self.disk(place);
         let recording = Recording::read(running.before, &disk.with_extension("trace"));
         let mut state = Disk::before(&recording, self.rng.u64(..));
@@ -162,6 +182,50 @@ impl Plant {
         let image = state.image(data, names);
         fs::remove_dir_all(&disk).unwrap();
         image.write(&disk);
+    }
+
+    /// Kills a gateway with SIGKILL. Its files keep all that it wrote.
+    pub fn kill(&mut self, place: u8) {
+        self.end(place, Signal::KILL);
+    }
+
+    /// Stops a gateway with SIGTERM, and waits for its end.
+    pub fn stop(&mut self, place: u8) {
+        self.end(place, Signal::TERM);
+    }
+
+    fn end(&mut self, place: u8, signal: Signal) -> Running {
+        let mut running = self.gateways.remove(&place).expect("a gateway that runs");
+        running.gateway.signal(signal);
+        eventually("the gateway ends", AGREED, || {
+            (!running.gateway.is_running()).then_some(())
+        });
+        let said = self.said_earlier.entry(place).or_default();
+        said.extend(running.gateway.said());
+        said.push(format!("(the test ended this process with {signal:?})"));
+        running
+    }
+
+    /// The output of a gateway, over all its starts.
+    pub fn said(&self, place: u8) -> Vec<String> {
+        let mut said = self.said_earlier.get(&place).cloned().unwrap_or_default();
+        let running = self.gateways.get(&place);
+        said.extend(running.into_iter().flat_map(|one| one.gateway.said()));
+        said
+    }
+
+    /// Cuts a gateway off from the others and from the referee. Clients still reach it.
+    pub fn cut_off(&self, place: u8) {
+        for other in self.others_than(place) {
+            self.lan.part(place, other);
+        }
+    }
+
+    /// Ends the cuts of [`Plant::cut_off`].
+    pub fn rejoin(&self, place: u8) {
+        for other in self.others_than(place) {
+            self.lan.join(place, other);
+        }
     }
 
     /// The folder of a gateway's data.
