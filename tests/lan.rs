@@ -29,6 +29,8 @@ mod plant;
 mod power_cuts;
 #[path = "lan/relay.rs"]
 mod relay;
+#[path = "lan/sessions/mod.rs"]
+mod sessions;
 #[path = "lan/soak.rs"]
 mod soak;
 #[path = "lan/watcher.rs"]

@@ -241,7 +241,12 @@ impl Client {
 
     /// Only a TCP connection, if somebody listens.
     pub fn dial(address: SocketAddr) -> std::io::Result<Client> {
-        let stream = TcpStream::connect_timeout(&address, SOON)?;
+        Client::dial_within(address, SOON)
+    }
+
+    /// The same for a client that gives up after `time`.
+    pub fn dial_within(address: SocketAddr, time: Duration) -> std::io::Result<Client> {
+        let stream = TcpStream::connect_timeout(&address, time)?;
         stream.set_nodelay(true)?;
         let (received, put_back) = (Vec::new(), VecDeque::new());
         Ok(Client {

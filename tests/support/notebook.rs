@@ -61,6 +61,22 @@ impl Notebook {
         self.sending.len()
     }
 
+    /// The payload of the oldest of them.
+    pub fn oldest_under_way(&self) -> Option<&[u8]> {
+        self.sending.front().map(|one| one.payload.as_slice())
+    }
+
+    /// The packet id of the newest message.
+    pub fn last_id(&self) -> u16 {
+        self.last_id
+    }
+
+    /// Drops all unfinished exchanges, as a client does whose CONNACK shows no session.
+    pub fn forget_session(&mut self) {
+        self.sending.clear();
+        self.unreleased.clear();
+    }
+
     /// Writes a message down; gives back its PUBLISH.
     pub fn publish(&mut self, topic: &str, payload: &[u8], qos: u8, retain: bool) -> Vec<u8> {
         let id = self.fresh_id();

@@ -12,6 +12,7 @@
 #[allow(dead_code)]
 mod mqtt;
 #[path = "../../../tests/support/notebook.rs"]
+#[allow(dead_code)]
 mod notebook;
 
 use std::collections::{BTreeMap, VecDeque};

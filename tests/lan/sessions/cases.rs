@@ -1,0 +1,270 @@
+//! One test for each known way in which a site can break a promise to an MQTT client.
+//!
+//! In a pair, A is the gateway that leads at first, and B the other one.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::device::{Device, Order, Profile};
+use super::site::{far_apart, flush, retained, settings, wait_until_ready};
+use crate::gateways::{AGREED, sees_lead};
+use crate::plant::{Plant, name};
+use crate::support::eventually;
+use crate::support::lan::CLIENTS;
+
+/// With this `will_after_s`, the leader sends no wills during a test.
+const NEVER_S: u32 = 600;
+/// A gateway has spooled a message after this time.
+const SPOOLED: Duration = Duration::from_secs(2);
+
+/// The places of A and B, once either may fail.
+fn roles(plant: &mut Plant) -> (u8, u8) {
+    wait_until_ready(plant);
+    let leader = plant.leader();
+    (leader, 3 - leader)
+}
+
+/// The payloads of one MQTT topic in the log, once all spools are empty.
+fn logged(plant: &mut Plant, topic: &str) -> Vec<String> {
+    flush(plant);
+    let log = eventually("the log", AGREED, || plant.gateway(1).log_now("mqtt"));
+    let of_topic = log.into_iter().filter(|record| record.key == topic);
+    of_topic.map(|record| record.value).collect()
+}
+
+/// The retained message of a topic at each gateway.
+fn retained_at_each(plant: &Plant, topic: &str) -> Vec<String> {
+    let at = |place: &u8| retained(plant, *place, topic, 1).remove(topic);
+    let values = plant.places.iter().map(at);
+    values.map(Option::unwrap_or_default).collect()
+}
+
+#[test]
+#[ignore = "a gateway gives a session up before the log says that it moved"]
+fn a_client_that_gives_up_on_a_connect_keeps_its_session() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    wait_until_ready(&mut plant);
+    let home = |number: u64| 1 + (number % 2) as u8;
+    let start = |number| {
+        let profile = Profile::subscriber(&format!("panel-{number}"), "orders");
+        Device::start(&mut plant, profile, home(number))
+    };
+    let panels: Vec<Device> = (0..40).map(start).collect();
+    panels.iter().for_each(Device::wait_until_idle);
+    panels.iter().for_each(|panel| panel.order(Order::Leave));
+    panels.iter().for_each(Device::leave);
+    let office = Device::ready(&mut plant, Profile::new("office"), 1);
+    office.publish("orders", "waiting");
+    office.wait_until_idle();
+    for (number, panel) in (0..).zip(&panels) {
+        panel.order(Order::Try {
+            first: 3 - home(number),
+            patience: Duration::from_millis(4 * number),
+            then: home(number),
+        });
+    }
+    panels.iter().for_each(Device::wait_until_idle);
+    // A session can also vanish after the CONNACK.
+    flush(&mut plant);
+    office.publish("orders", "later");
+    for panel in &panels {
+        panel.wait_for("later");
+    }
+    let is_wronged = |panel: &&Device| {
+        let state = panel.state();
+        !state.sessions_gone.is_empty() || state.received() != ["waiting", "later"]
+    };
+    let wronged: Vec<&Device> = panels.iter().filter(is_wronged).collect();
+    if let Some(first) = wronged.first() {
+        let (count, story) = (wronged.len(), first.story("waiting"));
+        panic!("{count} of 40 lost their session, or did not get each message once\n{story}");
+    }
+}
+
+#[test]
+#[ignore = "the leader takes a spooled QoS 2 message of a connection that is over"]
+fn a_qos_2_message_that_is_repeated_at_another_gateway_is_stored_once() {
+    let mut plant = Plant::new(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let panel = Device::ready(&mut plant, Profile::subscriber("panel", "parts"), a);
+    let press = Device::ready(&mut plant, Profile::new("press"), b);
+    press.publish("parts", "first");
+    press.wait_until_idle();
+    plant.cut_off(b);
+    press.publish("parts", "second");
+    sleep(SPOOLED);
+    assert!(!press.state().is_idle(), "B completed QoS 2 on its own");
+    press.order(Order::GoTo(a));
+    press.wait_until_idle();
+    plant.rejoin(b);
+    let story = press.story("second");
+    assert_eq!(logged(&mut plant, "parts"), ["first", "second"], "{story}");
+    press.publish("parts", "third");
+    panel.wait_for("third");
+    assert_eq!(panel.state().received(), ["first", "second", "third"]);
+}
+
+#[test]
+#[ignore = "a gateway that has just started takes QoS 2 messages on an outdated session"]
+fn qos_2_messages_that_are_repeated_after_a_kill_are_stored_once() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    for place in [b, a] {
+        let profile = Profile {
+            period: Some(Duration::from_millis(5)),
+            ..Profile::new(&format!("press-{place}"))
+        };
+        let press = Device::ready(&mut plant, profile, place);
+        press.state().is_busy = true;
+        press.wait_until("publishes", |state| state.notebook.acknowledged.len() > 30);
+        plant.kill(place);
+        press.state().is_busy = false;
+        // The other gateway commits what the killed one had sent it.
+        sees_lead(plant.gateway(3 - place), &name(3 - place));
+        sleep(SPOOLED);
+        plant.start(place);
+        press.wait_until_idle();
+        let log = logged(&mut plant, &format!("data/press-{place}"));
+        let mut seen = BTreeSet::new();
+        let twice: Vec<&String> = log.iter().filter(|one| !seen.insert(*one)).collect();
+        if let Some(first) = twice.first() {
+            panic!("twice in the log: {twice:?}\n{}", press.story(first));
+        }
+        assert_eq!(log.len(), press.state().notebook.acknowledged.len());
+        wait_until_ready(&mut plant);
+    }
+}
+
+#[test]
+#[ignore = "a gateway that has just started delivers from an outdated session"]
+fn a_gateway_that_has_just_started_does_not_repeat_what_another_delivered() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let panel = Device::ready(&mut plant, Profile::subscriber("panel", "parts"), b);
+    let press = Device::ready(&mut plant, Profile::new("press"), a);
+    plant.stop(b);
+    panel.order(Order::GoTo(a));
+    let mut parts: Vec<String> = (1..=300).map(|number| format!("part {number}")).collect();
+    parts.iter().for_each(|part| press.publish("parts", part));
+    panel.wait_for("part 300");
+    panel.wait_until_idle();
+    // It tries B until that listens.
+    panel.order(Order::GoTo(b));
+    plant.start(b);
+    panel.wait_until("is at B", |state| state.connected_to == Some(b));
+    flush(&mut plant);
+    press.publish("parts", "last");
+    panel.wait_for("last");
+    parts.push("last".to_owned());
+    let received = panel.state().received();
+    let story = panel.story("part 1");
+    assert_eq!(received.len(), parts.len(), "{story}");
+    assert_eq!(received, parts);
+}
+
+/// Two devices with a will at a gateway: one with a persistent session, and one without.
+fn sensors(plant: &mut Plant, place: u8) -> [Device; 2] {
+    [("kept", true), ("clean", false)].map(|(name, keeps_session)| {
+        let profile = Profile {
+            keeps_session,
+            has_will: true,
+            ..Profile::new(name)
+        };
+        Device::ready(plant, profile, place)
+    })
+}
+
+/// Waits until every gateway retains that the device is online.
+fn ends_online(plant: &Plant, sensor: &Device) {
+    let until = Instant::now() + AGREED / 3;
+    loop {
+        let status = retained_at_each(plant, &sensor.profile.status_topic());
+        if status.iter().all(|one| one.starts_with("online")) {
+            return;
+        }
+        let story = sensor.story("");
+        assert!(Instant::now() < until, "it stays {status:?}\n{story}");
+        sleep(Duration::from_millis(300));
+    }
+}
+
+#[test]
+#[ignore = "the leader takes the spooled will of a connection that was replaced"]
+fn a_spooled_will_does_not_overwrite_the_status_of_a_device_that_moved() {
+    let mut plant = Plant::new(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let sensors = sensors(&mut plant, b);
+    flush(&mut plant);
+    plant.cut_off(b);
+    plant.lan.part(b, CLIENTS);
+    // B ends the connections after one and a half keep-alive intervals, and spools their wills.
+    let wills_are_spooled = Instant::now() + Duration::from_millis(4500) + SPOOLED;
+    sensors.iter().for_each(|one| one.order(Order::GoTo(a)));
+    sensors.iter().for_each(Device::wait_until_idle);
+    sleep(wills_are_spooled.saturating_duration_since(Instant::now()));
+    plant.lan.join(b, CLIENTS);
+    plant.rejoin(b);
+    flush(&mut plant);
+    sensors.iter().for_each(|one| ends_online(&plant, one));
+}
+
+#[test]
+#[ignore = "a device whose will the leader sent stays connected, and never announces itself"]
+fn a_device_whose_will_was_sent_while_it_was_connected_announces_itself_again() {
+    let mut plant = Plant::new(2, &settings(2));
+    let (a, b) = roles(&mut plant);
+    let sensors = sensors(&mut plant, b);
+    flush(&mut plant);
+    plant.cut_off(b);
+    eventually("the leader sends the wills", AGREED, || {
+        sleep(Duration::from_millis(300));
+        let status = retained(&plant, a, "status/+", sensors.len());
+        let offline = status.values().filter(|one| one.starts_with("offline"));
+        (offline.count() == sensors.len()).then_some(())
+    });
+    plant.rejoin(b);
+    flush(&mut plant);
+    sensors.iter().for_each(|one| ends_online(&plant, one));
+}
+
+/// B is cut off, retains `open` and dies. A retains `closed` five seconds before or after that.
+/// Gives the retained value at each gateway after B's return.
+fn valve_after_a_conflict(is_open_later: bool) -> Vec<String> {
+    const APART: Duration = Duration::from_secs(5);
+    let mut plant = Plant::new(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let at_a = Device::ready(&mut plant, Profile::new("at-a"), a);
+    let at_b = Device::ready(&mut plant, Profile::new("at-b"), b);
+    at_a.retain("valve", "unknown");
+    flush(&mut plant);
+    plant.cut_off(b);
+    if is_open_later {
+        at_a.retain("valve", "closed");
+        sleep(APART);
+    }
+    at_b.retain("valve", "open");
+    plant.kill(b);
+    if !is_open_later {
+        sleep(APART);
+        at_a.retain("valve", "closed");
+    }
+    plant.rejoin(b);
+    plant.start(b);
+    let mut log = logged(&mut plant, "valve");
+    log.sort();
+    log.dedup();
+    assert_eq!(log, ["closed", "open", "unknown"], "both values are stored");
+    retained_at_each(&plant, "valve")
+}
+
+#[test]
+#[ignore = "a retained message from a spool overwrites a later one"]
+fn a_spooled_retained_message_yields_to_a_later_one() {
+    assert_eq!(valve_after_a_conflict(false), ["closed", "closed"]);
+}
+
+#[test]
+fn a_spooled_retained_message_replaces_an_earlier_one() {
+    assert_eq!(valve_after_a_conflict(true), ["open", "open"]);
+}

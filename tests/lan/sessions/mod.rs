@@ -1,0 +1,15 @@
+//! MQTT sessions in a site, judged by what the clients see.
+//!
+//! `cases` has one test for each known way to break a promise. `random` draws faults from a seed
+//! (`schedule`) under a `fleet` of clients, whose findings are counted in `tally`. `update` has the
+//! same fleet at a site of the last release. All use the client in `device`.
+
+mod cases;
+mod connection;
+mod device;
+mod fleet;
+mod history;
+mod random;
+mod schedule;
+mod site;
+mod tally;
