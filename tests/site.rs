@@ -20,6 +20,8 @@ mod levels;
 mod pair;
 #[path = "site/returning.rs"]
 mod returning;
+#[path = "site/stopping.rs"]
+mod stopping;
 #[path = "site/transactions.rs"]
 mod transactions;
 #[path = "site/updating.rs"]

@@ -357,7 +357,8 @@ impl Running {
         smol::future::or(told, smol::future::or(joined, failed)).await
     }
 
-    /// Doors first, so that nothing new comes; the site last, so that all of it is stored.
+    /// Doors first, so that nothing new comes; the site last, so that all of it is stored before
+    /// another gateway takes over.
     async fn stop(self, restarts: bool) {
         std::thread::spawn(move || {
             std::thread::sleep(STOP_MAX);
@@ -370,6 +371,7 @@ impl Running {
             }
             std::process::exit(0);
         });
+        self.site.announce_stop();
         self.devices.stop();
         self.kafka.stop();
         self.bridge.stop().await;

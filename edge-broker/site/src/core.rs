@@ -32,6 +32,7 @@ mod forming;
 mod gathering;
 mod handed;
 mod handing;
+mod handover;
 mod hellos;
 mod intake;
 mod leading;
@@ -73,6 +74,7 @@ use self::electing::Elections;
 pub use self::figures::Counters;
 use self::gathering::Gathering;
 use self::handed::Handed;
+use self::handover::Handover;
 use self::hellos::Hellos;
 pub use self::hellos::{AWAY_MS, Heard, Hello, Room};
 use self::intake::Intake;
@@ -117,6 +119,7 @@ pub struct SiteCore<T> {
     table: Arc<TopicTable>,
     halted: Option<ApplyError>,
     stopping: bool,
+    handover: Handover,
     leads: bool,
     /// The next frame is the first one of this leader.
     resumes: bool,
@@ -186,15 +189,18 @@ impl<T> SiteCore<T> {
         self.out.pop_front()
     }
 
-    /// No more appends; what waits is committed at once, then a checkpoint is written. One that
-    /// fails is not repeated: without it the next start only takes longer.
+    /// No more appends; what waits is committed at once, the other gateways take over, and then a
+    /// checkpoint is written. One that fails is not repeated: without it the next start only takes
+    /// longer. To be called after each input until [`is_idle`](Self::is_idle).
     pub fn handle_stop(&mut self, now: Now) {
         self.stopping = true;
         if self.disk.no_room() {
             self.refuse_pending(now, &room::NO_ROOM);
         }
         self.advance(now);
-        if self.pending.queue.is_empty() && self.checkpoints.cooled {
+        self.hand_over_before_stop(now);
+        self.advance(now);
+        if self.has_handed_over() && self.pending.queue.is_empty() && self.checkpoints.cooled {
             self.save_checkpoint(true);
         }
     }
@@ -209,6 +215,7 @@ impl<T> SiteCore<T> {
         let commits = waits || writes || !settled;
         // On a read-only filesystem it would wait in vain.
         (!commits || self.disk.read_only)
+            && (!self.stopping || self.has_handed_over())
             && !self.checkpoints.saving
             && !self.disk.compacted.is_reading
     }
@@ -225,6 +232,8 @@ impl<T> SiteCore<T> {
         self.ask_for_copy(now);
         self.keep_for_copies(now);
         self.say_hello(now);
+        self.tick_handover(now);
+        self.take_early_parcels(now);
         self.promote(now);
         self.keep_line(now);
         self.retry_persist(now);

@@ -81,6 +81,8 @@ pub(crate) enum Event {
     CopyWanted(Sender<Begun>),
     /// It was given up.
     CopyOver,
+    /// The gateway is going to stop.
+    StopAnnounced,
     Stop,
 }
 

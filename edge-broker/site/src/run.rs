@@ -167,6 +167,7 @@ impl SiteLoop {
                 self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
             }
             Event::CopyOver => self.core.handle_copy_over(),
+            Event::StopAnnounced => self.core.handle_stop_announced(now),
             Event::Stop => _ = self.stopping_since.get_or_insert_with(Instant::now),
         }
     }

@@ -30,6 +30,7 @@ enum Form<'a> {
     Starts(BTreeMap<TopicPartition, i64>),
     Call(u64, u64, Option<Call>),
     Replied(u64, u64, Outcome),
+    Stopping(u64, bool),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,6 +71,7 @@ impl PeerMessage {
             PeerMessage::Replied { id, index, outcome } => {
                 Form::Replied(*id, *index, outcome.clone())
             }
+            PeerMessage::Stopping { boot_count, leaves } => Form::Stopping(*boot_count, *leaves),
             PeerMessage::Ask { id, op } => Form::Ask(*id, op.clone()),
             PeerMessage::Answered { id, index, outcome } => {
                 Form::Answered(*id, *index, outcome.clone())
@@ -104,6 +106,7 @@ impl PeerMessage {
             },
             Form::Call(id, term, call) => PeerMessage::Call { id, term, call },
             Form::Replied(id, index, outcome) => PeerMessage::Replied { id, index, outcome },
+            Form::Stopping(boot_count, leaves) => PeerMessage::Stopping { boot_count, leaves },
             Form::Ask(id, op) => PeerMessage::Ask { id, op },
             Form::Answered(id, index, outcome) => PeerMessage::Answered { id, index, outcome },
         })

@@ -101,6 +101,7 @@ impl<T> SiteCore<T> {
     fn tick_once(&mut self, now: Now) {
         self.pin();
         let (stalls, fails) = (self.disk_stalls(now), self.disk_fails(now));
+        let leaves = self.stopping && !self.is_alone();
         let Some(raw) = &mut self.raw else { return };
         if raw.raft.state == StateRole::Leader {
             raw.tick();
@@ -112,7 +113,7 @@ impl<T> SiteCore<T> {
             return;
         }
         self.elections.leads_since_ms = now.mono_ms;
-        let waits = stalls || fails || self.copying.stands_still();
+        let waits = stalls || fails || leaves || self.copying.stands_still();
         let may_campaign = !waits || !is_about_to_campaign(raw);
         if may_campaign && self.elections.counts() {
             raw.tick();

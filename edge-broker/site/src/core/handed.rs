@@ -10,7 +10,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
+
 use crate::parcel::Parcel;
+
+/// The limit for parcels that come before a new leader is ready for them.
+const EARLY_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct Handed {
@@ -19,9 +24,26 @@ pub(super) struct Handed {
     queue: VecDeque<(Parcel, usize)>,
     bytes: usize,
     since_ms: Option<u64>,
+    /// The gateway, the number of the parcel before, and the parcel.
+    early: Vec<(u64, u64, Bytes)>,
+    early_bytes: usize,
 }
 
 impl Handed {
+    /// Keeps a parcel until this leader has applied its first entry. Followers with faster disks
+    /// apply it sooner, and would hand in again only after a second.
+    pub(super) fn keep_early(&mut self, gateway: u64, after: u64, parcel: Bytes) {
+        if self.early_bytes < EARLY_BYTES_MAX {
+            self.early_bytes += parcel.len();
+            self.early.push((gateway, after, parcel));
+        }
+    }
+
+    pub(super) fn take_early(&mut self) -> Vec<(u64, u64, Bytes)> {
+        self.early_bytes = 0;
+        std::mem::take(&mut self.early)
+    }
+
     /// The last parcel that is here or in the log; `seen` is the first that the log has not.
     pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
         let taken = self.last.get(&gateway).copied().unwrap_or(0);

@@ -59,6 +59,9 @@ impl<T> SiteCore<T> {
             _ => return,
         };
         if !self.leads {
+            if self.leader().is_some_and(|(id, _)| id == self.store_id) {
+                self.handed.keep_early(from, after, data);
+            }
             return;
         }
         let seen = self.state.intake.get(&from).copied().unwrap_or(0);
@@ -74,6 +77,15 @@ impl<T> SiteCore<T> {
         let term = self.term();
         let taken = PeerMessage::Taken { term, number };
         self.out.push_back(Output::Send(from, taken));
+    }
+
+    /// At a new leader: takes the parcels that came before it was ready.
+    pub(super) fn take_early_parcels(&mut self, now: Now) {
+        if self.leads {
+            for (from, after, data) in self.handed.take_early() {
+                self.handle_hand_in(now, from, after, data);
+            }
+        }
     }
 
     /// At the gateway: the leader has all parcels up to this one.

@@ -20,6 +20,7 @@ use super::disk::Disk;
 use super::electing::Elections;
 use super::gathering::Gathering;
 use super::handed::Handed;
+use super::handover::Handover;
 use super::hellos::Hellos;
 use super::intake::Intake;
 use super::members::changes_in;
@@ -84,6 +85,7 @@ impl<T> SiteCore<T> {
             table,
             halted: None,
             stopping: false,
+            handover: Handover::default(),
             leads: false,
             resumes: false,
             ahead: Vec::new(),

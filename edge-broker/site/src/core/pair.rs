@@ -37,6 +37,9 @@ const FOLLOWER_PATIENCE_MS: u64 = 1800;
 /// A disk that takes no write for so long is as good as gone.
 const STUCK_MS: u64 = 20_000;
 
+/// The same for a filesystem that is full. The gateway has given up its ballast by then.
+const STUCK_FULL_MS: u64 = 3000;
+
 /// A gateway that is to leave loses its vote; if nobody asks again, it gets it back.
 const LEAVES_MS: u64 = 3000;
 
@@ -188,7 +191,8 @@ impl<T> SiteCore<T> {
     fn write_if_new(&self, third_waits: bool) -> Step {
         let members = &self.state.members;
         let alone = (!third_waits).then_some(self.store_id);
-        if !self.leads || self.members_change() || members.held && members.line.alone == alone {
+        let is_written = members.held && members.line.alone == alone;
+        if !self.leads || self.members_change() || is_written || self.is_stopping(self.store_id) {
             return Step::Wait;
         }
         let generation = members.line.generation + 1;
@@ -299,7 +303,11 @@ impl<T> SiteCore<T> {
     /// Whether the disk of this gateway has taken nothing for long.
     pub(super) fn disk_is_stuck(&self, now: Now) -> bool {
         let since = self.persisting.flying_since_ms;
-        self.persisting.flying.is_some() && now.mono_ms >= since + STUCK_MS
+        let limit_ms = match self.disk.filesystem_full {
+            true => STUCK_FULL_MS,
+            false => STUCK_MS,
+        };
+        self.persisting.flying.is_some() && now.mono_ms >= since + limit_ms
     }
 
     /// A gateway that is to leave a site of two loses its vote first.
@@ -307,10 +315,11 @@ impl<T> SiteCore<T> {
         self.pair.leaves = Some((id, self.elections.ticked_at_ms + LEAVES_MS));
     }
 
-    /// Whether a gateway is to leave a site of two.
+    /// Whether a gateway is to leave a site of two, because it is removed or because it stops.
     pub(super) fn leaves(&self, now: Now, id: u64) -> bool {
         let leaves = self.pair.leaves;
-        leaves.is_some_and(|(other, until)| other == id && now.mono_ms < until)
+        let is_removed = leaves.is_some_and(|(other, until)| other == id && now.mono_ms < until);
+        is_removed || self.wants_to_leave(id)
     }
 
     /// The others lose their votes, in raft at once, in the log with the next frame. So this

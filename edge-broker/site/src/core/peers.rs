@@ -25,6 +25,10 @@ impl<T> SiteCore<T> {
                 list,
             } => self.handle_gateways(changed_index, list),
             PeerMessage::Starts(starts) => self.handle_starts(&starts),
+            PeerMessage::Stopping { boot_count, leaves } => {
+                self.handle_stopping(from, boot_count, leaves);
+            }
+            PeerMessage::HandIn { .. } if self.has_left(from) => {}
             PeerMessage::HandIn { after, parcel } => self.handle_hand_in(now, from, after, parcel),
             PeerMessage::Taken { term, number } => self.handle_taken(now, from, term, number),
             PeerMessage::Call { id, term, call } => self.handle_called(now, (from, id), term, call),
@@ -112,7 +116,9 @@ impl<T> SiteCore<T> {
             // Copies of the log come by another way.
             MessageType::MsgPropose | MessageType::MsgSnapshot => false,
             MessageType::MsgHeartbeat => message.commit <= log.last_index(),
+            MessageType::MsgTimeoutNow => !self.is_stopping(self.store_id),
             MessageType::MsgAppend if self.copying.stands_still() => false,
+            MessageType::MsgAppend if self.has_left(message.from) => false,
             MessageType::MsgAppend => {
                 let conflicts = |e: &eraftpb::Entry| {
                     e.index <= log.committed && log.term(e.index).is_ok_and(|term| term != e.term)

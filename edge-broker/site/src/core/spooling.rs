@@ -69,7 +69,9 @@ impl<T> SiteCore<T> {
         if !is_needed || self.halted.is_some() || self.raw.is_none() || self.spooling.writes {
             return None;
         }
-        let oldest = self.intake.unspooled().find(|own| !own.senders.is_empty());
+        // Nobody waits for a parcel of notes, except a gateway that is about to stop.
+        let is_awaited = |own: &&Own<T>| !own.senders.is_empty() || self.has_handed_over();
+        let oldest = self.intake.unspooled().find(is_awaited);
         let relaxed_ms = self.config.site.commit_interval_ms_relaxed;
         let relaxed_ms = if self.stopping { 0 } else { relaxed_ms };
         let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);

@@ -114,6 +114,13 @@ pub enum PeerMessage {
         /// The reply.
         outcome: Outcome,
     },
+    /// The sender is about to stop on purpose. Only gateways that read level 7 get this.
+    Stopping {
+        /// How often its store was opened: the notice ends with its next start.
+        boot_count: u64,
+        /// It does not lead, and waits for the other gateway of a pair to go on without it.
+        leaves: bool,
+    },
 }
 
 /// An operation that the leader carries out: on topics, or on the members of the site.

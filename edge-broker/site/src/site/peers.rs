@@ -56,6 +56,12 @@ impl Site {
         self.shared().inbox.post(Event::Promote);
     }
 
+    /// Tells the other gateways that this one is going to [`stop`](Site::stop), so that they hand
+    /// nothing over to it. It works as before until then.
+    pub fn announce_stop(&self) {
+        self.shared().inbox.post(Event::StopAnnounced);
+    }
+
     /// The gateways of the site, as they are in the log.
     pub fn members(&self) -> Arc<Members> {
         let members = self.shared().members.read();

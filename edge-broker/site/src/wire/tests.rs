@@ -30,6 +30,10 @@ fn messages() -> Vec<PeerMessage> {
             parcel: Bytes::from_static(b"parcel"),
         },
         PeerMessage::Taken { term: 3, number: 5 },
+        PeerMessage::Stopping {
+            boot_count: 2,
+            leaves: true,
+        },
         PeerMessage::Starts(BTreeMap::from([(tp, 7)])),
         PeerMessage::Gateways {
             changed_index: 7,

@@ -106,6 +106,35 @@ fn full_disks() {
     });
 }
 
+/// Other files leave the leader less room than it has to keep free, or none at all.
+#[test]
+fn a_leader_without_room_hands_over() {
+    const FREE_BYTES_MIN: u64 = 16 << 20;
+    let pair = || Site::new(1, 2, 2, nothing);
+    for mut site in [three(1).0, pair(), Site::without_referee(1, 2)] {
+        let count = site.nodes.len();
+        for number in 0..count {
+            site.nodes[number].config.store.free_bytes_min = FREE_BYTES_MIN;
+            site.kill(number, false);
+        }
+        site.heal();
+        site.load(10_000);
+        let first = site.leader().unwrap();
+        let other = (first + 1) % count;
+        for capacity_bytes in [FREE_BYTES_MIN, 1000] {
+            site.nodes[first].disk.set_capacity_bytes(capacity_bytes);
+            site.load(6000);
+            let before = (site.leaders, site.core(other).state().applied_index);
+            site.load(3000);
+            assert_ne!(site.leader(), Some(first), "of {count}");
+            assert_eq!(site.leaders, before.0, "the new leader stays");
+            let goes_on = site.core(other).state().applied_index > before.1;
+            assert!(goes_on, "of {count}, with {capacity_bytes} bytes");
+        }
+        site.finish(count);
+    }
+}
+
 /// Retention makes room for the gateway that has the least.
 #[test]
 fn the_log_fits_on_the_smallest_disk() {

@@ -38,6 +38,7 @@ mod pair;
 mod referee;
 mod site;
 mod spools;
+mod stops;
 mod three;
 mod work;
 

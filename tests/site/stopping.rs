@@ -1,0 +1,155 @@
+//! SIGTERM to a gateway of a site: the others take over before it stops.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::gateways::{Network, all_may_fail, both_vote, has, invite, join, publish};
+use crate::gateways::{sees_lead, site_status};
+use crate::support::gateway::Gateway;
+use crate::support::mqtt::{Client, Hello};
+use crate::support::proved;
+
+const NO_REFEREE: &str = "referee = \"none\"\n";
+
+/// Without a handover the others wait for a second of silence, or more. The simulation holds the
+/// pause to 300 ms; a busy machine needs some slack.
+const PAUSE_MAX: Duration = Duration::from_millis(900);
+
+/// Gateways of a new site, which the first one leads.
+fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
+    let all: [Gateway; N] = std::array::from_fn(|at| network.start(at as u8 + 1, settings));
+    for (number, other) in (2..).zip(&all[1..]) {
+        join(other, &invite(&all[0], "gw1"), &format!("gw{number}"), &[]);
+    }
+    match settings {
+        NO_REFEREE => all.iter().for_each(both_vote),
+        _ => all.iter().for_each(|gateway| all_may_fail(gateway, N)),
+    }
+    sees_lead(&all[N - 1], "gw1");
+    all
+}
+
+/// Stops a gateway, and returns the longest time that a message took to a subscriber of another.
+fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
+    let mut reader = Client::connect(stays.mqtt(), &Hello::v3("reader"));
+    reader.subscribe(&[("tick", 1)]);
+    let mut device = Client::connect(stays.mqtt(), &Hello::v3("device"));
+    let mut round_trip = || {
+        let begun = Instant::now();
+        device.publish_acked("tick", b"1");
+        reader.receive();
+        begun.elapsed()
+    };
+    round_trip();
+    let is_over = AtomicBool::new(false);
+    let pause = thread::scope(|scope| {
+        scope.spawn(|| {
+            stops.stop();
+            thread::sleep(Duration::from_millis(300));
+            is_over.store(true, Ordering::Relaxed);
+        });
+        let trips = std::iter::repeat_with(round_trip);
+        let mut longest = Duration::ZERO;
+        for trip in trips {
+            longest = longest.max(trip);
+            if is_over.load(Ordering::Relaxed) {
+                break;
+            }
+        }
+        longest
+    });
+    assert!(pause < PAUSE_MAX, "a pause of {pause:?}");
+    pause
+}
+
+fn leads(gateway: &Gateway) -> bool {
+    let status = site_status(gateway);
+    let mut members = status["members"].as_array().unwrap().iter();
+    members.any(|one| one["is_self"] == true && one["leads"] == true)
+}
+
+#[test]
+fn the_leader_of_a_pair_without_a_referee_hands_over_before_it_stops() {
+    let network = Network::new();
+    let [first, second] = site(&network, NO_REFEREE);
+    let of_leader = pause_of_stop(first, &second);
+    assert!(leads(&second));
+    let first = network.start(1, NO_REFEREE);
+    both_vote(&second);
+    both_vote(&first);
+    let of_follower = pause_of_stop(first, &second);
+    let figures = format!("{of_leader:.0?} for the leader, {of_follower:.0?} for the follower");
+    proved("site", &format!("a stop in a pair pauses it: {figures}"));
+}
+
+#[test]
+fn the_leader_of_a_pair_with_a_referee_hands_over_before_it_stops() {
+    let network = Network::new();
+    let referee = network.referee();
+    let [first, second] = site(&network, &format!("referee = \"{}\"\n", referee.address));
+    let pause = pause_of_stop(first, &second);
+    proved("site", &format!("a stop with a referee: {pause:.0?}"));
+}
+
+#[test]
+fn the_leader_of_three_hands_over_before_it_stops() {
+    let network = Network::new();
+    let [first, second, _third] = site(&network, "");
+    let pause = pause_of_stop(first, &second);
+    proved("site", &format!("a stop of one of three: {pause:.0?}"));
+}
+
+#[test]
+fn the_gateway_that_stopped_first_waits_for_the_other_one() {
+    let network = Network::new();
+    let [first, second] = site(&network, NO_REFEREE);
+    publish(&first, "1");
+    first.stop();
+    publish(&second, "2");
+    second.stop();
+
+    let first = network.start(1, NO_REFEREE);
+    publish(&first, "3");
+    thread::sleep(Duration::from_secs(2));
+    assert!(!leads(&first), "it lacks a message");
+    first.stop();
+
+    let second = network.start(2, NO_REFEREE);
+    sees_lead(&second, "gw2");
+    publish(&second, "4");
+    let first = network.start(1, NO_REFEREE);
+    has(&first, &["1", "2", "3", "4"]);
+    has(&second, &["1", "2", "3", "4"]);
+}
+
+#[test]
+fn a_pair_that_stops_together_keeps_its_leader() {
+    let network = Network::new();
+    let [first, second] = site(&network, NO_REFEREE);
+    publish(&second, "1");
+    second.signal(Signal::TERM);
+    first.stop();
+    second.wait();
+    let first = network.start(1, NO_REFEREE);
+    sees_lead(&first, "gw1");
+    publish(&first, "2");
+    has(&first, &["1", "2"]);
+}
+
+/// The place of its subscriber waited four seconds for a leader.
+#[test]
+fn a_gateway_whose_leader_is_gone_stops_without_waiting_for_it() {
+    let network = Network::new();
+    let [first, second] = site(&network, NO_REFEREE);
+    let mut reader = Client::connect(second.mqtt(), &Hello::v3("reader").persistent());
+    reader.subscribe(&[("#", 1)]);
+    publish(&second, "1");
+    reader.receive();
+    first.kill9();
+    let (status, took) = second.stop();
+    assert!(status.success() && took.as_secs() < 3, "{took:?}");
+    proved("site", &format!("a stop without a leader takes {took:.1?}"));
+}
