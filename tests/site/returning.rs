@@ -6,6 +6,9 @@ use std::process::Command;
 use crate::gateways::{
     AGREED, Network, all_may_fail, both_vote, has, invite, join, publish, sees_lead,
 };
+use crate::support::gateway::Gateway;
+use crate::support::load::value;
+use crate::support::mqtt::{Client, Hello};
 use crate::support::{eventually, proved};
 
 fn copy(from: &Path, to: &Path) {
@@ -40,6 +43,41 @@ fn an_old_image_of_the_disk_takes_no_part() {
         "site",
         "an old image of a gateway's disk takes no part: it copies the log and joins anew",
     );
+}
+
+/// Its old log and the copy did not fit under `storage.bytes_max` together.
+#[test]
+fn a_gateway_with_a_full_log_returns_after_the_leader_wrote_a_whole_log_anew() {
+    const BYTES_MAX: u64 = 12 << 20;
+    let network = Network::new();
+    let settings = "referee = \"none\"\n[storage]\nbytes_max = \"12MiB\"\nslice_bytes = \"1MiB\"\n\
+                    compression = \"none\"\n";
+    let (first, second) = (network.start(1, settings), network.start(2, settings));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let mut camera = Client::connect(first.mqtt(), &Hello::v3("camera"));
+    let mut fill_log = |round| {
+        for number in 0..40 {
+            camera.publish_acked("pictures", value(round, number, 400_000).as_bytes());
+        }
+    };
+    fill_log(1);
+    second.kill9();
+    fill_log(2);
+    let second = network.start(2, settings);
+    sees_lead(&second, "gw1");
+    both_vote(&first);
+    both_vote(&second);
+    publish(&second, "back");
+    eventually("the same log, within its limit", AGREED, || {
+        let offsets = |gateway: &Gateway| {
+            let out = gateway.run(&["tail", "mqtt", "--from-beginning", "-e", "--format", "%o "]);
+            String::from_utf8(out.stdout).unwrap()
+        };
+        let (here, status) = (offsets(&second), second.status());
+        let fits = status["log"]["bytes_used"].as_u64()? <= BYTES_MAX;
+        let is_well = status["alarms"] == serde_json::json!([]);
+        (fits && is_well && here.ends_with(" 80 ") && here == offsets(&first)).then_some(())
+    });
 }
 
 #[test]

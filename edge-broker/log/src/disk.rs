@@ -59,7 +59,7 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn sync_names(&self, slices: &[u64]) -> Result<(), DiskError>;
     /// Size of a plain file; 0 if there is none.
     fn file_bytes(&self, name: &str) -> u64;
-    /// Size of all files here, quarantine included.
+    /// Size of the store's files, quarantine and spool included.
     fn bytes_used(&self) -> u64;
     /// Free bytes of the filesystem.
     fn free_bytes(&self) -> u64;

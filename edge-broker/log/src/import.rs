@@ -9,7 +9,12 @@
 //! store is in use as before while they are written, and a process that ends midway has lost at
 //! most the slice that was not closed. Entries that are appended here meanwhile end the import.
 //! Reading the other log is the caller's affair.
+//!
+//! The store's size limit holds for the imported records that are alive, not for them and the old
+//! log together: the end of the old log can only go after the import, so a full log would never
+//! fit. The store is above its limit by that much until retention has run after the next start.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::catalog::Imported;
@@ -18,12 +23,17 @@ use crate::scan::Found;
 use crate::shared::Shared;
 use crate::value::{Envelope, FLAG_REDUCED};
 use crate::{Checkpoint, Disk, DiskError, Entry, PersistError, Store, StoreConfig};
+use crate::{PartitionSpan, TopicPartition, slice_index};
 
 /// Numbers that one import has for its writes.
 const WRITES: u64 = 1 << 32;
 
-/// Slices' worth of room that an import leaves to the store itself.
+/// Slices' worth of room that an import leaves on the filesystem for the store itself.
 const SPARE_SLICES: u64 = 2;
+
+/// An import without room begins anew if this share of it is dead, in percent. The other log has
+/// had to take as much meanwhile, so a disk that is too small is not written over and over.
+const DEAD_PERCENT_MIN: u64 = 25;
 
 /// An import that is under way.
 pub struct Import<D: Disk> {
@@ -40,6 +50,9 @@ pub struct Import<D: Disk> {
     durable: u64,
     /// With the number of its slice.
     writing: Option<(u64, Writing<D>)>,
+    /// The size of the closed slices, and of their part that the other log has dropped since.
+    file_bytes: u64,
+    dead_bytes: u64,
 }
 
 impl<D: Disk> Store<D> {
@@ -55,8 +68,9 @@ impl<D: Disk> Store<D> {
         self.next_sequence += WRITES;
         let mut catalog = self.shared.catalog_mut();
         catalog.imported.by = next_sequence;
-        let copied_index = catalog.imported.last_index;
+        let (copied_index, slices) = (catalog.imported.last_index, catalog.imported.slices.clone());
         drop(catalog);
+        self.upkeep.look_again();
         Import {
             id: next_sequence,
             shared: Arc::clone(&self.shared),
@@ -67,6 +81,8 @@ impl<D: Disk> Store<D> {
             previous: self.durable.sequence,
             durable: self.durable.sequence,
             writing: None,
+            file_bytes: slices.iter().map(|n| self.disk().slice_bytes(*n)).sum(),
+            dead_bytes: 0,
         }
     }
 
@@ -114,6 +130,23 @@ impl<D: Disk> Import<D> {
         self.next_index
     }
 
+    /// The start of every partition in the other log: imported records below it are dead.
+    pub fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>) {
+        let disk = &self.shared.disk;
+        let dead_bytes = |number: u64| {
+            let spans = slice_index::load_summary(disk, number).ok()??.partitions;
+            let is_dead = |span: &&PartitionSpan| {
+                let start = starts.get(&span.partition);
+                start.is_none_or(|start| span.next_offset <= *start)
+            };
+            let dead: u64 = spans.iter().filter(is_dead).map(|span| span.bytes).sum();
+            let all: u64 = spans.iter().map(|span| span.bytes).sum();
+            (disk.slice_bytes(number) * dead).checked_div(all)
+        };
+        let slices = self.shared.catalog().imported.slices.clone();
+        self.dead_bytes = slices.into_iter().filter_map(dead_bytes).sum();
+    }
+
     /// Takes entries in, in their order. They are surely there once their slice is closed.
     ///
     /// After an error this import is over; the next one goes on behind the last closed slice.
@@ -151,6 +184,8 @@ impl<D: Disk> Import<D> {
                 return self.unless_failed(number, Err(over));
             }
             catalog.imported.add(number, self.next_index - 1);
+            drop(catalog);
+            self.file_bytes += self.shared.disk.slice_bytes(number);
         }
         Ok(())
     }
@@ -180,12 +215,34 @@ impl<D: Disk> Import<D> {
         }
     }
 
+    fn has_room(&self) -> bool {
+        let config = &self.config;
+        let spare_bytes = config.free_bytes_min + SPARE_SLICES * config.slice_bytes;
+        let dead_bytes = self.dead_bytes.min(config.bytes_max);
+        self.file_bytes + config.slice_bytes <= config.bytes_max + dead_bytes
+            && self.shared.disk.free_bytes() >= spare_bytes
+    }
+
+    /// Removes the closed slices, so that the next import copies only what is alive. The newest one
+    /// goes first: whatever a power cut leaves of them is a shorter import without gaps.
+    fn discard(&self) -> Result<(), DiskError> {
+        let mut catalog = self.shared.catalog_mut();
+        if catalog.imported.by != self.id {
+            return Ok(());
+        }
+        let mut slices = std::mem::take(&mut catalog.imported).slices;
+        drop(catalog);
+        slices.sort_unstable();
+        let mut newest_first = slices.into_iter().rev();
+        newest_first.try_for_each(|number| self.shared.disk.remove_slice(number))
+    }
+
     fn begin_slice(&self) -> Result<(u64, Writing<D>), DiskError> {
-        let (disk, config) = (&self.shared.disk, &self.config);
-        let wanted = SPARE_SLICES * config.slice_bytes;
-        let has_room = disk.bytes_used() + wanted <= config.bytes_max
-            && disk.free_bytes() >= config.free_bytes_min + wanted;
-        if !has_room {
+        let disk = &self.shared.disk;
+        if !self.has_room() {
+            if self.dead_bytes * 100 > self.file_bytes * DEAD_PERCENT_MIN {
+                self.discard()?;
+            }
             return Err(DiskError::Full);
         }
         let number = self.shared.take_number();

@@ -133,6 +133,10 @@ fn private() -> fs::DirBuilder {
 /// Holds what was put aside.
 const QUARANTINE: &str = "quarantine";
 
+/// The folders that count against the store's limit. A gateway that joins a site keeps a second
+/// store beside them for a while, which has a limit of its own.
+const OWN_FOLDERS: [&str; 4] = ["slices", "checkpoint", QUARANTINE, "spool"];
+
 /// Renames a folder; what an earlier one left under the new name goes.
 fn rename_over(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::rename(from, to).or_else(|error| match error.kind() {
@@ -313,7 +317,10 @@ impl Disk for SledDisk {
     }
 
     fn bytes_used(&self) -> u64 {
-        files::folder_bytes(&self.dir)
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let files = entries.filter_map(|entry| entry.metadata().ok().filter(|meta| meta.is_file()));
+        let folders = OWN_FOLDERS.map(|name| files::folder_bytes(&self.dir.join(name)));
+        files.map(|meta| meta.len()).chain(folders).sum()
     }
 
     fn free_bytes(&self) -> u64 {

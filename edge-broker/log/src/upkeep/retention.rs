@@ -149,7 +149,11 @@ impl<D: Disk> Store<D> {
     /// Slices that retention may not touch: the newest ones that fit whole into raft's window, what
     /// a start from the second checkpoint needs, what is not sealed.
     pub(crate) fn kept_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
-        let window = self.window_bytes();
+        // A log that an import is about to replace feeds no follower, and its room is needed.
+        let window = match catalog.imported.by {
+            0 => self.window_bytes(),
+            _ => 0,
+        };
         let mut bytes = 0;
         let mut kept = BTreeSet::new();
         for entry in catalog.slices().rev() {

@@ -201,3 +201,29 @@ fn an_import_leaves_room_for_the_store() {
     disk.set_capacity_bytes(200_000);
     assert_eq!(copy(&mut store, 0), Err(DiskError::Full));
 }
+
+/// The site dropped what an interrupted import had copied, and that filled the disk.
+#[test]
+fn an_import_without_room_begins_anew_once_much_of_it_is_dead() {
+    let disk = MemDisk::new(12);
+    let (mut store, _) = open(&disk);
+    disk.set_capacity_bytes(400_000);
+    assert_eq!(copy(&mut store, 0), Err(DiskError::Full));
+    let copied = store.copied_index();
+    assert!(copied > 10);
+    for (start, is_kept) in [(0, true), (20, false)] {
+        let mut import = store.import(0);
+        import.set_starts(&BTreeMap::from([0, 1].map(|at| (partition(at), start))));
+        let added = import.add(vec![of_two(copied + 1, 1)]);
+        assert_eq!(added, Err(DiskError::Full));
+        assert_eq!(store.copied_index(), if is_kept { copied } else { 0 });
+    }
+    drop(store);
+    let disk = disk.power_cut();
+    disk.set_capacity_bytes(u64::MAX);
+    let (mut store, _) = open(&disk);
+    assert_eq!(store.copied_index(), 0);
+    copy(&mut store, 0).unwrap();
+    store.close();
+    check(&disk.restarted());
+}

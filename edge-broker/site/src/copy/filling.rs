@@ -30,11 +30,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Another log on its way into a store, whatever disk is below.
 pub(crate) trait Filling: Send {
+    fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>);
     fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError>;
     fn close(&mut self) -> Result<(), DiskError>;
 }
 
 impl<D: Disk> Filling for Import<D> {
+    fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>) {
+        Import::set_starts(self, starts);
+    }
+
     fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
         Import::add(self, entries)
     }
@@ -127,7 +132,7 @@ async fn fill(
                 }
                 import = rest(import, &mut pause).await?;
             }
-            Todo::Free(starts) => free(starts),
+            Todo::Free(starts) => import = set_starts(import, starts, &free).await,
             Todo::Store(entries) => {
                 import = with(import, move |import| import.add(entries)).await?;
             }
@@ -138,6 +143,20 @@ async fn fill(
             }
         }
     }
+}
+
+/// Tells the store and the import which records the site has dropped. The import reads the disk.
+async fn set_starts(
+    mut import: Box<dyn Filling>,
+    starts: BTreeMap<TopicPartition, i64>,
+    free: impl Fn(BTreeMap<TopicPartition, i64>),
+) -> Box<dyn Filling> {
+    free(starts.clone());
+    smol::unblock(move || {
+        import.set_starts(&starts);
+        import
+    })
+    .await
 }
 
 /// Waits before the next question, each time for longer.
