@@ -249,6 +249,10 @@ impl Running {
         mut admin: Admin,
         mut facts: Facts,
     ) -> Result<Running, Failure> {
+        if swap::before(&config.storage.dir).exists() {
+            // The messages from before this gateway joined go ahead of all that the doors take.
+            site.hold_appends();
+        }
         let peering = Peering::start(config, store, &site).await;
         let users = Users::open(&site, &config.bridge.mqtt).await;
         let doors = BridgeConfig {

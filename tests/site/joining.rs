@@ -1,9 +1,13 @@
 //! A gateway joins a running one: it copies the log, brings its own messages, and both go on.
 
+use std::ops::Range;
+use std::thread;
+use std::time::Duration;
+
 use crate::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
 use crate::support::gateway::Gateway;
 use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello};
+use crate::support::mqtt::{Client, Hello, Packet};
 use crate::support::{eventually, proved};
 
 #[test]
@@ -128,4 +132,97 @@ fn a_gateway_that_was_taken_out_comes_back_with_what_it_took_meanwhile() {
         joined.status.success().then_some(())
     });
     has(&second, &["before", "outside", "inside"]);
+}
+
+/// One of a device's messages at a time, so that each is a request of its own.
+fn publish_numbers(gateway: &Gateway, numbers: Range<u32>) {
+    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("meter"));
+    for number in numbers {
+        device.publish_acked("meter", value(0, number, 1000).as_bytes());
+    }
+}
+
+/// Lets a gateway join, and publishes the next numbers there as soon as it has started again.
+fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
+    let mut witness = Client::connect(joins.mqtt(), &Hello::v3("witness"));
+    let token = invite(member, "gw1");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            eventually("it joins", AGREED, || {
+                let joined = joins.run(&["site", "join", &token, "--name", "gw2"]);
+                joined.status.success().then_some(())
+            });
+        });
+        witness.until_closed(AGREED).unwrap();
+        eventually("it is back", AGREED, || Client::dial(joins.mqtt()).ok());
+        publish_numbers(joins, numbers.clone());
+    });
+    let stored = eventually("all messages", AGREED, || {
+        Some(member.log("mqtt")).filter(|stored| stored.len() >= numbers.end as usize)
+    });
+    let is_misplaced = |number: &u32| stored[*number as usize].value != value(0, *number, 1000);
+    assert_eq!((0..numbers.end).find(is_misplaced), None);
+    assert_eq!(stored.len(), numbers.end as usize);
+}
+
+#[test]
+fn a_join_keeps_the_order_of_each_key() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let mut device = Client::connect(second.mqtt(), &Hello::v3("meter"));
+    for number in 0..3000 {
+        let payload = value(0, number, 1000);
+        match number % 100 {
+            99 => _ = device.publish_acked("meter", payload.as_bytes()),
+            _ => _ = device.publish("meter", payload.as_bytes(), 1, false),
+        }
+    }
+    join_and_go_on(&second, &first, 3000..3020);
+}
+
+/// Its spool went one message at a time, behind newer ones.
+#[test]
+fn a_gateway_that_is_invited_again_hands_in_its_spool_first() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    publish_numbers(&second, 0..1);
+    first.ask(&["site", "remove", "gw2"]);
+    publish_numbers(&second, 1..200);
+    let commits = || first.status()["log"]["committed"].as_u64().unwrap();
+    let before = commits();
+    join_and_go_on(&second, &first, 200..220);
+    let commits = commits() - before;
+    assert!(commits < 100, "{commits} commits");
+}
+
+/// The site lacks the topic of the old messages, and has no leader that could create it.
+#[test]
+fn messages_of_before_that_cannot_be_added_raise_an_alarm_and_hold_nobody_up_for_long() {
+    let network = Network::new();
+    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    publish(&first, "1");
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let former = network.start(3, "[[route]]\nfilter = \"#\"\ntopic = \"old\"\n");
+    publish(&former, "old");
+    former.stop();
+    first.kill9();
+    second.kill9();
+    std::fs::rename(network.data(3), network.data(2).join("before")).unwrap();
+
+    let second = network.start(2, "");
+    let is_merging = || {
+        second.status()["alarms"]
+            .to_string()
+            .contains("site.merging")
+    };
+    assert!(is_merging());
+    let mut device = Client::connect(second.mqtt(), &Hello::v3("device"));
+    device.publish("plant/press1/temp", b"2", 1, false);
+    let is_ack = |packet: &Packet| matches!(packet, Packet::Puback { .. });
+    device.try_wait(Duration::from_secs(30), is_ack).unwrap();
+    let first = network.start(1, "");
+    eventually("the alarm ends", AGREED, || (!is_merging()).then_some(()));
+    has(&first, &["1", "2"]);
+    eventually("the old message", AGREED, || first.log_now("old")?.pop());
 }

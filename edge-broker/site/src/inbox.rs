@@ -3,6 +3,8 @@
 //! Bounded by bytes and count of what was received and is not yet on disk: who finds no room
 //! waits, in order. What the storage thread reports and what only adds up needs no room.
 
+mod hold;
+
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -14,6 +16,7 @@ use bytes::Bytes;
 use edge_log::{Durable, Entry, Maintained, PersistError, ReadError, Usage};
 use smol::channel::Sender;
 
+use self::hold::Hold;
 use crate::append::{AppendRequest, TryAppendError};
 use crate::control::Control;
 use crate::coordinator::{Call, Outcome};
@@ -89,6 +92,8 @@ pub(crate) enum Event {
 /// Everything since the last drain.
 #[derive(Default)]
 pub(crate) struct Drained {
+    /// Requests that go ahead of those that are held.
+    pub ahead: Vec<(TicketSpender, AppendRequest)>,
     pub appends: Vec<(TicketSpender, AppendRequest)>,
     pub events: Vec<Event>,
     /// Entries that nobody waits for; they need no room.
@@ -98,7 +103,7 @@ pub(crate) struct Drained {
 
 impl Drained {
     fn is_empty(&self) -> bool {
-        let asked = self.appends.is_empty() && self.events.is_empty();
+        let asked = self.ahead.is_empty() && self.appends.is_empty() && self.events.is_empty();
         asked && self.notes.is_empty() && !self.status_wanted
     }
 }
@@ -106,6 +111,7 @@ impl Drained {
 #[derive(Default)]
 struct State {
     waiting: Drained,
+    hold: Option<Hold>,
     bytes: usize,
     count: usize,
     /// Appends that ever came in; the core counts the same.
@@ -192,12 +198,19 @@ impl Inbox {
     ) -> Ticket {
         state.taken += 1;
         let (spender, ticket) = ticket(state.taken);
+        self.count_in(&mut state, bytes);
+        match &mut state.hold {
+            Some(hold) => hold.appends.push((spender, request)),
+            None => state.waiting.appends.push((spender, request)),
+        }
+        self.notify(state);
+        ticket
+    }
+
+    fn count_in(&self, state: &mut State, bytes: usize) {
         state.bytes += bytes;
         state.count += 1;
         self.gauge.set(state.bytes);
-        state.waiting.appends.push((spender, request));
-        self.notify(state);
-        ticket
     }
 
     fn notify(&self, mut state: MutexGuard<'_, State>) {
@@ -228,7 +241,10 @@ impl Inbox {
     /// Everything since the last call; waits until there is something or `deadline` passes.
     pub fn drain(&self, deadline: Option<Instant>) -> Drained {
         let mut state = self.lock();
+        state.release_if_due();
         while state.waiting.is_empty() {
+            let held_until = state.hold.as_ref().map(|hold| hold.until);
+            let deadline = deadline.into_iter().chain(held_until).min();
             let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             if left == Some(Duration::ZERO) {
                 break;

@@ -74,6 +74,17 @@ impl Items {
         self.records.push(item);
     }
 
+    /// Adds copies of other records, in their order.
+    pub(crate) fn extend(&mut self, others: &Items) {
+        for (item, parts) in others.written() {
+            let from = self.parts.len();
+            self.parts.extend_from_slice(parts);
+            let to = self.parts.len();
+            self.records.push(Item { from, to, ..*item });
+        }
+        self.bytes += others.bytes;
+    }
+
     /// Records there are.
     pub fn len(&self) -> usize {
         self.records.len()

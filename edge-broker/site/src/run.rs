@@ -104,6 +104,9 @@ impl SiteLoop {
         self.core
             .handle_budget(now, memory.kept().bytes_max(), memory.kept_room());
         self.look_at_clock(now);
+        for (spender, request) in drained.ahead {
+            self.core.admit(now, Waiter::Append(spender), request);
+        }
         for (spender, request) in drained.appends {
             self.core
                 .handle_append(now, Waiter::Append(spender), request);
@@ -168,7 +171,17 @@ impl SiteLoop {
             }
             Event::CopyOver => self.core.handle_copy_over(),
             Event::StopAnnounced => self.core.handle_stop_announced(now),
-            Event::Stop => _ = self.stopping_since.get_or_insert_with(Instant::now),
+            Event::Stop => self.begin_stop(now),
+        }
+    }
+
+    /// Requests that were held are refused, and counted where nobody can be told.
+    fn begin_stop(&mut self, now: Now) {
+        self.stopping_since.get_or_insert_with(Instant::now);
+        self.core.handle_stop(now);
+        for (spender, request) in self.shared.inbox.take_held() {
+            self.core
+                .handle_append(now, Waiter::Append(spender), request);
         }
     }
 

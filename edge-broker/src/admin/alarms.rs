@@ -3,6 +3,7 @@
 //! Names are the contract: the same in status, log, the metric `edge_alarm{code}` and the
 //! documentation. Pure.
 
+use std::path::Path;
 use std::time::Duration;
 
 use cloud_sync::{CentralStatus, FileProblem, TopicState};
@@ -13,7 +14,7 @@ use crate::config::units::{show_bytes, show_count, show_day, show_time};
 use crate::failure::Failure;
 
 /// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 30] = [
+pub const CODES: [&str; 31] = [
     "central.unreachable",
     "central.degraded",
     "central.auth",
@@ -44,7 +45,24 @@ pub const CODES: [&str; 30] = [
     "site.unreadable",
     "site.port",
     "site.removed",
+    "site.merging",
 ];
+
+/// The alarm of a gateway that has joined a site, while the folder of its former log is there.
+pub fn of_former_log(report: &Report, folder: &Path) -> Alarm {
+    let what = "messages from before this gateway joined the site are on its disk only";
+    let (text, fix) = match report.brings {
+        true => (
+            format!("{what}, and are being added to the site's log"),
+            "wait; if the alarm stays, check that the site has a leader and room",
+        ),
+        false => (
+            format!("{what}, in {}, and could not be added", folder.display()),
+            "the gateway's log names the cause; once that is repaired, restart the gateway",
+        ),
+    };
+    Alarm::new("site.merging", report.time_ms, text, fix)
+}
 
 /// All alarms that are raised now.
 pub fn gather(site: &SiteStatus, central: &CentralStatus, report: &Report) -> Vec<Alarm> {

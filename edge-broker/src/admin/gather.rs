@@ -11,6 +11,7 @@ use super::report::*;
 use super::verdict::{sort_alarms, verdict};
 use super::{App, Facts, letters, members};
 use crate::machine;
+use crate::peers::swap;
 
 /// Below this many acknowledged messages a percentile says nothing.
 const SYNCS_MIN: u64 = 1;
@@ -70,6 +71,9 @@ pub async fn report(app: &App) -> Report {
         .extend(members::alarms(&report, app.peering.fault()));
     let wants_site = app.facts.wants_site.as_deref();
     report.alarms.extend(members::missing(&report, wants_site));
+    let former_log = Some(swap::before(&app.facts.data)).filter(|folder| folder.exists());
+    let merging = former_log.map(|folder| alarms::of_former_log(&report, &folder));
+    report.alarms.extend(merging);
     alarms::add_files(&mut report.alarms, &app.file_problems(), now_ms);
     let doors = app.bridge.doors().iter();
     let certificates = doors.filter_map(|door| {

@@ -7,8 +7,8 @@
 //! far it is. After a power cut the newest ones are sent again, and the site knows them by the
 //! numbers that they bring, as it knows those of devices.
 //!
-//! The gateway votes and serves its devices meanwhile: hours of messages must not keep them
-//! waiting. So their new messages may stand before their old ones.
+//! The new messages of its devices are held meanwhile, so that each key keeps its order. That hold
+//! has a limit: hours of messages must not keep devices waiting.
 //!
 //! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
 //! since a door must not open a second time. In a compacted topic the site's message of a key wins.
@@ -114,6 +114,7 @@ impl Peering {
                 failure.message
             );
         }
+        self.site.release_appends();
         self.brings.store(false, Ordering::Relaxed);
     }
 
@@ -130,6 +131,7 @@ impl Peering {
                 name: format!("before {}", node_id(opened.store_id)),
             };
             let brought = bringer.bring(&self.left).await;
+            self.site.release_appends();
             bringer.log.stop().await;
             let brought = spooled + brought?;
             if brought > 0 {

@@ -22,9 +22,14 @@ const NO_SHARE: Refused = Refused::Full {
 
 impl<T> SiteCore<T> {
     /// Takes records. The ticket is spent when they reached their level, or are refused.
-    pub fn handle_append(&mut self, now: Now, ticket: T, mut request: AppendRequest) {
-        let bytes = request.bytes();
+    pub fn handle_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
         self.appends += 1;
+        self.admit(now, ticket, request);
+    }
+
+    /// The same without a number of its own, for a request that overtakes some that have theirs.
+    pub(crate) fn admit(&mut self, now: Now, ticket: T, mut request: AppendRequest) {
+        let bytes = request.bytes();
         let refused = match self.judge(&request, bytes) {
             Ok(refused) => refused,
             Err(refused) => return self.refuse(now, ticket, &request, bytes, refused),

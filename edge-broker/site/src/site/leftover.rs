@@ -14,7 +14,7 @@ use std::time::Duration;
 use edge_log::{SledDisk, StoreConfig, TopicPartition};
 
 use super::Site;
-use crate::append::{AckLevel, AppendRequest, Change};
+use crate::append::{AckLevel, AppendRequest, Appended, Change};
 use crate::control::Control;
 use crate::error::{OpenError, Refused};
 use crate::ledger::LossCause;
@@ -28,8 +28,68 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// A parcel has fewer requests than these bits count.
 const REQUEST_BITS: u32 = 20;
 
+/// Requests are merged up to this size; a frame takes twice as much.
+const MERGED_BYTES_MAX: usize = 512 << 10;
+
+/// A request from the spool, with the name and number by which the log knows that it came.
+struct Spooled {
+    writer: String,
+    number: i64,
+    request: AppendRequest,
+}
+
+impl Spooled {
+    /// The change that says that this request and all before it have come.
+    fn mark(&self) -> Change {
+        let entry = Control::Numbered {
+            device: self.writer.clone(),
+            boot: 0,
+            from: 0,
+            to: self.number + 1,
+            partitions: Vec::new(),
+        };
+        Change { item: None, entry }
+    }
+
+    /// The request by itself. Whatever its sender asked for, it has to stay on a disk.
+    fn alone(&self) -> AppendRequest {
+        let mut request = self.request.clone();
+        (request.level, request.relaxed) = (AckLevel::Disk, false);
+        request.changes.push(self.mark());
+        request
+    }
+}
+
+/// How many of the first requests go as one; at least one. Batches of Kafka clients go alone.
+fn run_length(requests: &[Spooled]) -> usize {
+    let mut bytes = 0;
+    let fits = |one: &&Spooled| {
+        bytes += one.request.bytes();
+        let is_alike = one.request.batches.is_empty() && one.writer == requests[0].writer;
+        is_alike && bytes <= MERGED_BYTES_MAX
+    };
+    requests.iter().take_while(fits).count().max(1)
+}
+
+/// One request with the records and changes of several, which is stored whole or not at all.
+fn merged(run: &[Spooled]) -> AppendRequest {
+    let mut all = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    for Spooled { request, .. } in run {
+        let before = all.items.len();
+        all.items.extend(&request.items);
+        all.changes
+            .extend(request.changes.iter().map(|change| Change {
+                item: change.item.map(|item| before + item),
+                entry: change.entry.clone(),
+            }));
+    }
+    all.changes.extend(run.last().map(Spooled::mark));
+    all
+}
+
 impl Site {
-    /// Hands in what the spool in a folder has and the log lacks. Returns how many records came.
+    /// Hands in what the spool in a folder has and the log lacks, ahead of the requests that are
+    /// [held](Site::hold_appends). Returns how many records came.
     ///
     /// Called again after a power cut it goes on: the log counts the requests that came.
     /// Nothing else may use the folder.
@@ -49,9 +109,8 @@ impl Site {
             (spool, parcels) = read.await?;
             let Some(last) = parcels.last() else { break };
             after = last.number;
-            for parcel in parcels {
-                taken += self.take_parcel(parcel).await?;
-            }
+            let missing = self.missing_requests(parcels).await?;
+            taken += self.take_requests(&missing).await?;
         }
         if let lost @ 1.. = spool.take_lost() {
             log::error!("the disk lost {lost} or more messages that waited in the spool");
@@ -61,29 +120,53 @@ impl Site {
         Ok(taken)
     }
 
-    async fn take_parcel(&self, parcel: Parcel) -> Result<u64, OpenError> {
-        if self.has_parcel(&parcel).await? {
-            return Ok(0);
+    /// The requests of these parcels that the log lacks, in their order.
+    async fn missing_requests(&self, parcels: Vec<Parcel>) -> Result<Vec<Spooled>, OpenError> {
+        let mut missing = Vec::new();
+        for parcel in parcels {
+            if self.has_parcel(&parcel).await? {
+                continue;
+            }
+            // The table of writers has a row for each boot of a store, and knows its last request.
+            let writer = format!("spool {} {}", parcel.store_id, parcel.number >> 40);
+            let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
+            let row = Writer::Device(writer.clone(), 0);
+            let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
+            let next = next.await.map_err(|refused| stopped(&refused))?;
+            let requests = (first..).zip(parcel.requests).filter(|one| one.0 >= next);
+            missing.extend(requests.map(|(number, request)| Spooled {
+                writer: writer.clone(),
+                number,
+                request,
+            }));
         }
-        // The table of writers has a row for each boot of that store, and knows its last request.
-        let device = format!("spool {} {}", parcel.store_id, parcel.number >> 40);
-        let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
-        let writer = Writer::Device(device.clone(), 0);
-        let next = self.ask(move |state| state.writers.get(&writer).map_or(0, Written::next));
-        let next = next.await.map_err(|refused| stopped(&refused))?;
+        Ok(missing)
+    }
+
+    /// Hands requests in, many with one commit. Where the site refuses a part of them, each goes by
+    /// itself, so that the others are not lost with it.
+    async fn take_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
         let mut taken = 0;
-        for (number, mut request) in (first..).zip(parcel.requests).filter(|one| one.0 >= next) {
-            let entry = Control::Numbered {
-                device: device.clone(),
-                boot: 0,
-                from: 0,
-                to: number + 1,
-                partitions: Vec::new(),
-            };
-            request.changes.push(Change { item: None, entry });
-            taken += self.take_request(request).await?;
+        while !requests.is_empty() {
+            let (run, rest) = requests.split_at(run_length(requests));
+            requests = rest;
+            if run.len() > 1 {
+                let request = merged(run);
+                let count = request.items.len() as u64;
+                if self.store_ahead(request).await.is_ok() {
+                    taken += count;
+                    continue;
+                }
+            }
+            for one in run {
+                taken += self.take_request(one.alone()).await?;
+            }
         }
         Ok(taken)
+    }
+
+    async fn store_ahead(&self, request: AppendRequest) -> Result<Appended, Refused> {
+        self.append_ahead(request)?.await
     }
 
     async fn has_parcel(&self, parcel: &Parcel) -> Result<bool, OpenError> {
@@ -96,9 +179,7 @@ impl Site {
     async fn take_request(&self, request: AppendRequest) -> Result<u64, OpenError> {
         let count = request.partitions().count() as u64;
         loop {
-            let request = request.clone();
-            let stored = async { self.append(request).await?.await };
-            match stored.await {
+            match self.store_ahead(request.clone()).await {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
                 Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
                 Err(refused) if refused.is_retriable() => drop(smol::Timer::after(AGAIN).await),

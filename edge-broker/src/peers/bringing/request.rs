@@ -95,7 +95,7 @@ impl<'b> Request<'b> {
         };
         loop {
             let request = request.clone();
-            let stored = async { self.site.append(request).await?.await };
+            let stored = async { self.site.append_ahead(request)?.await };
             let refused = match stored.await {
                 // A compacted topic may take some keys and not others. Repeats are left out.
                 Ok(appended) if appended.refused.iter().any(|one| one.why.is_retriable()) => {
