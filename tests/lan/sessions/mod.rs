@@ -13,3 +13,4 @@ mod random;
 mod schedule;
 mod site;
 mod tally;
+mod update;
