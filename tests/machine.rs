@@ -8,6 +8,11 @@ mod support;
 
 #[path = "machine/disk_full.rs"]
 mod disk_full;
+#[path = "machine/full_leader.rs"]
+mod full_leader;
+#[allow(dead_code)]
+#[path = "site/gateways.rs"]
+mod gateways;
 #[path = "machine/other_user.rs"]
 mod other_user;
 #[path = "machine/read_only.rs"]

@@ -1,0 +1,35 @@
+//! Another program fills the disk of a site's leader: the other gateway takes over.
+
+use std::time::Instant;
+
+use crate::gateways::{Network, both_vote, invite, join, sees_lead};
+use crate::small_disk::SmallDisk;
+use crate::support::mqtt::{Client, Hello};
+use crate::support::proved;
+
+#[test]
+fn a_leader_whose_disk_is_nearly_full_hands_over() {
+    let (disk, network) = (SmallDisk::mount(192), Network::new());
+    std::os::unix::fs::symlink(&disk.at, network.data(1)).unwrap();
+    let settings = "referee = \"none\"\n[storage]\nfree_bytes_min = \"32MiB\"\n";
+    let (first, second) = (network.start(1, settings), network.start(2, settings));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    both_vote(&first);
+    let mut device = Client::connect(second.mqtt(), &Hello::v3("device"));
+    device.subscribe(&[("tick", 1)]);
+    device.publish_acked("tick", b"before");
+    assert_eq!(device.receive().1, b"before");
+
+    disk.fill_up_to(10_000_000);
+    let filled = Instant::now();
+    sees_lead(&second, "gw2");
+    let took = filled.elapsed();
+    device.publish_acked("tick", b"after");
+    assert_eq!(device.receive().1, b"after");
+    let alarms = first.status()["alarms"].to_string();
+    assert!(alarms.contains("storage.full"), "{alarms}");
+    proved(
+        "fast",
+        &format!("a leader without room hands over after {took:.1?}"),
+    );
+}
