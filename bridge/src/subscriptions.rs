@@ -326,7 +326,8 @@ impl Receiver {
             retain: self.retain_as_published && message.publish.retain,
             subscription_ids: self.subscription_ids.clone(),
             position,
-            ..Delivery::default()
+            expiry_s: None,
+            lease: None,
         }
     }
 }
