@@ -27,6 +27,7 @@ mod damage;
 mod disk;
 mod drops;
 mod electing;
+mod fences;
 mod figures;
 mod forming;
 mod gathering;
@@ -162,6 +163,8 @@ pub struct SiteCore<T> {
     ends: HashMap<TopicPartition, i64>,
     /// Writers of frames under way, with the index of the last one; thrown away on step-down.
     proposed: BTreeMap<Writer, (u64, Written)>,
+    /// The same for the sessions of MQTT clients.
+    fences: fences::Fences,
     builders: Vec<BatchBuilder>,
 
     persisting: Persisting,

@@ -62,7 +62,7 @@ pub enum Why {
         /// Number of that batch.
         expected: i32,
     },
-    /// A newer producer has taken the place of this one.
+    /// A newer producer has taken the place of this one, or a newer connection of its MQTT client.
     Fenced,
     /// Its transaction is over, or has not named the partition. Only from level 6 on.
     NoTransaction,

@@ -38,7 +38,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::clients::News;
 pub use self::clients::{
-    ClientChange, ClientSession, Clients, RetainedBy, SessionMove, Subscribed,
+    ClientChange, ClientSession, Clients, Epoch, RetainedBy, SessionMove, SessionStart, Subscribed,
 };
 pub use self::coordinated::{
     Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
@@ -352,9 +352,9 @@ impl State {
             Control::Session { client, session } => self.sessions.set(by, client, session),
             Control::Looked { to, waiting } => self.sessions.looked(by, to, &waiting),
             Control::Client { client, changes } => {
-                let (clients, index) = (&mut self.clients, self.applied_index);
-                let moves = clients.change_by(by, &client, changes, index);
-                applied.moves.extend(moves);
+                applied
+                    .moves
+                    .extend(self.change_client(by, &client, changes));
             }
             Control::Delivered { to, places } => self.clients.looked(by, to, places),
             // See `proposed_at`.
@@ -385,6 +385,19 @@ impl State {
                 };
                 applied.mends_changed |= self.note_clock(header, to);
             }
+        }
+    }
+
+    /// Whether the sessions of MQTT clients have epochs: in a site, from level 7 on.
+    pub fn has_epochs(&self) -> bool {
+        self.level >= Level::SEVENTH && !self.members.list.is_empty()
+    }
+
+    fn change_client(&mut self, by: u64, client: &str, changes: Vec<ClientChange>) -> Vec<News> {
+        let index = self.applied_index;
+        match self.has_epochs() {
+            true => self.clients.change_in_epoch(by, client, changes, index),
+            false => self.clients.change_by(by, client, changes, index),
         }
     }
 

@@ -17,6 +17,7 @@ use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader, TopicPartition};
 use kafka_wire::{BatchBuilder, Compression, RecordBatch};
 
 use super::controls::waiters_of;
+use super::fences::Fences;
 use super::intake::{Next, Own};
 use super::refusing::Left;
 use super::repeats::Rows;
@@ -239,8 +240,12 @@ impl<T> SiteCore<T> {
     /// Puts a parcel's records into batches, but for some.
     fn fill(&self, forming: &mut Forming, parcel: &Parcel) -> Vec<LeftOut> {
         let mut left_out = Vec::new();
+        self.follow_notes(parcel.store_id, &parcel.notes, &mut forming.fences);
         for (number, request) in (0..).zip(&parcel.requests) {
-            match self.leave_out(request, &mut forming.writers) {
+            let Forming {
+                writers, fences, ..
+            } = forming;
+            match self.leave_out(parcel.store_id, request, writers, fences) {
                 Ok(left) => {
                     forming.take(request, &left, |tp| self.spot(tp));
                     left_out.extend(left.items.iter().map(|&(item, why)| LeftOut {
@@ -248,9 +253,7 @@ impl<T> SiteCore<T> {
                         item: Some(item as u32),
                         why,
                     }));
-                    left.changes
-                        .into_iter()
-                        .for_each(|entry| forming.change(entry));
+                    forming.change_all(left.changes);
                 }
                 Err(refused) => left_out.push(LeftOut {
                     request: number,
@@ -272,6 +275,7 @@ impl<T> SiteCore<T> {
         self.counters.payload_bytes += self.payload_of_people(&forming);
         self.touched.extend(forming.ends.keys());
         self.ends.extend(forming.ends);
+        self.fences.add(forming.fences);
         let writers = forming.writers.into_iter();
         self.proposed
             .extend(writers.map(|(writer, written)| (writer, (index, written))));
@@ -288,7 +292,7 @@ impl<T> SiteCore<T> {
     }
 
     /// Next offset of a partition and the size a batch of it may have.
-    fn spot(&self, tp: TopicPartition) -> (i64, usize) {
+    pub(super) fn spot(&self, tp: TopicPartition) -> (i64, usize) {
         let applied = self.state.partition(tp).map_or(0, |marks| marks.end);
         let end = self.ends.get(&tp).copied().unwrap_or(applied).max(applied);
         let bytes_max = self
@@ -342,6 +346,8 @@ struct Forming {
     changes: Vec<Control>,
     /// Of those who number their records: what they have written, this frame included.
     writers: Rows,
+    /// The sessions of MQTT clients that this frame changes.
+    fences: Fences,
     /// To be used again.
     builders: Vec<BatchBuilder>,
     epoch: i32,
@@ -369,6 +375,7 @@ impl Forming {
             payload_bytes: HashMap::new(),
             changes: Vec::new(),
             writers: Rows::new(),
+            fences: Fences::default(),
             builders,
             epoch,
             compression,
@@ -415,10 +422,12 @@ impl Forming {
     }
 
     /// Records that a device sent one behind the other are one entry.
-    fn change(&mut self, entry: Control) {
-        let last = self.changes.last_mut();
-        if !last.is_some_and(|last| last.join(&entry)) {
-            self.changes.push(entry);
+    fn change_all(&mut self, entries: Vec<Control>) {
+        for entry in entries {
+            let last = self.changes.last_mut();
+            if !last.is_some_and(|last| last.join(&entry)) {
+                self.changes.push(entry);
+            }
         }
     }
 

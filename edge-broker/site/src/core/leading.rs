@@ -2,6 +2,7 @@
 
 use raft::StateRole;
 
+use super::fences::Fences;
 use super::handed::Handed;
 use super::{Lack, Output, SiteCore};
 use crate::append::Now;
@@ -112,6 +113,7 @@ impl<T> SiteCore<T> {
         self.stop_coordinating();
         self.ends.clear();
         self.proposed.clear();
+        self.fences = Fences::default();
         self.handed = Handed::default();
         self.intake.turn_to(None);
         let controls = std::mem::take(&mut self.controls);

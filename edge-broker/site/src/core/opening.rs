@@ -105,6 +105,7 @@ impl<T> SiteCore<T> {
             inflight_bytes: 0,
             ends: HashMap::new(),
             proposed: BTreeMap::new(),
+            fences: Default::default(),
             intake: Intake::new(recovery.boot_count << 40, 0, None),
             spooling: Spooling::default(),
             hellos: Hellos::default(),

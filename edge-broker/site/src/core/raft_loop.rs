@@ -262,6 +262,7 @@ impl<T> SiteCore<T> {
         let last_append = self.settle_intake(now, &applied);
         self.show(entry, applied, last_append);
         self.proposed.retain(|_, (last, _)| *last > entry.index);
+        self.fences.forget_up_to(entry.index);
         self.lead_if_ready();
         self.check_level(now);
     }

@@ -9,6 +9,7 @@
 
 use edge_log::{TopicId, TopicPartition};
 
+use super::fences::Fences;
 use super::repeats::Rows;
 use super::room::NO_ROOM;
 use super::{Output, SiteCore};
@@ -108,12 +109,14 @@ impl<T> SiteCore<T> {
         None
     }
 
-    /// Finds what of a request will not be in the frame: repeats, and records whose topic has gone
-    /// since they were let in. An error if that is all of it.
+    /// Finds what of a request of the gateway `by` will not be in the frame: repeats, records of
+    /// outdated connections, and those whose topic has gone. An error if that is all of it.
     pub(super) fn leave_out(
         &self,
+        by: u64,
         request: &AppendRequest,
         rows: &mut Rows,
+        fences: &mut Fences,
     ) -> Result<Left, Refused> {
         let mut left = Left {
             items: self.gone(request),
@@ -122,6 +125,7 @@ impl<T> SiteCore<T> {
         if !left.items.is_empty() && !request.apart {
             return Err(Refused::UnknownTopic);
         }
+        self.fence(by, request, fences, &mut left.items)?;
         self.leave_out_repeats(request, rows, &mut left)?;
         left.items.sort_unstable_by_key(|&(item, _)| item);
         Ok(left)

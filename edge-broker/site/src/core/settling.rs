@@ -88,7 +88,8 @@ impl<T> SiteCore<T> {
 
     /// Nobody can be told that these records are not in the log: the ledger has them.
     fn count_left_out(&mut self, now: Now, request: &AppendRequest, left: &[LeftOut]) {
-        for part in left {
+        // The record of an outdated connection is no loss, because its client has moved on.
+        for part in left.iter().filter(|part| part.why != Why::Fenced) {
             let Some(refused) = part.why.refusal() else {
                 continue;
             };

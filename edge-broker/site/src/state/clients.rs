@@ -11,8 +11,9 @@
 //! A place in the log is kept, never a message. Most clients have nothing waiting: they have no
 //! place of their own and share the mark, so that a start reads the log from there on only.
 //!
-//! In a site of several gateways each session belongs to one of them: see `moves`.
+//! In a site of several gateways each session belongs to one of them: see `moves` and `epochs`.
 
+mod epochs;
 mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,8 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use self::epochs::Epochs;
+pub use self::epochs::{Epoch, SessionStart};
 pub(crate) use self::moves::News;
 pub use self::moves::SessionMove;
 use crate::control::Level;
@@ -112,13 +115,37 @@ pub enum ClientChange {
     },
     /// The session belongs to this user from now on, in the words of the door.
     Owner(String),
+    /// A connection at the gateway that says so takes the session, unless another one has done so
+    /// since.
+    Claimed {
+        /// The last frame that the gateway had applied when its client connected.
+        seen: u64,
+        /// Seconds that the session is kept without the connection.
+        expiry_s: u32,
+        /// The session that the gateway expects to find.
+        start: SessionStart,
+    },
+    /// Like [`Wanted`](ClientChange::Wanted), unless another connection has claimed the session
+    /// since.
+    Requested {
+        /// The last frame that the gateway had applied when its client connected.
+        seen: u64,
+        /// The client wants a new session.
+        ends: bool,
+    },
+    /// Changes nothing. Its record is left out if the session has gone to another gateway.
+    Fence {
+        /// The record is stored all the same while the client is connected nowhere.
+        unless_away: bool,
+    },
 }
 
 impl ClientChange {
     /// The level that a reader of the change needs.
     pub(crate) fn level(&self) -> Level {
         match self {
-            ClientChange::Owner(_) => Level::SEVENTH,
+            ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
+            ClientChange::Claimed { .. } | ClientChange::Requested { .. } => Level::SEVENTH,
             change if change.moves() => Level::FOURTH,
             _ => Level::THIRD,
         }
@@ -126,8 +153,11 @@ impl ClientChange {
 
     /// Whether it is about gateways: what stands behind it in its entry depends on it.
     pub(crate) fn moves(&self) -> bool {
-        use ClientChange::{Adopted, HandedOver, Wanted};
-        matches!(self, Wanted { .. } | HandedOver { .. } | Adopted { .. })
+        use ClientChange::{Adopted, Claimed, HandedOver, Requested, Wanted};
+        matches!(
+            self,
+            Wanted { .. } | HandedOver { .. } | Adopted { .. } | Claimed { .. } | Requested { .. }
+        )
     }
 
     /// Adds it to earlier ones of its client. However often that comes and goes while the log takes
@@ -172,6 +202,9 @@ pub struct Clients {
     /// The user of each session, where it is known.
     #[serde(skip)]
     owners: BTreeMap<String, String>,
+    /// Kept in a site from level 7 on.
+    #[serde(skip)]
+    pub(super) epochs: Epochs,
     /// Memory that the sessions, their ids and their owners point to.
     #[serde(skip)]
     session_bytes: usize,
@@ -194,6 +227,7 @@ impl From<StoredClients> for Clients {
             looked_to,
             marks: BTreeMap::new(),
             owners: BTreeMap::new(),
+            epochs: Epochs::default(),
         }
     }
 }
@@ -288,6 +322,7 @@ impl Clients {
     pub fn held_bytes(&self) -> usize {
         tree_bytes::<(String, ClientSession)>(self.by_id.len())
             + tree_bytes::<(String, String)>(self.owners.len())
+            + self.epochs.held_bytes()
             + self.session_bytes
     }
 
@@ -306,8 +341,15 @@ impl Clients {
         &self.owners
     }
 
+    /// Takes them back.
+    pub(crate) fn set_owners(&mut self, owners: BTreeMap<String, String>) {
+        for (client, owner) in owners {
+            self.set_owner(&client, Some(owner));
+        }
+    }
+
     /// Sets or forgets the owner of a session. One that does not exist gets none.
-    pub(crate) fn set_owner(&mut self, client: &str, owner: Option<String>) {
+    fn set_owner(&mut self, client: &str, owner: Option<String>) {
         let bytes = |owner: &String| block_bytes(client.len()) + block_bytes(owner.len());
         self.session_bytes -= self.owners.remove(client).as_ref().map_or(0, bytes);
         if let Some(owner) = owner.filter(|_| self.by_id.contains_key(client)) {

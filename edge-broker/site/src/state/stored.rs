@@ -73,6 +73,7 @@ impl State {
             out = postcard::to_extend(&self.ledger.recent, out).unwrap_or_default();
             out = postcard::to_extend(&self.coordinated.owners, out).unwrap_or_default();
             out = postcard::to_extend(self.clients.owners(), out).unwrap_or_default();
+            out = postcard::to_extend(&self.clients.epochs, out).unwrap_or_default();
         }
         out
     }
@@ -105,9 +106,8 @@ impl State {
         (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
         state.ledger.recent = take_later(&mut rest)?;
         state.coordinated.owners = take_later(&mut rest)?;
-        for (client, owner) in take_later::<BTreeMap<String, String>>(&mut rest)? {
-            state.clients.set_owner(&client, Some(owner));
-        }
+        state.clients.set_owners(take_later(&mut rest)?);
+        state.clients.epochs = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }
