@@ -114,6 +114,8 @@ const RETAIN: &[u8] = b"mqtt.retain";
 const ONLY_FOR: &[u8] = b"mqtt.only_for";
 const CLIENT_ID: &[u8] = b"mqtt.client_id";
 const QOS: &[u8] = b"mqtt.qos";
+/// The last header of a record in `_retained`, in a site: when the message was published.
+pub(crate) const STAMP: &[u8] = b"mqtt.site_time";
 
 /// The names of our headers begin with this.
 const OURS: &[u8] = b"mqtt.";
@@ -466,7 +468,7 @@ fn copied(record: &RecordView, copies: &mut Copies) -> Option<Message> {
         }
         users = headers;
     }
-    for (name, value) in users {
+    for (name, value) in users.filter(|(name, _)| *name != STAMP) {
         let value = copies.copy(value.unwrap_or_default());
         properties.user.push((copies.copy(unescaped(name)), value));
     }

@@ -20,8 +20,9 @@ mod listing;
 mod loading;
 mod record;
 mod room;
+mod site;
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use edge_site::{
@@ -30,14 +31,14 @@ use edge_site::{
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
-use self::index::RetainedIndex;
 pub(crate) use self::index::{Found, Moment, PageLimits, Source};
+use self::index::{RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
-pub(crate) use self::record::{level_of, refuse_together};
+pub(crate) use self::record::{RetainedRecord, level_of, refuse_together};
 use crate::expiry::Expiry;
 use crate::lock::lock;
-use crate::message::{Message, MqttRecord};
+use crate::message::{Message, MqttRecord, STAMP};
 use crate::notes::Notes;
 use crate::order::AppendNumber;
 
@@ -52,6 +53,10 @@ pub(crate) struct Retained {
     /// The memory of the last entry that the index had no room for.
     refused_bytes: AtomicUsize,
     expiry: Expiry,
+    /// The time of the site, less the monotonic time of this process.
+    site_offset_ms: AtomicI64,
+    /// Every gateway of the site reads stamps.
+    has_stamps: AtomicBool,
     /// Closes when a frame was taken in that somebody may wait for.
     next_frame: Mutex<(Sender<()>, Receiver<()>)>,
 }
@@ -63,6 +68,8 @@ impl Retained {
             held: Mutex::new(Held::of(site.memory().kept())),
             refused_bytes: AtomicUsize::new(0),
             expiry: Expiry::new(&notes),
+            site_offset_ms: AtomicI64::new(0),
+            has_stamps: AtomicBool::new(false),
             site,
             notes,
             index_bytes_max,
@@ -98,6 +105,7 @@ impl Retained {
 
     /// Takes a committed frame into the index; called in log order, before it is delivered.
     pub(crate) fn follow(&self, frame: &CommittedFrame) {
+        self.note_site_time(frame.site_time_ms, false);
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
         let batches = batches.filter(|(partition, _)| Some(partition.topic) == log);
@@ -166,7 +174,10 @@ fn found_in(batch: &RecordBatch) -> Vec<Found> {
     let found = records.views().flatten().filter_map(|record| {
         let message = MqttRecord::new(record);
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
+        let stamp = record.headers().last().filter(|(name, _)| *name == STAMP);
+        let stamp = stamp.and_then(|(_, text)| Stamp::parse(text?));
         Some(Found {
+            stamp: stamp.unwrap_or_default(),
             offset: record.offset,
             is_message: record.value.is_some(),
             was_live: message.is_some_and(|message| message.was_live),

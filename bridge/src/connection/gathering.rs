@@ -20,7 +20,7 @@ use crate::conversation::{Conversation, Promise, Queued};
 use crate::hub::Hub;
 use crate::message::AsRecord;
 use crate::order::{InLine, TopicPlace};
-use crate::retained::level_of;
+use crate::retained::{RetainedRecord, level_of};
 use crate::topics::Way;
 
 /// Publishes on their way to one append.
@@ -428,7 +428,7 @@ impl Batch {
         client_id: &Bytes,
         publish: &Publish,
         wall_ms: i64,
-        (partition, record): &(TopicPartition, AsRecord),
+        (partition, record): &(TopicPartition, RetainedRecord),
     ) {
         let in_line = || InLine::new(&hub.turns.order, hub.notes.now_ms());
         let number = self.sent.in_line.get_or_insert_with(in_line).number();

@@ -10,8 +10,11 @@
 //!
 //! Records that could not be read yet are *missing*. They come later, out of order, so cleared
 //! topics behind them are remembered until then: an older message does not bring them back.
+//! In a site they are remembered for longer, because such a message may still be in a spool.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+mod stamp;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
 
+pub(crate) use self::stamp::Stamp;
 use crate::message::Message;
 use crate::order::AppendNumber;
 use door::filter_matches;
@@ -73,6 +77,12 @@ pub(crate) struct RetainedIndex {
     pub(super) missing: Vec<Range<i64>>,
     /// Moments in which clients subscribed before this start, in their order.
     asked: Vec<RetainedBy>,
+    /// Other gateways may have older messages in their spools.
+    pub(super) keeps_cleared: bool,
+    /// Some entries may only say that their topic was cleared.
+    has_cleared: bool,
+    /// Topics whose last record is older than their message, which compaction would remove.
+    pub(super) outdone: BTreeSet<Box<[u8]>>,
 }
 
 #[derive(Default)]
@@ -92,6 +102,16 @@ struct Logged {
     payload_bytes: u32,
     /// False = the topic was cleared.
     is_message: bool,
+    /// Its stamp, in two fields that share the padding.
+    site_ms: i64,
+    gateway: u16,
+}
+
+impl Logged {
+    fn stamp(&self) -> Stamp {
+        let (site_ms, gateway) = (self.site_ms, self.gateway);
+        Stamp { site_ms, gateway }
+    }
 }
 
 struct Ahead {
@@ -111,6 +131,7 @@ pub(crate) struct Found {
     pub(crate) stored_ms: i64,
     pub(crate) expiry_s: Option<u32>,
     pub(crate) payload_bytes: u32,
+    pub(crate) stamp: Stamp,
 }
 
 /// The place of a retained message.
@@ -183,9 +204,30 @@ impl RetainedIndex {
     /// Records at these offsets are not here, all others are.
     pub(crate) fn set_missing(&mut self, missing: Vec<Range<i64>>) {
         self.missing = missing;
-        if self.missing.is_empty() {
-            self.forget(|logged| !logged.is_message);
+        if !self.keeps_cleared {
+            self.forget_cleared(i64::MAX);
         }
+    }
+
+    /// Forgets the topics that were cleared before a site time, unless records are missing.
+    pub(super) fn forget_cleared(&mut self, before_ms: i64) {
+        if self.has_cleared && self.missing.is_empty() && self.outdone.is_empty() {
+            self.forget(|logged| !logged.is_message && logged.site_ms < before_ms);
+            let mut logged = self.entries.values().flat_map(|entry| &entry.logged);
+            self.has_cleared = logged.any(|logged| !logged.is_message);
+        }
+    }
+
+    /// The offset of a topic's newest record, whether that is a message, and its stamp.
+    pub(super) fn newest(&self, topic: &[u8]) -> Option<(i64, bool, Stamp)> {
+        let logged = self.entries.get(topic)?.logged.as_ref()?;
+        Some((logged.offset, logged.is_message, logged.stamp()))
+    }
+
+    /// The last append that is here, if a later one with a retained message is awaited.
+    pub(super) fn waits_behind(&mut self) -> Option<u64> {
+        self.end_passed();
+        (!self.under_way.is_empty()).then_some(self.append)
     }
 
     /// The first missing records are being read in their order, and have come up to an offset.
@@ -291,29 +333,39 @@ impl RetainedIndex {
         }
     }
 
+    /// Whether a record replaces the one that its topic has. Notes a topic whose later record is
+    /// the older message.
+    fn replaces(&mut self, found: &Found) -> bool {
+        let Some((offset, _, stamp)) = self.newest(&found.topic) else {
+            return true;
+        };
+        let is_later = found.offset > offset;
+        let is_outdone = match is_later {
+            true => found.stamp.is_older_than(stamp),
+            false => stamp.is_older_than(found.stamp),
+        };
+        if is_outdone {
+            self.outdone.insert(found.topic[..].into());
+        } else if is_later {
+            self.outdone.remove(&found.topic[..]);
+        }
+        is_later != is_outdone
+    }
+
     /// A record of `_retained` was committed with this frame.
     pub(crate) fn apply(&mut self, found: &Found, frame: u64) {
-        let (append, entry) = (self.append, self.entry(&found.topic));
-        let known = entry.logged.as_ref();
-        if known.is_some_and(|known| known.offset >= found.offset) {
+        if !self.replaces(found) {
             return;
         }
-        // At QoS 0 it was visible before.
-        let ahead = entry.ahead(append).filter(|_| found.was_live);
-        let since = ahead.map_or(Moment { frame, live: 0 }, |ahead| ahead.since);
-        let logged = Logged {
-            offset: found.offset,
-            since,
-            stored_ms: found.stored_ms,
-            expiry_s: found.expiry_s.unwrap_or(u32::MAX),
-            payload_bytes: found.payload_bytes,
-            is_message: found.is_message,
-        };
+        let (append, entry) = (self.append, self.entry(&found.topic));
+        let logged = entry.next_logged(found, frame, append);
         let was_message = entry.logged.replace(logged).is_some_and(|l| l.is_message);
         self.kept = self.kept + usize::from(found.is_message) - usize::from(was_message);
         let at_ms = found.expiry_s.map(|s| expires_ms(found.stored_ms, s));
         self.next_expiry_ms = self.next_expiry_ms.into_iter().chain(at_ms).min();
-        if !found.is_message && !lacks_older(&self.missing, found.offset) {
+        let is_remembered = self.keeps_cleared || lacks_older(&self.missing, found.offset);
+        self.has_cleared |= !found.is_message && is_remembered;
+        if !found.is_message && !is_remembered {
             self.entry(&found.topic).logged = None;
             self.remove_if_empty(&found.topic);
         }
@@ -429,6 +481,25 @@ impl Source {
 }
 
 impl Entry {
+    /// A new record, which came with this frame. `last` is the last append that the index has.
+    fn next_logged(&self, found: &Found, frame: u64, last: u64) -> Logged {
+        let known = self.logged.as_ref();
+        // At QoS 0, and if it is a copy, it was visible before.
+        let ahead = self.ahead(last).filter(|_| found.was_live);
+        let original = known.filter(|known| found.stamp.is_copy_of(known.stamp()));
+        let since = original.map(|one| one.since).or(ahead.map(|one| one.since));
+        Logged {
+            offset: found.offset,
+            since: since.unwrap_or(Moment::after(frame)),
+            stored_ms: found.stored_ms,
+            expiry_s: found.expiry_s.unwrap_or(u32::MAX),
+            payload_bytes: found.payload_bytes,
+            is_message: found.is_message,
+            site_ms: found.stamp.site_ms.max(known.map_or(0, |one| one.site_ms)),
+            gateway: found.stamp.gateway,
+        }
+    }
+
     /// The message at QoS 0 that has no record among appends up to `last`.
     fn ahead(&self, last: u64) -> Option<&Ahead> {
         let ahead = self.ahead.as_deref();

@@ -9,12 +9,17 @@
 //! older message. It is delivered and stored in its own topic all the same, so that a client does
 //! not send it again for ever.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
-use edge_site::{AckLevel, Appended, LossCause, Refused, RefusedRecord, Topic, TopicId};
+use edge_site::{
+    AckLevel, Appended, LossCause, RecordParts, Refused, RefusedRecord, Topic, TopicId,
+    record_bytes,
+};
 
 use super::Retained;
 use crate::codec::packet::Publish;
-use crate::message::{AsRecord, name};
+use crate::message::{AsRecord, STAMP, name};
 
 /// When a publish is acknowledged: where its route says, one with the retain flag at `disk` or
 /// later. A client that subscribes after the acknowledgement gets it as the retained message.
@@ -41,9 +46,55 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
     }
 }
 
+/// The header of a stamp with its longest value.
+const STAMP_BYTES: usize = 48;
+
+/// The record of a retained message, with its stamp as the last header if it has one.
+pub(crate) struct RetainedRecord<'a> {
+    record: AsRecord<'a>,
+    stamp: Option<String>,
+}
+
+impl RetainedRecord<'_> {
+    /// Its size in a batch of its own.
+    pub(crate) fn bytes(&self) -> usize {
+        record_bytes(self.parts().bytes())
+    }
+
+    pub(crate) fn parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
+        let parts = self.record.parts();
+        let stamp = self
+            .stamp
+            .as_ref()
+            .map(|text| (STAMP, Some(text.as_bytes())));
+        RecordParts {
+            key: parts.key,
+            value: parts.value,
+            headers: parts.headers.chain(stamp),
+        }
+    }
+}
+
 impl Retained {
     /// The record of a publish for the topic of retained messages.
     pub(crate) fn record<'a>(
+        &self,
+        topic: &Topic,
+        publish: &'a Publish,
+        client_id: &'a Bytes,
+    ) -> RetainedRecord<'a> {
+        RetainedRecord {
+            record: self.unstamped(topic, publish, client_id),
+            stamp: self.stamp(&publish.topic).map(|stamp| stamp.to_string()),
+        }
+    }
+
+    /// The bytes that a stamp adds to a record, at most.
+    pub(super) fn stamp_bytes(&self) -> usize {
+        usize::from(self.has_stamps.load(Ordering::Relaxed)) * STAMP_BYTES
+    }
+
+    fn unstamped<'a>(
         &self,
         topic: &Topic,
         publish: &'a Publish,
@@ -54,7 +105,7 @@ impl Retained {
             return cleared;
         }
         let record = AsRecord::retained(publish, client_id);
-        let (bytes, bytes_max) = (record.bytes(), bytes_max(topic));
+        let (bytes, bytes_max) = (record.bytes() + self.stamp_bytes(), bytes_max(topic));
         if bytes <= bytes_max {
             return record;
         }

@@ -104,7 +104,7 @@ impl Retained {
         if !publish.retain {
             return;
         }
-        let bytes = AsRecord::cleared(&publish.topic).bytes();
+        let bytes = AsRecord::cleared(&publish.topic).bytes() + self.stamp_bytes();
         let is_too_long = |log: &Topic| bytes > log.config.max_message_bytes as usize;
         let (cause, why) = if self.topic().is_some_and(|log| is_too_long(&log)) {
             self.notes.count_limit("max.message.bytes", 1);
@@ -135,7 +135,8 @@ impl Retained {
                 }
             }
         };
-        smol::future::zip(self.complete(), expire).await;
+        let upkeep = smol::future::zip(expire, self.maintain_in_site());
+        smol::future::zip(self.complete(), upkeep).await;
     }
 
     /// Takes some expired messages out of the index. Returns whether there were any.
@@ -145,6 +146,9 @@ impl Retained {
         };
         let (now_ms, mends) = (wall_ms(), self.site.mends(log.partition(0)));
         let mut index = self.index();
+        if index.bytes > self.bytes_max().0 / 4 * 3 {
+            index.forget_cleared(i64::MAX);
+        }
         let mut topics = Vec::new();
         if self.expiry.is_steady(&self.notes) {
             let mended = |offset, ms| mended_ms(&mends, offset, ms);

@@ -299,3 +299,45 @@ fn a_start_remembers_no_cleared_topic_before_which_nothing_is_missing() {
     apply(&mut index, "a", 9, false);
     assert_eq!(index.bytes, 0);
 }
+
+fn apply_stamped(index: &mut RetainedIndex, offset: i64, is_message: bool, stamp: (i64, u16)) {
+    let (site_ms, gateway) = stamp;
+    let found = Found {
+        topic: topic("valve"),
+        offset,
+        is_message,
+        stamp: Stamp { site_ms, gateway },
+        ..Found::default()
+    };
+    index.apply(&found, 0);
+}
+
+#[test]
+fn a_message_from_a_spool_does_not_replace_a_newer_one() {
+    let newest = |index: &RetainedIndex| index.newest(b"valve").map(|(offset, ..)| offset);
+    let records = [(0, (9000, 1)), (1, (4000, 2))];
+    for (is_message, order) in [(true, [0, 1]), (true, [1, 0]), (false, [0, 1])] {
+        let mut index = index(&[]);
+        index.keeps_cleared = true;
+        for (offset, stamp) in order.map(|at| records[at]) {
+            apply_stamped(&mut index, offset, is_message || offset == 1, stamp);
+        }
+        assert_eq!((newest(&index), index.outdone.len()), (Some(0), 1));
+        assert_eq!(index.kept, usize::from(is_message));
+        // The leader writes it again, but a new message was faster.
+        apply_stamped(&mut index, 2, true, (9001, 1));
+        apply_stamped(&mut index, 3, is_message, (9000, 0));
+        assert_eq!((newest(&index), index.outdone.len()), (Some(2), 1));
+        apply_stamped(&mut index, 4, true, (9001, 0));
+        assert_eq!((newest(&index), index.outdone.len()), (Some(4), 0));
+    }
+}
+
+#[test]
+fn the_messages_of_one_gateway_keep_their_order_over_a_restart() {
+    let mut index = index(&[]);
+    apply_stamped(&mut index, 0, true, (9000, 2));
+    apply_stamped(&mut index, 1, true, (4000, 2));
+    apply_stamped(&mut index, 2, true, (5000, 1));
+    assert_eq!(index.newest(b"valve").unwrap().0, 1);
+}

@@ -1,0 +1,56 @@
+//! When a retained message was published, by the time of the site.
+//!
+//! A message from a spool can enter the log hours after a newer one of its topic. Its stamp shows
+//! that, and the newer one stays the retained message.
+
+use std::fmt;
+
+/// Gateways agree on the time of the site within this. Closer messages keep the order of the log.
+const TOLERANCE_MS: i64 = 100;
+
+/// The time of a retained message. The default is that of a message without a stamp.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    /// The last site time that its gateway saw, plus the monotonic time since. After a restart that
+    /// is a lower bound.
+    pub(crate) site_ms: i64,
+    /// Tells its gateway from the others. 0 = the leader wrote it again.
+    pub(crate) gateway: u16,
+}
+
+impl Stamp {
+    /// Whether this message, which stands behind another one in the log, was published before it.
+    /// The messages of one gateway keep their order, whatever a restart did to its clock.
+    pub(super) fn is_older_than(self, other: Stamp) -> bool {
+        let tolerance_ms = match self.gateway {
+            _ if self.site_ms == 0 => return false,
+            0 => 0,
+            gateway if gateway == other.gateway => return false,
+            _ => TOLERANCE_MS,
+        };
+        self.site_ms + tolerance_ms < other.site_ms
+    }
+
+    /// Whether the leader wrote the message of that stamp again.
+    pub(super) fn is_copy_of(self, other: Stamp) -> bool {
+        self.gateway == 0 && self.site_ms != 0 && self.site_ms == other.site_ms
+    }
+
+    /// Reads the text that `Display` writes.
+    pub(crate) fn parse(text: &[u8]) -> Option<Stamp> {
+        let (site_ms, gateway) = str::from_utf8(text).ok()?.split_once('/')?;
+        Some(Stamp {
+            site_ms: site_ms
+                .parse()
+                .ok()
+                .filter(|ms| (0..i64::MAX / 2).contains(ms))?,
+            gateway: gateway.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for Stamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.site_ms, self.gateway)
+    }
+}

@@ -1,0 +1,170 @@
+//! Retained messages in a site of several gateways, where the newest one of a topic need not be the
+//! last in the log.
+//!
+//! ```text
+//! _retained   closed, at 12:05 │ open, at 12:00, from a spool │ closed, at 12:05, by the leader
+//! retained    closed           │ closed                       │ closed
+//! ```
+//! Compaction keeps the last record of a topic, so the leader writes the newest message again.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use edge_site::{AckLevel, AppendRequest, RecordParts, TopicPartition, Unpacked};
+
+use super::index::Stamp;
+use super::{Moment, Retained};
+use crate::message::STAMP;
+use crate::notes::wall_ms;
+
+/// A cleared topic is forgotten when all gateways have been in contact for so long after that.
+const CLEARED_MS: i64 = 60_000;
+/// A gateway that gave no sign of life for so long may be filling its spool.
+const SILENT_MAX: Duration = Duration::from_secs(2);
+/// Messages are written again in appends of about this size.
+const COPIES_BYTES_MAX: usize = 128 << 10;
+
+impl Retained {
+    /// A frame has this site time. `is_fresh`: it was committed a moment ago.
+    pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
+        let offset_ms = site_ms - self.notes.now_ms() as i64;
+        match is_fresh {
+            true => self.site_offset_ms.store(offset_ms, Ordering::Relaxed),
+            false => _ = self.site_offset_ms.fetch_max(offset_ms, Ordering::Relaxed),
+        }
+    }
+
+    fn site_ms(&self) -> i64 {
+        self.site_offset_ms.load(Ordering::Relaxed) + self.notes.now_ms() as i64
+    }
+
+    /// The stamp of a message that is published now, if every gateway of a site reads stamps. It
+    /// is later than the message that this gateway knows for the topic.
+    pub(super) fn stamp(&self, topic: &[u8]) -> Option<Stamp> {
+        if !self.has_stamps.load(Ordering::Relaxed) {
+            return None;
+        }
+        let known = self.index().newest(topic);
+        let known_ms = known.map_or(0, |(.., stamp)| stamp.site_ms);
+        Some(Stamp {
+            site_ms: self.site_ms().max(known_ms + 1),
+            gateway: (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1,
+        })
+    }
+
+    /// Learns the time of the site, and whether it has stamps.
+    pub(super) async fn look_at_site(&self) {
+        if self.site.members().list.len() < 2 {
+            return;
+        }
+        let asked = self
+            .site
+            .ask(|state| (state.site_time_ms, state.has_epochs()));
+        let (site_ms, has_stamps) = asked.await.unwrap_or_default();
+        self.note_site_time(site_ms, false);
+        self.has_stamps.store(has_stamps, Ordering::Relaxed);
+        self.index().keeps_cleared = has_stamps;
+    }
+
+    /// The upkeep that only a site needs. Never returns.
+    pub(super) async fn maintain_in_site(&self) {
+        let (mut together_since_ms, mut waits_behind) = (self.site_ms(), None);
+        loop {
+            smol::Timer::after(Duration::from_secs(1)).await;
+            self.look_at_site().await;
+            if !self.are_all_heard() {
+                together_since_ms = self.site_ms();
+            } else if self.site_ms() >= together_since_ms + CLEARED_MS {
+                self.index().forget_cleared(together_since_ms);
+                together_since_ms = self.site_ms();
+            }
+            let before = std::mem::replace(&mut waits_behind, self.index().waits_behind());
+            if before.is_some() && before == waits_behind {
+                self.pass_spooled().await;
+            }
+            while self.site.lead().is_here && self.write_again().await {}
+        }
+    }
+
+    fn are_all_heard(&self) -> bool {
+        let (members, own) = (self.site.members(), self.site.store_id());
+        let mut ids = members.list.keys();
+        ids.all(|id| *id == own || self.site.silent_for(*id) < SILENT_MAX)
+    }
+
+    /// A frame from the spool does not name its appends. So the index learns here that they are
+    /// over, or a message at QoS 0 from before would hide newer ones of other gateways.
+    async fn pass_spooled(&self) {
+        if self.site.members().list.len() < 2 || self.site.lead().gateway.is_none() {
+            return;
+        }
+        let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
+        let Ok(ticket) = self.site.append(nothing).await else {
+            return;
+        };
+        let number = ticket.number();
+        if ticket.await.is_ok() {
+            let committed = self.site.committed_index();
+            self.caught_up(Moment::after(committed)).await;
+            self.index().pass(committed, number);
+        }
+    }
+
+    /// Writes some messages again that an older one follows. Returns whether any were stored.
+    async fn write_again(&self) -> bool {
+        let Some(partition) = self.topic().map(|log| log.partition(0)) else {
+            return false;
+        };
+        let topics: Vec<_> = self.index().outdone.iter().take(256).cloned().collect();
+        let mut request = AppendRequest::batches(Vec::new(), AckLevel::Disk);
+        for topic in topics {
+            // A large message goes by itself, in the next append.
+            let bytes = self.index().payload_bytes(&topic).unwrap_or(0) + 2 * topic.len();
+            if request.items.is_empty() || request.bytes() + bytes <= COPIES_BYTES_MAX {
+                self.add_copy(&mut request, partition, &topic).await;
+            }
+        }
+        let is_empty = request.items.is_empty();
+        let is_stored = !is_empty
+            && async { self.site.append(request).await?.await }
+                .await
+                .is_ok();
+        self.caught_up(self.now()).await;
+        is_stored
+    }
+
+    async fn add_copy(&self, request: &mut AppendRequest, partition: TopicPartition, topic: &[u8]) {
+        let Some((offset, is_message, stamp)) = self.index().newest(topic) else {
+            // It has expired.
+            self.index().outdone.remove(topic);
+            return;
+        };
+        let stamp = Stamp {
+            gateway: 0,
+            ..stamp
+        }
+        .to_string();
+        let stamp = [(STAMP, Some(stamp.as_bytes()))];
+        if !is_message {
+            let parts = parts(topic, None, stamp.into_iter());
+            return request.items.push(partition, wall_ms(), parts);
+        }
+        let batches = self.read(offset, 1).await.unwrap_or_default();
+        let Some(batch) = batches.first() else { return };
+        for (_, record) in Unpacked::new(batch, offset).records().take(1) {
+            if let Some(record) = record.ok().filter(|record| record.offset == offset) {
+                let headers = record.headers().filter(|(name, _)| *name != STAMP);
+                let parts = parts(topic, record.value, headers.chain(stamp));
+                request.items.push(partition, record.timestamp_ms, parts);
+            }
+        }
+    }
+}
+
+fn parts<'a, H>(topic: &'a [u8], value: Option<&'a [u8]>, headers: H) -> RecordParts<'a, H> {
+    RecordParts {
+        key: Some(topic),
+        value,
+        headers,
+    }
+}
