@@ -54,6 +54,8 @@ pub(crate) enum Signal {
     TakenOver,
     /// The client went on at another gateway, some time ago.
     Elsewhere,
+    /// The site has changed its session while this gateway was cut off.
+    Outdated,
     /// The gateway is short of memory, and no other client holds as much of it.
     HoldsMost,
     /// The gateway is stopping.
@@ -66,7 +68,7 @@ pub(crate) enum Signal {
 
 /// The ear of a connection: hears one word, the first, and is woken when rights have changed.
 #[derive(Debug, Default)]
-pub(crate) struct Ear(Mutex<(Option<Signal>, Option<Waker>)>);
+pub(crate) struct Ear(Mutex<(Option<Signal>, Option<Waker>)>, AtomicBool);
 
 impl Ear {
     fn tell(&self, signal: Signal) {
@@ -82,6 +84,11 @@ impl Ear {
     pub(crate) fn tell_news(&self) {
         let waker = lock(&self.0).1.take();
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Whether the log has confirmed the connection's claim since it began.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.1.load(Ordering::Acquire)
     }
 
     /// The word, once there is one. Only the task that asked last is woken.
@@ -337,14 +344,25 @@ impl Clients {
         }
     }
 
-    /// Tells a client that it has to go, because it is at another gateway; the signal is given when
-    /// it is gone.
+    /// Tells a client that is served that it has to go, because of what the log says about its
+    /// session; the signal is given when it is gone.
     pub(crate) fn hand_on(&self, client_id: &Bytes, signal: Signal) -> Option<Arc<door::Signal>> {
         let clients = lock(&self.connected);
-        let client = clients.get(client_id)?;
-        self.notes.counters.taken_over.add(1);
+        let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
+        if signal != Signal::Outdated {
+            self.notes.counters.taken_over.add(1);
+        }
         client.ear.tell(signal);
         Some(client.ended.clone())
+    }
+
+    /// Tells a client's connection that its claim is committed.
+    pub(crate) fn confirm(&self, client_id: &Bytes) {
+        let clients = lock(&self.connected);
+        if let Some(client) = clients.get(client_id).filter(|one| one.mailbox.is_some()) {
+            client.ear.1.store(true, Ordering::Release);
+            client.ear.tell_news();
+        }
     }
 
     /// The ids of all clients that are connected.
@@ -357,9 +375,20 @@ impl Clients {
         lock(&self.connected).contains_key(client_id)
     }
 
-    /// The number of a client's connection; a newer one has a higher one.
-    pub(crate) fn number_of(&self, client_id: &Bytes) -> Option<u64> {
-        lock(&self.connected).get(client_id).map(|one| one.number)
+    /// Whether a client is connected and has its session.
+    pub(crate) fn is_served(&self, client_id: &Bytes) -> bool {
+        let clients = lock(&self.connected);
+        clients
+            .get(client_id)
+            .is_some_and(|one| one.mailbox.is_some())
+    }
+
+    /// Whether a client has sent its CONNECT and waits for its session.
+    pub(crate) fn is_connecting(&self, client_id: &Bytes) -> bool {
+        let clients = lock(&self.connected);
+        clients
+            .get(client_id)
+            .is_some_and(|one| one.mailbox.is_none())
     }
 
     /// Clients connected.

@@ -70,7 +70,7 @@ impl Hub {
             subscriptions.clone(),
             &config.mqtt,
         );
-        let wills = Wills::new(site.clone(), notes.clone());
+        let wills = Wills::new(site.clone(), notes.clone(), sessions.claims.clone());
         let live = Live::new(
             site.clone(),
             notes.clone(),

@@ -129,7 +129,7 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     let frames = hub.site.frames(None);
     let committed = frames.next_index().saturating_sub(1);
     let asked = hub.sessions.load(committed).await;
-    hub.wills.load().await;
+    hub.wills.load(false).await;
     let dispatcher = dispatcher::run(hub.clone(), frames);
     let dispatcher = hub.site.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, asked).await;
@@ -173,6 +173,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         site.spawn("upkeep of retained messages", maintain_retained(own())),
         site.spawn("counting of waiting messages", look_back(own(), committed)),
         site.spawn("moves of sessions", roaming::follow(own())),
+        site.spawn("check of sessions", roaming::reconcile(own())),
         site.spawn("founding of a site", roaming::announce(own())),
     ]
 }
@@ -247,6 +248,7 @@ async fn keep_house(hub: Arc<Hub>) {
 async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
     match roaming::is_elsewhere(&hub, &client_id).await {
         true => hub.wills.forget(&client_id),
+        false if hub.clients.is_served(&client_id) => {}
         false => publish::send_will(&hub, will, &client_id).await,
     }
 }

@@ -10,6 +10,7 @@
 mod binding;
 mod gate;
 mod peer;
+mod session;
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
@@ -31,17 +32,16 @@ pub use self::binding::ClientDoor;
 use self::binding::Socket;
 pub(crate) use self::binding::bind;
 pub(crate) use self::peer::Peer;
-use crate::clients::{NoPlace, Registered, no_memory};
+use self::session::Placed;
+use crate::clients::{NoPlace, no_memory};
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
-use crate::connection::{Connection, footprint, read_some};
+use crate::connection::{Connection, read_some};
 use crate::conversation::{Conversation, Limits, admit};
 use crate::hub::Hub;
 use crate::login::log_in;
 use crate::message::name;
 use crate::publish::send_will;
-use crate::roaming;
-use crate::sessions::Found;
 
 /// A CONNECT is not larger than this: one text of 65,535 bytes and room for the others.
 const CONNECT_BYTES_MAX: usize = 72 << 10;
@@ -243,12 +243,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     }
 
     async fn welcome(mut self, admitted: Admitted) -> Option<Box<Connection<S>>> {
-        let connect = &admitted.connect;
-        match self.find_place(&admitted).await {
-            Ok((registered, found)) => Some(self.begin(admitted, registered, found).await),
+        let (hub, connect) = (self.hub.clone(), &admitted.connect);
+        match self.find_place(&hub, &admitted).await {
+            Ok(placed) => Some(self.begin(admitted, placed).await),
             Err(NoPlace::GaveWay) => {
                 let client_id = name(&admitted.client_id);
-                log::debug!("client {client_id} connected again meanwhile");
+                log::debug!("client {client_id} connected again meanwhile, or gave up");
                 None
             }
             Err(NoPlace::Full(violation)) => {
@@ -260,9 +260,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     }
 
     /// A place among the connected clients, and the session.
-    async fn find_place(&self, admitted: &Admitted) -> Result<(Registered, Found), NoPlace> {
+    async fn find_place<'h>(
+        &mut self,
+        hub: &'h Hub,
+        admitted: &Admitted,
+    ) -> Result<Placed<'h>, NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        let (sessions, mqtt) = (&self.hub.sessions, &self.hub.config.mqtt);
+        let (sessions, mqtt) = (&hub.sessions, &hub.config.mqtt);
         let who = Identity::of(&admitted.access);
         let expiry_s = Limits::of(mqtt).expiry_s(connect);
         let ownership = sessions.ownership(client_id, expiry_s > 0).await;
@@ -273,24 +277,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
             return Err(NoPlace::Full(no_memory()));
         }
-        let (clients, footprint) = (&self.hub.clients, footprint(&admitted.access, &self.layers));
-        let registered = clients
-            .register(client_id, self.peer.address, footprint)
-            .await?;
-        roaming::welcome(&self.hub, client_id, connect.clean).await;
-        let found = sessions
-            .open(client_id, connect.clean, other.is_some(), expiry_s)
-            .await;
-        let what = "an earlier connection of the same client is not done yet";
-        let busy = || NoPlace::Full(Violation::new(Reason::SERVER_BUSY, what));
-        let mut found = found.ok_or_else(busy)?;
-        found.opened.session.taken_from = taken_from.filter(|_| found.opened.is_present);
+        let mut placed = self.open_session(hub, admitted, other.is_some()).await?;
+        let opened = &mut placed.found.opened;
+        opened.session.taken_from = taken_from.filter(|_| opened.is_present);
         if expiry_s > 0 {
             sessions
                 .note_owner(client_id, &who, &ownership, mqtt.bind_sessions_to_users)
                 .await;
         }
-        Ok((registered, found))
+        Ok(placed)
     }
 
     /// A client has the id of another user's session. Gives that user's rights, unless it is
@@ -319,19 +314,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         Ok(Box::new(rights.unwrap_or_default()))
     }
 
-    async fn begin(
-        self,
-        admitted: Admitted,
-        registered: Registered,
-        found: Found,
-    ) -> Box<Connection<S>> {
+    async fn begin(self, admitted: Admitted, placed: Placed<'_>) -> Box<Connection<S>> {
         let (hub, connect, client_id) = (self.hub, admitted.connect, admitted.client_id);
+        let (registered, found) = (placed.registered, placed.found);
         log::debug!("client {} connected from {}", name(&client_id), self.peer);
+        // Sending the will of an earlier session deletes the stored one.
+        let is_will_stored = placed.has_will && found.will.is_none();
         if let Some(will) = found.will {
             send_will(&hub, will, &client_id).await;
         }
-        hub.wills.keep(&client_id, connect.will.as_ref()).await;
+        match is_will_stored {
+            true => hub.wills.note_added(&client_id),
+            false => hub.wills.keep(&client_id, connect.will.as_ref()).await,
+        }
         hub.clients.welcome(&registered, &found.mailbox);
+        drop(placed.locked);
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();

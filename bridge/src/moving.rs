@@ -20,7 +20,7 @@ use crate::codec::topic::{check_filter, level_count};
 use crate::conversation::{CLIENT_ID_BYTES_MAX, Limits};
 use crate::groups::is_group;
 use crate::hub::Hub;
-use crate::publish::{HandedIn, hand_in};
+use crate::publish::{Audience, HandedIn, hand_in};
 
 /// A message as another broker stored it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<HandedIn, Str
     if let Some(refused) = hub.retained.refusal(&publish) {
         return Err(refused.to_string());
     }
-    let handed_in = hand_in(hub, &publish, &sender, None, &mut false).await;
+    let handed_in = hand_in(hub, &publish, &sender, Audience::All, &mut false).await;
     handed_in.map_err(|error| error.to_string())
 }
 
@@ -117,7 +117,8 @@ async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Handed
     let mut all = Vec::with_capacity(records.len());
     for clients in &records {
         let clients = clients.as_deref().map(str::as_bytes);
-        let handed_in = hand_in(hub, &publish, &sender, clients, &mut false).await;
+        let audience = clients.map_or(Audience::All, Audience::Only);
+        let handed_in = hand_in(hub, &publish, &sender, audience, &mut false).await;
         all.push(handed_in.map_err(|error| error.to_string())?);
     }
     Ok(all)

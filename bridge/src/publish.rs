@@ -73,7 +73,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes) {
         hub.turns.deliver(&publish, client_id);
     }
     let timeout_s = hub.config.mqtt.hold_s_max.max(1);
-    let hand_in = hand_in(hub, &publish, client_id, None, &mut is_indexed);
+    let hand_in = hand_in(hub, &publish, client_id, Audience::OfWill, &mut is_indexed);
     let handed_in = within(Duration::from_secs(timeout_s), hand_in).await;
     if is_qos_0 && publish.retain && !is_indexed {
         hub.turns.deliver(&publish, client_id);
@@ -87,7 +87,8 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes) {
             return lost(hub, &publish, client_id, LossCause::QueueLimit, &what);
         }
     };
-    if let Some(error) = error {
+    // A fence keeps out the will of a client that has connected to another gateway since.
+    if let Some(error) = error.filter(|error| *error != TopicError::Refused(Refused::Fenced)) {
         let cause = match &error {
             TopicError::Refused(refused) => cause_of(refused),
             _ => LossCause::QueueLimit,
@@ -124,19 +125,27 @@ pub(crate) async fn store(
     if let Some(refused) = hub.retained.refusal(publish) {
         return Err(TopicError::Refused(refused));
     }
-    let handed_in = hand_in(hub, publish, client_id, None, &mut false).await?;
+    let handed_in = hand_in(hub, publish, client_id, Audience::All, &mut false).await?;
     handed_in.stored().await
+}
+
+/// The subscribers that get a message.
+#[derive(Clone, Copy)]
+pub(crate) enum Audience<'a> {
+    All,
+    /// All of them, unless its client has connected to another gateway since.
+    OfWill,
+    /// The clients with these ids, with a NUL between them. It is not retained then.
+    Only(&'a [u8]),
 }
 
 /// Hands one message to the site, by the routes; waits for room. Dropped midway, it is not stored.
 /// Says when the index of retained messages has it.
-///
-/// `only_for`: ids of the clients that get it, with a NUL between them. It is not retained then.
 pub(crate) async fn hand_in(
     hub: &Arc<Hub>,
     publish: &Publish,
     client_id: &Bytes,
-    only_for: Option<&[u8]>,
+    audience: Audience<'_>,
     is_indexed: &mut bool,
 ) -> Result<HandedIn, TopicError> {
     let new_in_line = || InLine::new(&hub.turns.order, hub.notes.now_ms());
@@ -147,16 +156,21 @@ pub(crate) async fn hand_in(
     let way = hub.topics.make_way(&publish.topic, client_id).await?;
     let now_ms = wall_ms();
     let mut record = AsRecord::new(publish, client_id, &way.key, &way.topic.config);
-    if let Some(clients) = only_for {
+    if let Audience::Only(clients) = audience {
         record = record.only_for(clients);
     }
     // Nobody could send it again: it does not wait for other gateways, nor for central.
     let level = level_of(way.ack.min(AckLevel::Disk), publish.retain);
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
+    if let Audience::OfWill = audience {
+        let fence = hub.sessions.claims.fence(client_id, true);
+        request.changes.extend(fence);
+    }
+    let mut alone = request.clone();
     request.items.push(way.partition, now_ms, record.parts());
     let mut appends = Vec::new();
-    if publish.retain && only_for.is_none() {
+    if publish.retain && !matches!(audience, Audience::Only(_)) {
         let log = hub.retained.create_topic().await?;
         let record = hub.retained.record(&log, publish, client_id);
         let goes_apart = bytes + record.bytes() > FRAME_BYTES_MAX;
@@ -164,7 +178,6 @@ pub(crate) async fn hand_in(
         let number = apart.as_ref().unwrap_or(&in_line).number();
         hub.turns.begin_retained(publish, client_id, number);
         *is_indexed = true;
-        let mut alone = AppendRequest::records(Vec::new(), level);
         let items = match apart {
             Some(_) => &mut alone.items,
             None => &mut request.items,

@@ -3,13 +3,17 @@
 //!
 //! ```text
 //! press-7 comes to B    A has its session ─▶ A closes the older connection, sends its will, and
-//!                                            hands the session over
-//!                       A is silent       ─▶ B takes the session, as the log has it
-//!                       nobody leads      ─▶ both go on, until the log decides
+//!                                            hands the session over; B claims it
+//!                       A is silent       ─▶ B claims the session, as the log has it
+//!                       nobody leads      ─▶ B serves the client, but holds QoS 2 back until the
+//!                                            log has decided about its claim
 //! A is silent for long                    ─▶ the leader takes all sessions of A, and sends wills
 //! ```
-//! B answers the client when that is done. So the last messages of the older connection come before
-//! the first ones of the newer, as with two connections at one gateway.
+//! `claim` is the part of a gateway that a client comes to. `reconcile` compares the sessions in
+//! memory with the log, and is the only place where one is dropped because it has moved.
+
+mod claim;
+mod reconcile;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,146 +22,116 @@ use std::time::Duration;
 use bytes::Bytes;
 use door::within;
 use edge_site::state::{ClientChange, SessionMove};
-use smol::future::or;
+use edge_site::{AckLevel, AppendRequest, Change};
 
+pub(crate) use self::claim::{Arrival, Claimed};
+pub(crate) use self::reconcile::reconcile;
 use crate::clients::Signal;
 use crate::groups::filter_of;
 use crate::hub::Hub;
 use crate::lock::lock;
-use crate::message::name;
 use crate::publish::send_will;
+use crate::retained::Moment;
+use crate::sessions::{Basis, Fetched, View};
 use crate::wills;
 
-/// A gateway that gave no sign of life for so long is not asked for sessions.
-const SILENT_MAX: Duration = Duration::from_secs(1);
-/// How long a client waits for its session from another gateway: the older connection may have to
-/// finish, and its will comes first.
-const HAND_OVER_MAX: Duration = Duration::from_secs(3);
-/// A gateway that is asked may die meanwhile; it is looked after this often.
-const LOOK: Duration = Duration::from_millis(100);
-/// How long it waits for the log, which may have nobody who leads.
-const TAKE_MAX: Duration = Duration::from_secs(1);
-/// The log knows where a client is within this time.
-const NOTED_WITHIN: Duration = Duration::from_secs(2);
 /// How long an older connection may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
-
-/// A client is here: its session comes, wherever it was, and an older connection of it closes.
-pub(crate) async fn welcome(hub: &Hub, client_id: &Bytes, clean: bool) {
-    let sessions = &hub.sessions;
-    if !sessions.are_shared() {
-        return;
-    }
-    let found = sessions.whereabouts(client_id).await;
-    let Some(found) = found.filter(|found| found.gateway != hub.site.store_id()) else {
-        return;
-    };
-    let client = String::from_utf8_lossy(client_id).into_owned();
-    if hub.site.lead().gateway.is_none() {
-        // The log decides later; what this gateway has itself is newer than the log.
-        return sessions.bring(vec![client]).await;
-    }
-    sessions.forget(client_id);
-    let is_there = found.gateway != 0 && hub.site.silent_for(found.gateway) < SILENT_MAX;
-    let asked = async { is_there && sessions.ask_for(client_id, clean).await };
-    let given = within(HAND_OVER_MAX, or(asked, falls_silent(hub, found.gateway)));
-    let is_given = given.await == Some(true);
-    sessions.tell_awaited(client_id);
-    if !is_given {
-        let here = ClientChange::Kept(found.expiry_s);
-        let taken = sessions.say(vec![(client.clone(), vec![here])]);
-        let leader = hub.site.lead().gateway.unwrap_or(0);
-        let taken = or(async { taken.await.is_ok() }, falls_silent(hub, leader));
-        if within(TAKE_MAX, taken).await != Some(true) {
-            log::debug!("the log does not know yet that client {client:?} is here");
-        }
-        hub.wills.expect(client_id);
-    }
-    sessions.bring(vec![client]).await;
-}
-
-/// Says no once a gateway gives no sign of life, or nobody leads: nothing comes from there.
-async fn falls_silent(hub: &Hub, gateway: u64) -> bool {
-    let lives = || gateway == hub.site.store_id() || hub.site.silent_for(gateway) < SILENT_MAX;
-    while lives() && hub.site.lead().gateway.is_some() {
-        smol::Timer::after(LOOK).await;
-    }
-    false
-}
 
 /// Acts on sessions that move, for good.
 pub(crate) async fn follow(hub: Arc<Hub>) {
     let mut moves = hub.site.watch_sessions();
     loop {
         for (client, what) in moves.next().await {
-            let (hub, client_id) = (hub.clone(), Bytes::from(client));
-            // Whatever it is: who waits for the session looks at the log again.
-            hub.sessions.tell_awaited(&client_id);
-            smol::spawn(async move {
-                match what {
-                    SessionMove::Given => {}
-                    SessionMove::Wanted { by, ends } => give(&hub, &client_id, by, ends).await,
-                    SessionMove::Taken => lose(&hub, &client_id, false).await,
-                    SessionMove::Adopted => lose(&hub, &client_id, true).await,
+            let client_id = Bytes::from(client);
+            let was_awaited = hub.sessions.tell_awaited(&client_id);
+            match (what, filter_of(&client_id)) {
+                (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
+                    let group = lock(&hub.sessions.groups).get(filter).cloned();
+                    group.into_iter().for_each(|group| group.lose());
                 }
-            })
-            .detach();
+                (_, Some(_)) => {}
+                (SessionMove::Given, _) if was_awaited => {}
+                (SessionMove::Wanted { by, ends }, _) => {
+                    smol::spawn(give(hub.clone(), client_id, by, ends)).detach();
+                }
+                _ => hub.sessions.claims.mention(&client_id),
+            }
         }
     }
 }
 
-/// The client is at another gateway: its connection here ends, its session goes there.
-async fn give(hub: &Arc<Hub>, client_id: &Bytes, to: u64, ends: bool) {
-    if let Some(ended) = hub.clients.hand_on(client_id, Signal::TakenOver) {
-        within(END_MAX, ended.given()).await;
+/// The client is at another gateway: its connection here ends, and its session goes there.
+async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
+    let (sessions, client_id) = (&hub.sessions, &client_id);
+    let locked = sessions.claims.lock(client_id).await;
+    let view = sessions.view(client_id).await;
+    let is_withdrawn = |by: u64| view.has_epochs && by != to;
+    // A client that has connected here since, or is about to, keeps its session.
+    if view
+        .logged
+        .is_some_and(|one| is_withdrawn(one.epoch.requested_by))
+        || hub.clients.is_connecting(client_id)
+    {
+        return sessions.claims.mention(client_id);
     }
-    // If the connection does not end, the other gateway takes the session after a while.
-    let Some((place, will)) = hub.sessions.give_up(client_id) else {
-        return;
-    };
+    close(&hub, client_id, Signal::TakenOver).await;
+    hand_over(&hub, client_id, &view, to, ends).await;
+    sessions.claims.mention(client_id);
+    drop(locked);
+}
+
+async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends: bool) {
+    let sessions = &hub.sessions;
+    let (mut place, will) = sessions.prepare_handover(client_id);
+    let is_exact = view.is_confirmed() && view.basis.is_some() && sessions.claims.is_in_sync();
+    if !is_exact || sessions.is_in_use(client_id) {
+        place = view.logged.map_or(place, |logged| logged.place);
+    }
     match will.filter(|_| ends) {
         Some(will) => send_will(hub, will, client_id).await,
         None => hub.wills.keep(client_id, None).await,
     }
-    let client = String::from_utf8_lossy(client_id).into_owned();
-    let handed_over = ClientChange::HandedOver { to, place };
-    let said = hub.sessions.say(vec![(client, vec![handed_over])]).await;
-    if let Err(error) = said {
-        log::debug!(
-            "client {} goes on without its place: {error}",
-            name(client_id)
-        );
-    }
+    // A request and no note, which could overtake the will.
+    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    let (client, handed_over) = (
+        String::from_utf8_lossy(client_id),
+        ClientChange::HandedOver { to, place },
+    );
+    request.changes = vec![Change::client(None, &client, handed_over)];
+    // If it is refused, the other gateway takes the session after a while.
+    within(END_MAX, hub.site.append(request)).await;
 }
 
-/// Another gateway has the session.
-async fn lose(hub: &Arc<Hub>, client_id: &Bytes, was_silent: bool) {
-    if let Some(filter) = filter_of(client_id) {
-        let group = lock(&hub.sessions.groups).get(filter).cloned();
-        return group.into_iter().for_each(|group| group.lose());
-    }
-    let older = hub.clients.number_of(client_id);
-    if was_silent {
-        // A client that went on elsewhere is not to be thrown out there.
-        smol::Timer::after(NOTED_WITHIN).await;
-    }
-    // A newer connection here may have said so already: then the log has that by now.
-    let _ = hub.sessions.say(Vec::new()).await;
-    let found = hub.sessions.whereabouts(client_id).await;
-    let has = found.as_ref().map(|found| found.gateway);
-    // A connection that came meanwhile asks for the session itself.
-    if has == Some(hub.site.store_id()) || hub.clients.number_of(client_id) > older {
-        return;
-    }
-    let is_nowhere = found.is_none_or(|found| found.is_away);
-    if was_silent && is_nowhere && hub.clients.is_connected(client_id) {
-        return hub.sessions.reclaim(client_id).await;
-    }
-    hub.wills.forget(client_id);
-    if let Some(ended) = hub.clients.hand_on(client_id, Signal::Elsewhere) {
-        within(END_MAX, ended.given()).await;
-    }
+/// Closes the connection of a client, and waits until it has ended. False if there is none.
+async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
+    let Some(ended) = hub.clients.hand_on(client_id, signal) else {
+        return false;
+    };
+    within(END_MAX, ended.given()).await;
+    true
+}
+
+/// Reads a session from the log, and waits for the dispatcher. If that were behind the session's
+/// place, it would deliver messages that the client has from another gateway.
+async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
+    let fetched = hub.sessions.fetch(client_id).await?;
+    await_dispatcher(hub).await;
+    Some(fetched)
+}
+
+async fn await_dispatcher(hub: &Hub) {
+    let committed = Moment::after(hub.site.committed_index());
+    within(END_MAX, hub.retained.caught_up(committed)).await;
+}
+
+/// Replaces the copy of a session with the session as the log has it.
+async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
+    let fetched = fetch(hub, client_id).await;
     hub.sessions.forget(client_id);
+    if let Some(fetched) = fetched.filter(|_| !hub.sessions.knows(client_id)) {
+        hub.sessions.restore(client_id.clone(), &fetched, basis, 0);
+    }
 }
 
 /// The site is founded while clients are connected: the log learns of them, before other gateways
@@ -191,7 +165,7 @@ pub(crate) type Absent = BTreeSet<(u64, u64)>;
 /// Once a second: finds gateways that are gone, if this one leads.
 pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
-    if members.list.is_empty() || !hub.site.lead().is_here {
+    if !claim::has_leader(hub) || members.list.is_empty() || !hub.site.lead().is_here {
         return known.clear();
     }
     let patience = Duration::from_secs(hub.config.mqtt.will_after_s);
@@ -210,6 +184,7 @@ pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
 /// that came back elsewhere.
 async fn take_care(hub: Arc<Hub>, gone: u64) {
     let adopted = hub.sessions.adopt_from(gone).await;
+    reconcile::check_now(&hub, &adopted).await;
     let wills = match gone {
         0 => Vec::new(),
         _ => hub.wills.of_gateway(gone).await,
@@ -235,6 +210,6 @@ async fn take_care(hub: Arc<Hub>, gone: u64) {
 
 /// Whether a client went on at another gateway.
 pub(crate) async fn is_elsewhere(hub: &Hub, client_id: &Bytes) -> bool {
-    let found = hub.sessions.whereabouts(client_id).await;
-    found.is_some_and(|found| ![0, hub.site.store_id()].contains(&found.gateway))
+    let view = hub.sessions.view(client_id).await;
+    view.foreign().is_some_and(|found| found.gateway != 0)
 }

@@ -87,6 +87,9 @@ pub(crate) struct Session {
     pub(crate) taken_from: Option<Box<Rights>>,
     /// The operator ended it while its client was connected.
     pub(crate) is_deleted: bool,
+    /// The leader of the site checks its messages at QoS 2 and its will. The log may then have
+    /// packet ids that `marks` lacks.
+    pub(crate) is_fenced: bool,
     will: Option<Will>,
     will_bytes: usize,
     filters: HashSet<Bytes>,
@@ -116,6 +119,17 @@ impl Session {
             expiry_s,
             outbox: Outbox::new(expiry_s > 0),
             ..Session::default()
+        }
+    }
+
+    /// A connection in a site has claimed it. Until the log has confirmed that, its packet ids may
+    /// be out of date, so the leader alone decides which messages at QoS 2 are repeats.
+    pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
+        let is_on_hold = has_epochs && !is_confirmed && self.was_kept();
+        self.is_fenced = has_epochs;
+        self.outbox.set_on_hold(is_on_hold);
+        if is_on_hold {
+            self.marks.clear();
         }
     }
 

@@ -10,6 +10,8 @@
 //! After a start `restoring` finds what waits for them.
 
 mod adopting;
+mod basis;
+mod claims;
 mod holding;
 mod listing;
 mod owners;
@@ -28,7 +30,11 @@ use edge_site::state::ClientChange;
 use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
+pub(crate) use self::basis::{Basis, Logged, OpenClaim, View};
+pub(crate) use self::claims::{Claims, ClientLock};
 pub use self::listing::{SessionInfo, SessionState};
+pub(crate) use self::roaming::Fetched;
+use self::roaming::NOT_AS_IN_THE_LOG;
 use crate::backlog::BacklogLimits;
 use crate::codec::packet::Will;
 use crate::config::MqttConfig;
@@ -58,6 +64,7 @@ pub(crate) struct Sessions {
     pub(crate) groups: Groups,
     /// Sessions that another gateway is asked for.
     awaited: Mutex<HashMap<Bytes, Sender<()>>>,
+    pub(crate) claims: Arc<Claims>,
     next_id: AtomicU64,
     /// Sessions without a place of their own have everything before this frame.
     mark: AtomicU64,
@@ -72,6 +79,34 @@ struct Known {
     away: Option<Box<Away>>,
     /// Its place as the log has it.
     place: Option<u64>,
+    /// The place with which it came from the log. It never goes back behind that, because the log
+    /// has forgotten which earlier messages its client has at QoS 2.
+    floor: u64,
+    basis: Basis,
+}
+
+impl Known {
+    /// A session that a connection or a group has.
+    fn new(mailbox: Arc<Mailbox>, place: Option<u64>) -> Known {
+        Known {
+            mailbox,
+            away: None,
+            place,
+            floor: 0,
+            basis: Basis::Held(0),
+        }
+    }
+}
+
+/// The session that a CONNECT asks for.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Asked {
+    pub(crate) is_clean: bool,
+    pub(crate) expiry_s: u32,
+    /// A session that waits is that of another user.
+    pub(crate) is_taken: bool,
+    /// A claim has told the log of the connection already.
+    pub(crate) is_claimed: bool,
 }
 
 /// A session without its client.
@@ -115,6 +150,7 @@ impl Sessions {
     ) -> Sessions {
         Sessions {
             unread: unread::Unread::new(&site),
+            claims: Arc::new(Claims::new(site.members().list.is_empty())),
             site,
             notes,
             topics,
@@ -134,50 +170,47 @@ impl Sessions {
     }
 
     /// The session of a client that connects: the one that waits for it, or a new one. `None` =
-    /// another connection still has it. `is_taken`: a session that waits is that of another user.
-    pub(crate) async fn open(
-        &self,
-        client_id: &Bytes,
-        clean: bool,
-        is_taken: bool,
-        expiry_s: u32,
-    ) -> Option<Found> {
-        let mut will = None;
-        match self.take(client_id) {
+    /// another connection still has it.
+    pub(crate) async fn open(&self, client_id: &Bytes, asked: Asked) -> Option<Found> {
+        let found = match self.take(client_id) {
             Taken::InUse => return None,
-            Taken::Nothing => {}
-            Taken::Waiting(mailbox, session) if !clean => {
-                return Some(self.resume(mailbox, *session, expiry_s));
+            Taken::Nothing => self.open_new(client_id, asked, None),
+            Taken::Waiting(mailbox, session) if !asked.is_clean => {
+                self.resume(mailbox, *session, asked.expiry_s)
             }
             Taken::Waiting(mailbox, mut session) => {
-                will = session.take_will();
-                let cause = if is_taken {
-                    LossCause::SessionTaken
-                } else {
-                    LossCause::CleanStart
+                let cause = match asked.is_taken {
+                    true => LossCause::SessionTaken,
+                    false => LossCause::CleanStart,
                 };
                 self.end(&mailbox, &session, cause);
-                self.store_end(client_id).await;
+                if !asked.is_claimed {
+                    self.store_end(client_id).await;
+                }
+                self.open_new(client_id, asked, session.take_will())
             }
+        };
+        // In a site, other gateways close an older connection of it.
+        let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
+        if is_logged && !asked.is_claimed {
+            let kept = ClientChange::Kept(asked.expiry_s);
+            self.site.note_client(&text(client_id), kept);
         }
-        Some(Found {
-            will,
-            ..self.open_new(client_id, expiry_s)
-        })
+        Some(found)
     }
 
-    fn open_new(&self, client_id: &Bytes, expiry_s: u32) -> Found {
+    fn open_new(&self, client_id: &Bytes, asked: Asked, will: Option<Will>) -> Found {
         let mailbox = self.mailbox(client_id);
-        if expiry_s > 0 {
-            self.begin(client_id, &mailbox, expiry_s);
-        } else {
-            self.note_here(client_id);
+        if asked.expiry_s > 0 {
+            self.make_room();
+            // A place of its predecessor may have been noted behind the claim.
+            let place = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
+            lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), place));
         }
-        let session = Session::new(client_id.clone(), expiry_s);
         Found {
-            opened: Opened::new(session),
+            opened: Opened::new(Session::new(client_id.clone(), asked.expiry_s)),
             mailbox,
-            will: None,
+            will,
         }
     }
 
@@ -185,8 +218,6 @@ impl Sessions {
     fn resume(&self, mailbox: Arc<Mailbox>, mut session: Session, expiry_s: u32) -> Found {
         session.expiry_s = expiry_s;
         self.attach(&mailbox, Some(&session));
-        let kept = ClientChange::Kept(expiry_s);
-        self.site.note_client(&text(&session.client_id), kept);
         // It is back in time: its will is not sent.
         session.take_will();
         let opened = Opened {
@@ -198,19 +229,6 @@ impl Sessions {
             mailbox,
             will: None,
         }
-    }
-
-    /// One more session is kept.
-    fn begin(&self, client_id: &Bytes, mailbox: &Arc<Mailbox>, expiry_s: u32) {
-        self.make_room();
-        let known = Known {
-            mailbox: mailbox.clone(),
-            away: None,
-            place: None,
-        };
-        lock(&self.known).insert(client_id.clone(), known);
-        let kept = ClientChange::Kept(expiry_s);
-        self.site.note_client(&text(client_id), kept);
     }
 
     fn mailbox(&self, client_id: &Bytes) -> Arc<Mailbox> {
@@ -256,17 +274,12 @@ impl Sessions {
         }
     }
 
-    /// A client comes whose session is not kept: other gateways close an older connection of it.
-    fn note_here(&self, client_id: &Bytes) {
-        if self.are_shared() {
-            let here = ClientChange::Kept(0);
-            self.site.note_client(&text(client_id), here);
-        }
-    }
-
-    /// Such a client goes: the other gateways know that it was here.
+    /// A client goes whose session is not kept: the other gateways know that it was here.
     pub(crate) fn note_gone(&self, client_id: &Bytes) {
         if self.are_shared() {
+            if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
+                self.claims.forget(client_id);
+            }
             let gone = ClientChange::Ended;
             self.site.note_client(&text(client_id), gone);
         }
@@ -316,6 +329,10 @@ impl Sessions {
 
     /// Ends a session whose client is away; gives back its will.
     pub(crate) fn end_away(&self, client_id: &Bytes, cause: LossCause, why: &str) -> Option<Will> {
+        // Its client is connecting, or it is about to move.
+        if self.claims.is_locked(client_id) {
+            return None;
+        }
         let Taken::Waiting(mailbox, mut session) = self.take(client_id) else {
             return None;
         };
@@ -325,6 +342,7 @@ impl Sessions {
             name(client_id)
         );
         self.site.note_client(&text(client_id), ClientChange::Ended);
+        self.claims.forget(client_id);
         session.take_will()
     }
 
@@ -373,8 +391,8 @@ impl Sessions {
         let before = self.mark.load(Ordering::Relaxed);
         // Asked first: what the dispatcher is done with by now is in the mailboxes.
         let mut mark = self.subscriptions.dispatching();
-        if mark < before {
-            // It has not begun since the start: nothing can be behind it.
+        // A dispatcher that has not begun since the start is behind the mark.
+        if mark < before || !self.claims.are_settled() {
             return;
         }
         let mut places = Vec::new();
@@ -385,6 +403,7 @@ impl Sessions {
             if let (Some(first), None) = (first, place) {
                 mark = first;
             }
+            let place = place.max((one.floor > place.unwrap_or(before)).then_some(one.floor));
             if place != std::mem::replace(&mut one.place, place) {
                 places.push((text(client_id), place));
             }

@@ -30,6 +30,7 @@ use crate::lock::lock;
 use crate::message::{AsRecord, MqttRecord};
 use crate::notes::{Notes, wall_ms};
 use crate::session::{text_bytes, will_bytes};
+use crate::sessions::Claims;
 
 /// Name of the internal topic.
 pub(crate) const TOPIC: &str = "_wills";
@@ -49,6 +50,9 @@ const READ_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Wills {
     site: Site,
     notes: Arc<Notes>,
+    claims: Arc<Claims>,
+    /// The wall clock at the start.
+    begun_ms: i64,
     /// By client; with the will itself if it is from before this start.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
 }
@@ -56,14 +60,17 @@ pub(crate) struct Wills {
 /// A will from before this start, and the charge for its memory.
 type Loaded = (Will, Held);
 
-/// Wills as the log has them, each with the store id of its gateway; 0 = not known.
-type Logged = HashMap<Bytes, (Will, u64)>;
+/// Wills as the log has them, each with the store id of its gateway (0 = not known) and the wall
+/// clock when it was stored.
+type Logged = HashMap<Bytes, ((Will, u64), i64)>;
 
 impl Wills {
-    pub(crate) fn new(site: Site, notes: Arc<Notes>) -> Wills {
+    pub(crate) fn new(site: Site, notes: Arc<Notes>, claims: Arc<Claims>) -> Wills {
         Wills {
             site,
             notes,
+            claims,
+            begun_ms: wall_ms(),
             stored: Mutex::default(),
         }
     }
@@ -88,20 +95,44 @@ impl Wills {
         if will.is_none() && self.site.topics().get(TOPIC).is_none() {
             return Ok(());
         }
-        let topic: Arc<Topic> = self.site.ensure_topic(TOPIC).await?;
+        let topic = self.site.ensure_topic(TOPIC).await?;
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.relaxed = true;
+        self.push(&mut request, &topic, client_id, will);
+        request.changes.extend(self.claims.fence(client_id, false));
+        let appended = self.site.append(request).await;
+        appended.map(drop).map_err(TopicError::Refused)
+    }
+
+    /// Adds a client's will to a request. False if the topic of wills does not exist yet.
+    pub(crate) fn add(&self, request: &mut AppendRequest, client_id: &Bytes, will: &Will) -> bool {
+        let Some(topic) = self.site.topics().get(TOPIC).cloned() else {
+            return false;
+        };
+        self.push(request, &topic, client_id, Some(will));
+        true
+    }
+
+    /// The log has the will of a client that is connected, or is about to have it.
+    pub(crate) fn note_added(&self, client_id: &Bytes) {
+        lock(&self.stored).insert(client_id.clone(), None);
+    }
+
+    fn push(
+        &self,
+        request: &mut AppendRequest,
+        to: &Topic,
+        client_id: &Bytes,
+        will: Option<&Will>,
+    ) {
         let publish = will.map(|will| as_publish(will, self.site.store_id()));
         let sender = sender(client_id, will.and_then(|will| will.owner.as_ref()));
         let record = match &publish {
             Some(publish) => AsRecord::of_client(publish, client_id, &sender),
             None => AsRecord::cleared(client_id),
         };
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        request.relaxed = true;
-        request
-            .items
-            .push(topic.partition(0), wall_ms(), record.parts());
-        let appended = self.site.append(request).await;
-        appended.map(drop).map_err(TopicError::Refused)
+        let items = &mut request.items;
+        items.push(to.partition(0), wall_ms(), record.parts());
     }
 
     /// The log may have a will of this client, which another gateway kept.
@@ -114,8 +145,9 @@ impl Wills {
         lock(&self.stored).remove(client_id);
     }
 
-    /// Finds the wills of clients that were connected when the gateway went.
-    pub(crate) async fn load(&self) {
+    /// Finds the wills of clients that were connected when the gateway went. In a site this is done
+    /// `again` once the log has the gateway's spool.
+    pub(crate) async fn load(&self, again: bool) {
         let own = self.site.store_id();
         let others = self.site.ask(move |state| {
             let all = state.clients.iter();
@@ -125,23 +157,26 @@ impl Wills {
         });
         let others = others.await.unwrap_or_default();
         let is_alone = self.site.members().list.len() <= 1;
-        let logged = self.read().await.into_iter();
-        let ours = logged.filter(|(client_id, (_, gateway))| {
+        let mut ours = self.read().await;
+        ours.retain(|client_id, ((_, gateway), _)| {
             (is_alone || *gateway == own) && !others.contains(&client_id[..])
         });
-        let ours = ours.map(|(client_id, (will, _))| {
-            let mut held = Held::of(self.site.memory().kept());
-            held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
-            (client_id, Some(Box::new((will, held))))
-        });
-        lock(&self.stored).extend(ours);
+        let mut stored = lock(&self.stored);
+        stored.retain(|client_id, loaded| loaded.is_none() || ours.contains_key(client_id));
+        for (client_id, ((will, _), stored_ms)) in ours {
+            if !stored.contains_key(&client_id) && (!again || stored_ms < self.begun_ms) {
+                let mut held = Held::of(self.site.memory().kept());
+                held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
+                stored.insert(client_id, Some(Box::new((will, held))));
+            }
+        }
     }
 
     /// The wills that another gateway keeps.
     pub(crate) async fn of_gateway(&self, gateway: u64) -> Vec<(Bytes, Will)> {
         let logged = self.read().await.into_iter();
-        let theirs = logged.filter(|(_, (_, has))| *has == gateway);
-        let theirs = theirs.map(|(client_id, (will, _))| (client_id, will));
+        let theirs = logged.filter(|(_, ((_, has), _))| *has == gateway);
+        let theirs = theirs.map(|(client_id, ((will, _), _))| (client_id, will));
         theirs.collect()
     }
 
@@ -190,7 +225,7 @@ fn take(batch: &RecordBatch, logged: &mut Logged) {
         match message {
             Some(message) => {
                 let will = from_publish(message.publish, owner(&message.client_id));
-                logged.insert(client_id, will);
+                logged.insert(client_id, (will, message.stored_ms));
             }
             None => drop(logged.remove(&client_id)),
         }

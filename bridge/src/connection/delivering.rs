@@ -71,37 +71,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Some(Poll::Ready(signal)) = self.registered.as_ref().map(|one| one.ear.poll(cx)) else {
             return Ok(());
         };
-        if signal == Signal::Elsewhere {
-            // It would say that the client is gone.
-            self.conversation.take_will();
+        match signal {
+            // The will would say that the client is gone.
+            Signal::Elsewhere | Signal::Outdated => drop(self.conversation.take_will()),
+            Signal::Forgotten => self.conversation.forget(),
+            _ => {}
         }
-        let (reason, what) = match signal {
-            Signal::TakenOver => (
-                Reason::TAKEN_OVER,
-                "another connection came with the same client id",
-            ),
-            Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
-            Signal::HoldsMost => {
-                let what = "the gateway's memory is nearly used, and this client holds the most";
-                let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
-                return Err(close.by(Limit::of("memory.bytes_max")));
-            }
-            Signal::Stop => (Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
-            Signal::Kicked | Signal::Forgotten => (
-                Reason::ADMINISTRATIVE_ACTION,
-                "somebody sent it away by command",
-            ),
+        Err(close_for(signal))
+    }
+
+    /// Messages at QoS 2 go out once the log has confirmed the connection's claim.
+    fn look_at_claim(&mut self) {
+        let is_confirmed = || {
+            self.registered
+                .as_ref()
+                .is_some_and(|one| one.ear.is_confirmed())
         };
-        if signal == Signal::Forgotten {
-            self.conversation.forget();
+        if self.conversation.session().outbox.is_on_hold() && is_confirmed() {
+            self.conversation.handle_confirmed();
         }
-        Err(Close::gateway(reason, what))
     }
 
     pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
         self.poll_ear(cx)?;
         self.conversation.renew_rights()?;
         self.withhold_held_back();
+        self.look_at_claim();
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);
@@ -302,4 +297,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         held_back || self.may_send_retained()
     }
+}
+
+fn close_for(signal: Signal) -> Close {
+    let (reason, what) = match signal {
+        Signal::TakenOver => (
+            Reason::TAKEN_OVER,
+            "another connection came with the same client id",
+        ),
+        Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
+        Signal::Outdated => (
+            Reason::SERVER_BUSY,
+            "the site changed its session while this gateway was cut off",
+        ),
+        Signal::HoldsMost => {
+            let what = "the gateway's memory is nearly used, and this client holds the most";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return close.by(Limit::of("memory.bytes_max"));
+        }
+        Signal::Stop => (Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
+        Signal::Kicked | Signal::Forgotten => (
+            Reason::ADMINISTRATIVE_ACTION,
+            "somebody sent it away by command",
+        ),
+    };
+    Close::gateway(reason, what)
 }

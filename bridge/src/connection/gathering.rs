@@ -21,6 +21,7 @@ use crate::hub::Hub;
 use crate::message::AsRecord;
 use crate::order::{InLine, TopicPlace};
 use crate::retained::{RetainedRecord, level_of};
+use crate::session::Session;
 use crate::topics::Way;
 
 /// Publishes on their way to one append.
@@ -244,7 +245,7 @@ impl Gathering {
         });
         let retained_bytes = retained.as_ref().map_or(0, |(_, record)| record.bytes());
         self.bytes += bytes + retained_bytes;
-        let class = Class::of(way, &publish, conversation.appends_under_way());
+        let class = Class::of(way, &publish, conversation);
         let mut apart = None;
         let (batch, retained) = match retained {
             Some(retained) if bytes + retained_bytes > FRAME_BYTES_MAX => {
@@ -271,13 +272,15 @@ impl Gathering {
         changes: Vec<ClientChange>,
         promise: Promise,
     ) {
+        let is_subscription = matches!(promise, Promise::SubAck(..) | Promise::UnsubAck(..));
         let class = Class {
             level: AckLevel::Disk,
             // Nobody waits for an answer.
             relaxed: matches!(promise, Promise::Free(_)),
             when_full: TopicWhenFull::Inherit,
             is_session: true,
-            in_log: true,
+            // The log merges a subscription from the spool, wherever the session is by then.
+            in_log: !(is_subscription && conversation.session().is_fenced),
         };
         let client = String::from_utf8_lossy(conversation.client_id()).into_owned();
         let batch = self.batch(class, 0);
@@ -327,11 +330,15 @@ impl Gathering {
 }
 
 impl Class {
-    fn of(way: &Way, publish: &Publish, under_way: usize) -> Class {
+    fn of(way: &Way, publish: &Publish, conversation: &Conversation) -> Class {
+        let under_way = conversation.appends_under_way();
+        let is_fenced = conversation.marks(publish.qos) && conversation.session().is_fenced;
         let (level, relaxed) = match (publish.qos, publish.retain) {
             (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
             // A state that is to be kept: without room it waits, and is not shed.
             (QoS::AtMostOnce, true) => (AckLevel::Disk, under_way < RELAXED_UNDER_WAY_MAX),
+            // The leader may leave it out, so it cannot be acknowledged from memory.
+            _ if is_fenced => (way.ack.max(AckLevel::Disk), false),
             (_, retain) => (level_of(way.ack, retain), false),
         };
         Class {
@@ -402,14 +409,19 @@ impl Batch {
             goal.add(queued.item, way.partition, way.ack);
         }
         if conversation.marks(publish.qos) {
-            self.mark(conversation.client_id(), publish.pkid, queued.item);
+            self.mark(conversation.session(), publish, queued.item);
         }
         conversation.handle_queued(publish.pkid, publish.qos, queued);
     }
 
     /// The session has this packet id once the log has this record.
-    fn mark(&mut self, client_id: &Bytes, pkid: u16, item: usize) {
-        let client = String::from_utf8_lossy(client_id);
+    fn mark(&mut self, session: &Session, publish: &Publish, item: usize) {
+        let (client, pkid) = (String::from_utf8_lossy(&session.client_id), publish.pkid);
+        if session.outbox.is_on_hold() && !publish.dup {
+            // The log may have this id from a session that the client was told is gone.
+            let released = Change::client(Some(item), &client, ClientChange::Released(pkid));
+            self.request.changes.push(released);
+        }
         let change = Change::client(Some(item), &client, ClientChange::Received(pkid));
         self.request.changes.push(change);
         self.sent.marks.push((pkid, item));

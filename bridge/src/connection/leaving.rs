@@ -5,9 +5,10 @@
 //! the same way as an orderly end, by `Drop`.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, TopicPartition};
+use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
 use smol::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
@@ -197,6 +198,7 @@ impl Left {
             let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
             let _ = self.hub.site.append(nothing).await;
         }
+        let until = Instant::now() + SETTLE_MAX;
         for last in std::mem::take(&mut self.under_way) {
             let append = last.sent.append;
             let is_for = |(number, _): &mut (u64, Promise)| Some(*number) == append;
@@ -206,7 +208,7 @@ impl Left {
                 continue;
             }
             let marks = last.sent.marks.clone();
-            let outcome = last.outcome().await;
+            let outcome = kept.outcome_of(last, until).await;
             kept.settle_marks(marks, &outcome);
             for (_, promise) in promises {
                 kept.settle(&self.hub, promise, outcome.is_ok());
@@ -220,7 +222,21 @@ impl Left {
     }
 }
 
+/// How long a session waits for the outcome of its last appends where the leader checks them.
+const SETTLE_MAX: Duration = Duration::from_secs(1);
+
 impl Kept {
+    /// The outcome of an append. Where the leader finds repeats, the next connection need not wait
+    /// for a log that stands still: its client sends everything again that had no answer.
+    async fn outcome_of(&self, last: UnderWay, until: Instant) -> Outcome {
+        if !self.session.is_fenced {
+            return last.outcome().await;
+        }
+        let left = until.saturating_duration_since(Instant::now());
+        let outcome = door::within(left, last.outcome()).await;
+        outcome.unwrap_or(Err(Refused::Unknown))
+    }
+
     /// Messages that came at QoS 2, and their records in an append: some of them are stored.
     fn settle_marks(&mut self, marks: Vec<(u16, usize)>, outcome: &Outcome) {
         for (pkid, item) in marks {

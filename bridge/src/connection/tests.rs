@@ -21,6 +21,7 @@ use crate::conversation::{Conversation, Limits, Opened};
 use crate::message::unpinned;
 use crate::retained::{Moment, Source};
 use crate::session::Session;
+use crate::sessions::Asked;
 use crate::tests::client::{Door, publish, subscribe};
 
 /// A stream that brings some bytes and then panics in its reader.
@@ -69,7 +70,7 @@ where
         .register(&client_id, door.address(), Default::default());
     let registered = smol::block_on(registered).unwrap();
     let limits = Limits::of(&hub.config.mqtt);
-    let found = smol::block_on(hub.sessions.open(&client_id, true, false, 0)).unwrap();
+    let found = smol::block_on(hub.sessions.open(&client_id, Asked::default())).unwrap();
     let now_ms = hub.notes.now_ms();
     let conversation = Conversation::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;

@@ -86,6 +86,9 @@ impl Conversation {
     /// PUBREL: the client will not send this message again.
     pub(super) fn handle_pubrel(&mut self, pkid: u16) -> Step {
         let is_kept = self.is_kept();
+        if is_kept && self.session.is_fenced {
+            self.session.marks.entry(pkid).or_insert(Mark::Stored);
+        }
         match self.session.marks.get_mut(&pkid) {
             None => self.reply(&Reply::PubComp(pkid, Reason::PACKET_ID_NOT_FOUND)),
             // It cannot release what it has no PUBREC for.
@@ -207,11 +210,21 @@ impl Conversation {
         qos == QoS::ExactlyOnce && self.is_kept()
     }
 
-    /// A connection of a kept session begins: PUBRELs without an answer go again.
+    /// A connection of a kept session begins.
     pub(super) fn resume(&mut self) {
-        for pkid in self.session.outbox.resume() {
+        self.session.outbox.resume();
+        if !self.session.outbox.is_on_hold() {
+            self.handle_confirmed();
+        }
+    }
+
+    /// The session is known to be up to date: PUBRELs without an answer go again.
+    pub(crate) fn handle_confirmed(&mut self) {
+        self.session.outbox.set_on_hold(false);
+        for pkid in self.session.outbox.released().collect::<Vec<_>>() {
             self.reply(&Reply::PubRel(pkid, Reason::SUCCESS));
         }
+        self.deliver_held_back();
     }
 
     /// The retained messages of a subscription begin to leave: a kept session remembers that until

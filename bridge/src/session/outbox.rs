@@ -39,6 +39,8 @@ pub(crate) struct Outbox {
     has: BTreeSet<LogPosition>,
     /// Messages that were under way to the client when it went are still being looked up.
     is_behind: bool,
+    /// The client may have been at another gateway since, so nothing at QoS 2 goes out.
+    is_on_hold: bool,
 }
 
 /// How far a client has the messages of the log, at one moment.
@@ -165,6 +167,15 @@ impl Outbox {
         self.is_kept
     }
 
+    /// Holds QoS 2 back until the log has confirmed a connection's claim, or lets it go on.
+    pub(crate) fn set_on_hold(&mut self, is_on_hold: bool) {
+        self.is_on_hold = is_on_hold;
+    }
+
+    pub(crate) fn is_on_hold(&self) -> bool {
+        self.is_on_hold
+    }
+
     /// After a start of the gateway: the client has these messages at QoS 2, and perhaps not the
     /// PUBRELs for these packet ids.
     pub(crate) fn restore(
@@ -228,7 +239,17 @@ impl Outbox {
                 self.line.len() - 1
             }
         };
-        if let Some(other) = self.place_of(pkid).filter(|other| *other != at) {
+        self.send_at(at, position)
+    }
+
+    /// Sends the message at this place of the line, if its packet id is free.
+    fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
+        let Sent { pkid, qos, .. } = self.line[at];
+        let other = self.place_of(pkid).filter(|other| *other != at);
+        if self.is_on_hold && (qos == QoS::ExactlyOnce || other.is_some()) {
+            return Sending::Later;
+        }
+        if let Some(other) = other {
             return self.wait_for(other, position);
         }
         let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
@@ -410,15 +431,15 @@ impl Outbox {
         }
     }
 
-    /// A new connection begins: packet ids whose PUBREL it gets again.
-    pub(crate) fn resume(&mut self) -> Vec<u16> {
-        let released = self
-            .line
-            .iter()
-            .filter(|sent| sent.stage == Stage::Released);
-        let released: Vec<u16> = released.map(|sent| sent.pkid).collect();
-        self.under_way = released.len();
-        released
+    /// A new connection begins.
+    pub(crate) fn resume(&mut self) {
+        self.under_way = self.released().count();
+    }
+
+    /// The packet ids whose PUBREL the client may lack.
+    pub(crate) fn released(&self) -> impl Iterator<Item = u16> {
+        let line = self.line.iter();
+        line.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
     }
 
     /// The log was read up to its end: what did not come again is gone from it, or not wanted any

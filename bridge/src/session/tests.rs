@@ -60,7 +60,8 @@ fn a_kept_session_sends_again_what_was_not_acknowledged_and_nothing_else() {
     let sent = places.map(|place| send(&mut outbox, Some(place)));
     outbox.acknowledge(sent[1]);
     outbox.park();
-    assert!(outbox.resume().is_empty());
+    outbox.resume();
+    assert_eq!(outbox.released().count(), 0);
     let again = places.map(|place| offer(&mut outbox, place));
     let now = |pkid| Sending::Now { pkid, again: true };
     assert_eq!(again, [now(sent[0]), Sending::Never, now(sent[2])]);
@@ -99,7 +100,8 @@ fn at_qos_2_a_message_is_released_once_the_log_says_that_the_client_has_it() {
     // After a power cut the state knows the message, and the client gets its PUBREL.
     let mut outbox = Outbox::new(true);
     outbox.restore([at(5, 10)].into_iter(), [pkid].into_iter());
-    assert_eq!(outbox.resume(), [pkid]);
+    outbox.resume();
+    assert_eq!(outbox.released().collect::<Vec<_>>(), [pkid]);
     assert_eq!(offer(&mut outbox, at(5, 10)), Sending::Never);
     assert!(outbox.finish(pkid));
     assert_eq!(offer(&mut outbox, at(5, 10)), Sending::Never);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
-use super::{Known, Sessions, text};
+use super::{Basis, Known, Sessions, text};
 use crate::lock::lock;
 
 /// The place of a session that is being stored. Dropped before it is kept, it is free again.
@@ -53,7 +53,7 @@ impl Sessions {
         for subscribed in kept.subscriptions.values_mut() {
             subscribed.since = committed;
         }
-        self.restore(client_id.clone(), &kept, 0, committed);
+        self.restore(client_id.clone(), &(kept, 0), Basis::Held(0), committed);
         place.is_kept = true;
         self.site.note_client(&client, ClientChange::Left);
         Some(Ok(()))
@@ -63,11 +63,7 @@ impl Sessions {
         let mailbox = self.mailbox(client_id);
         match lock(&self.known).entry(client_id.clone()) {
             Entry::Occupied(_) => return None,
-            Entry::Vacant(place) => place.insert(Known {
-                mailbox,
-                away: None,
-                place: None,
-            }),
+            Entry::Vacant(place) => place.insert(Known::new(mailbox, None)),
         };
         Some(Place {
             sessions: self,

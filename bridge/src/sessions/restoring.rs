@@ -16,7 +16,7 @@ use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession, Clients, RetainedBy, Subscribed};
 use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
-use super::{Known, Sessions};
+use super::{Basis, Fetched, Known, Sessions};
 use crate::backlog::{Backlog, SPANS_MAX};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::groups;
@@ -24,8 +24,8 @@ use crate::lock::lock;
 use crate::mailbox::Mailbox;
 use crate::session::{Mark, Session, Subscription};
 
-/// A session in the log: its client, itself, and how long it was away.
-type Stored = (String, ClientSession, u64);
+/// A session in the log with its client, and the state that it was read from.
+type Stored = (String, Fetched, Basis);
 
 /// A start copies so many bytes of sessions out of the state at once, or one session.
 const PAGE_BYTES: usize = 1 << 20;
@@ -44,12 +44,12 @@ impl Sessions {
         let own = self.own_name();
         let overview = self.site.ask(move |state| {
             let groups = (own == 0).then(|| groups_of(&state.clients));
-            (groups.unwrap_or_default(), state.clients.mark_of(own))
+            let mark = state.clients.mark_of(own);
+            (groups.unwrap_or_default(), mark, state.has_epochs())
         });
         // Nobody answers if the site stops already.
-        let Ok((groups, mark)) = overview.await else {
-            return Vec::new();
-        };
+        let (groups, mark, has_epochs) = overview.await.unwrap_or_default();
+        self.claims.has_epochs.store(has_epochs, Ordering::Relaxed);
         self.mark.store(mark, Ordering::Relaxed);
         for (filter, (since, place)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
@@ -60,7 +60,7 @@ impl Sessions {
         let (mut asked, mut page) = (Vec::new(), self.stored(own, None).await);
         while let Some(last) = page.last().map(|(client, ..)| client.clone()) {
             for stored in page {
-                let subscriptions = stored.1.subscriptions.values();
+                let subscriptions = stored.1.0.subscriptions.values();
                 asked.extend(subscriptions.filter_map(|one| one.wants_retained));
                 self.load_one(stored, (own, mark), committed);
             }
@@ -69,12 +69,8 @@ impl Sessions {
         asked
     }
 
-    fn load_one(
-        &self,
-        (client, session, away_ms): Stored,
-        (own, mark): (u64, u64),
-        committed: u64,
-    ) {
+    fn load_one(&self, (client, fetched, basis): Stored, (own, mark): (u64, u64), committed: u64) {
+        let session = &fetched.0;
         let is_known = lock(&self.known).contains_key(client.as_bytes());
         match session.expiry_s {
             _ if is_known => debug_assert!(groups::is_group(&client)),
@@ -85,7 +81,7 @@ impl Sessions {
             expiry_s if expiry_s == 0 || groups::is_group(&client) => {
                 self.site.note_client(&client, ClientChange::Ended);
             }
-            _ => self.restore(client.into(), &session, away_ms, committed),
+            _ => self.restore(client.into(), &fetched, basis, committed),
         }
     }
 
@@ -98,7 +94,13 @@ impl Sessions {
             for (client, session) in rest.filter(|(_, session)| session.gateway == gateway) {
                 let since = session.away_since;
                 let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
-                page.push((client.to_owned(), session.clone(), away_ms));
+                let basis = match gateway {
+                    0 => Basis::Held(0),
+                    _ if session.delivered.is_empty() => Basis::Loaded(state.applied_index),
+                    // A later place may make the log forget these messages.
+                    _ => Basis::Provisional,
+                };
+                page.push((client.to_owned(), (session.clone(), away_ms), basis));
                 bytes += size_of::<Stored>() + client.len() + session.held_bytes();
                 if bytes >= PAGE_BYTES {
                     break;
@@ -125,13 +127,16 @@ impl Sessions {
         from.max(since.unwrap_or(u64::MAX))
     }
 
-    pub(super) fn restore(
+    /// Makes a copy of a session in memory, whose client is away. The dispatcher begins behind the
+    /// frame `committed`, if it has not begun yet.
+    pub(crate) fn restore(
         &self,
         client_id: Bytes,
-        kept: &ClientSession,
-        away_ms: u64,
+        fetched: &Fetched,
+        basis: Basis,
         committed: u64,
     ) {
+        let (kept, away_ms) = fetched;
         let mailbox = self.mailbox(&client_id);
         // From its first subscription on it notes what the dispatcher comes to.
         mailbox.restore(Backlog::default());
@@ -141,19 +146,19 @@ impl Sessions {
             let asked = subscribed.wants_retained.map(|asked| asked.frame);
             self.add_subscription(&mailbox, &mut session, one, since, asked);
         }
-        let marks = kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored));
-        session.marks.extend(marks);
+        session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
         let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
         let outbox = &mut session.outbox;
         outbox.restore(delivered.copied(), unfinished.copied());
         let dispatching = || self.subscriptions.dispatching().max(committed);
         mailbox.look_back(self.first_frame(kept), dispatching);
         session.shrink();
-        let since_ms = self.notes.now_ms() as i64 - away_ms as i64;
+        let since_ms = self.notes.now_ms() as i64 - *away_ms as i64;
         let known = Known {
-            mailbox,
             away: Some(self.hold_away(session, since_ms)),
-            place: kept.place,
+            floor: kept.place.filter(|_| self.are_shared()).unwrap_or(0),
+            basis,
+            ..Known::new(mailbox, kept.place)
         };
         lock(&self.known).insert(client_id, known);
     }

@@ -4,29 +4,23 @@
 //! at the top decides when one moves; here it is taken out of the log, or given up.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use edge_site::state::{ClientChange, ClientSession};
+use edge_site::state::{ClientChange, ClientSession, State};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 use smol::channel::bounded;
 
-use super::{Sessions, Taken, text};
+use super::{Basis, Logged, Sessions, Taken, View, text};
 use crate::codec::packet::Will;
-use crate::groups::is_group;
+use crate::groups::{filter_of, is_group};
 use crate::lock::lock;
 
 /// A place that no session has in the log: the next note says the true one.
 pub(super) const NOT_AS_IN_THE_LOG: u64 = 0;
 
-/// The place of a session in the site.
-pub(crate) struct Whereabouts {
-    /// Store id of the gateway that has it; 0 = nobody has.
-    pub(crate) gateway: u64,
-    /// Seconds that it is kept without its client.
-    pub(crate) expiry_s: u32,
-    /// Its client is at no gateway.
-    pub(crate) is_away: bool,
-}
+/// A session as the log has it, and the milliseconds for which its client has been away.
+pub(crate) type Fetched = (ClientSession, u64);
 
 /// Sessions that one append moves.
 const MOVED_AT_ONCE: usize = 500;
@@ -50,18 +44,51 @@ impl Sessions {
         lock(&self.known).contains_key(client_id)
     }
 
-    /// The place of a client's session in the site, by the log; `None` = there is none.
-    pub(crate) async fn whereabouts(&self, client_id: &Bytes) -> Option<Whereabouts> {
-        let client = text(client_id);
-        let asked = self.site.ask(move |state| {
-            let session = state.clients.get(&client)?;
-            Some(Whereabouts {
-                gateway: session.gateway,
-                expiry_s: session.expiry_s,
-                is_away: session.away_since.is_some(),
-            })
+    /// Looks a client up in the log and in memory.
+    pub(crate) async fn view(&self, client_id: &Bytes) -> View {
+        let (client, own) = (text(client_id), self.site.store_id());
+        let asked = self.site.ask(move |state| View {
+            seen: state.applied_index,
+            site_ms: state.site_time_ms,
+            has_epochs: state.has_epochs(),
+            logged: logged(state, &client, own),
+            ..View::default()
         });
-        asked.await.ok().flatten()
+        // Nobody answers if the site stops already.
+        let view = asked.await.unwrap_or_default();
+        let has_epochs = &self.claims.has_epochs;
+        has_epochs.fetch_or(view.has_epochs, Ordering::Relaxed);
+        View {
+            basis: lock(&self.known).get(client_id).map(|one| one.basis),
+            claim: self.claims.claim_of(client_id),
+            ..view
+        }
+    }
+
+    /// Whether a connection has the session of a client.
+    pub(crate) fn is_in_use(&self, client_id: &Bytes) -> bool {
+        let known = lock(&self.known);
+        known.get(client_id).is_some_and(|one| one.away.is_none())
+    }
+
+    pub(crate) fn set_basis(&self, client_id: &Bytes, basis: Basis) {
+        if let Some(one) = lock(&self.known).get_mut(client_id) {
+            one.basis = basis;
+        }
+    }
+
+    /// The clients whose sessions this gateway has, by the log or by its memory.
+    pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
+        let own = self.site.store_id();
+        let logged = self.site.ask(move |state| {
+            let ours = state.clients.iter().filter(|(_, one)| one.gateway == own);
+            let ids = ours.map(|(client, _)| Bytes::copy_from_slice(client.as_bytes()));
+            ids.collect::<HashSet<_>>()
+        });
+        let mut all = logged.await.unwrap_or_default();
+        all.extend(lock(&self.known).keys().cloned());
+        all.retain(|client_id| filter_of(client_id).is_none());
+        all
     }
 
     /// Says something about sessions, and waits until the log has it. With nothing to say, all that
@@ -75,107 +102,72 @@ impl Sessions {
         self.site.append(request).await?.await.map(drop)
     }
 
-    /// Asks another gateway for a session; says whether it was given. Dropped midway, it may be
+    /// Asks another gateway for a session, and waits until it is given. Dropped midway, it may be
     /// given all the same.
-    pub(crate) async fn ask_for(&self, client_id: &Bytes, ends: bool) -> bool {
+    pub(crate) async fn ask_for(
+        &self,
+        client_id: &Bytes,
+        request: ClientChange,
+    ) -> Result<(), Refused> {
         let (tell, told) = bounded(1);
         lock(&self.awaited).insert(client_id.clone(), tell);
-        let wanted = vec![(text(client_id), vec![ClientChange::Wanted { ends }])];
-        self.say(wanted).await.is_ok() && told.recv().await.is_ok()
+        self.say(vec![(text(client_id), vec![request])]).await?;
+        told.recv().await.map_err(|_| Refused::Unknown)
     }
 
-    /// The session that somebody asked for has come, or never will.
-    pub(crate) fn tell_awaited(&self, client_id: &Bytes) {
+    /// The session that somebody asked for has come, or never will. False if nobody waited.
+    pub(crate) fn tell_awaited(&self, client_id: &Bytes) -> bool {
         let awaited = lock(&self.awaited).remove(client_id);
-        // Full, it was told already.
-        awaited.into_iter().for_each(|tell| _ = tell.try_send(()));
+        awaited.is_some_and(|tell| tell.try_send(()).is_ok())
     }
 
-    /// Takes sessions as the log has them; their clients are away, or about to come.
-    pub(crate) async fn bring(&self, clients: Vec<String>) {
+    /// Reads a session from the log, for [`Sessions::restore`].
+    pub(crate) async fn fetch(&self, client_id: &Bytes) -> Option<Fetched> {
+        let client = text(client_id);
         let found = self.site.ask(move |state| {
-            let found = clients.into_iter().filter_map(|client| {
-                let session = state.clients.get(&client)?;
-                let mark = state.clients.mark_of(session.gateway);
-                let since = session.away_since;
-                let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
-                let place = Some(session.place.unwrap_or(mark));
-                let session = ClientSession {
-                    place,
-                    ..session.clone()
-                };
-                Some((client, session, away_ms))
-            });
-            found.collect::<Vec<_>>()
+            let mut session = state.clients.get(&client)?.clone();
+            let mark = state.clients.mark_of(session.gateway);
+            session.place.get_or_insert(mark);
+            let since = session.away_since;
+            let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
+            Some((session, away_ms))
         });
-        for (client, session, away_ms) in found.await.unwrap_or_default() {
-            let client_id = Bytes::from(client);
-            if session.expiry_s > 0 && !self.knows(&client_id) {
-                self.restore(client_id, &session, away_ms, 0);
-            }
-        }
+        found.await.ok().flatten()
     }
 
-    /// Gives a session up for another gateway: how far its client is, and its will. `None` = it is
-    /// still in use.
-    pub(crate) fn give_up(&self, client_id: &Bytes) -> Option<(u64, Option<Will>)> {
+    /// The place of a session that is about to be handed over, and its delayed will. The session
+    /// stays here until the log says that it has moved.
+    pub(crate) fn prepare_handover(&self, client_id: &Bytes) -> (u64, Option<Will>) {
         // Asked first: what the dispatcher is done with by now is in the mailbox.
         let mark = self.subscriptions.next_frame();
-        match self.take(client_id) {
-            Taken::InUse => None,
-            // It was not kept: its client has what it got.
-            Taken::Nothing => Some((mark, None)),
-            Taken::Waiting(mailbox, mut session) => {
-                let first = mailbox.first_frame();
-                self.release(&mailbox, &session);
-                let place = first.map_or(mark, |first| first.min(mark));
-                Some((place, session.take_will()))
-            }
-        }
+        let mut known = lock(&self.known);
+        let Some(one) = known.get_mut(client_id) else {
+            return (mark, None);
+        };
+        let first = one.mailbox.first_frame();
+        let will = one.away.as_mut().and_then(|away| away.session.take_will());
+        (first.map_or(mark, |first| first.min(mark)), will)
     }
 
-    /// Another gateway has the session: this one forgets it, if its client is away.
+    /// Drops the copy of a session, unless a connection has it.
     pub(crate) fn forget(&self, client_id: &Bytes) {
         if let Taken::Waiting(mailbox, session) = self.take(client_id) {
             self.release(&mailbox, &session);
         }
     }
 
-    /// Another gateway took a session by mistake: its client has been here all the time.
-    pub(crate) async fn reclaim(&self, client_id: &Bytes) {
-        let found = self.whereabouts(client_id).await;
-        let expiry_s = found.map_or(0, |found| found.expiry_s);
-        if let Some(known) = lock(&self.known).get_mut(client_id) {
-            known.place = Some(NOT_AS_IN_THE_LOG);
-        }
-        let here = ClientChange::Kept(expiry_s);
-        self.site.note_client(&text(client_id), here);
-    }
-
     /// Takes over what a gateway has that is gone; 0 = what nobody has. Sessions that were not kept
-    /// end. Gives back the clients that did not come back elsewhere meanwhile.
-    pub(crate) async fn adopt_from(&self, gone: u64) -> HashSet<String> {
+    /// end. Returns the clients concerned, some of which may have come back meanwhile.
+    pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
         let words = self.adoptions(gone).await;
-        let clients: Vec<String> = words.iter().map(|(client, _)| client.clone()).collect();
+        let mut adopted = Vec::new();
         for some in words.chunks(MOVED_AT_ONCE) {
-            if self.say(some.to_vec()).await.is_err() {
-                return HashSet::new();
-            }
+            // Also after an error, because the log may have it all the same.
+            let _ = self.say(some.to_vec()).await;
+            let clients = some.iter().filter(|(client, _)| !is_group(client));
+            adopted.extend(clients.map(|(client, _)| Bytes::from(client.clone())));
         }
-        let own = self.site.store_id();
-        let ours = self.site.ask(move |state| {
-            let is_ours = |client: &String| {
-                let session = state.clients.get(client);
-                session.is_none_or(|session| session.gateway == own)
-            };
-            clients.into_iter().filter(is_ours).collect::<HashSet<_>>()
-        });
-        let ours = ours.await.unwrap_or_default();
-        let clients: Vec<String> = ours.iter().cloned().collect();
-        for some in clients.chunks(MOVED_AT_ONCE) {
-            self.bring(some.to_vec()).await;
-        }
-        ours
+        adopted
     }
 
     /// The words that move the sessions of a gateway that is gone.
@@ -212,6 +204,19 @@ impl Sessions {
             _ => Some(will),
         }
     }
+}
+
+fn logged(state: &State, client: &str, own: u64) -> Option<Logged> {
+    let session = state.clients.get(client)?;
+    let mark = state.clients.mark_of(session.gateway);
+    Some(Logged {
+        gateway: session.gateway,
+        is_ours: session.gateway == own,
+        expiry_s: session.expiry_s,
+        is_away: session.away_since.is_some(),
+        place: session.place.unwrap_or(mark),
+        epoch: state.clients.epoch_of(client),
+    })
 }
 
 /// The words that move one session. A group waits for the first gateway with a client of it; one

@@ -84,11 +84,7 @@ impl Sessions {
         let subscription = subscription(&group.filter);
         self.subscriptions
             .restore(&group.mailbox, &subscription, begins);
-        let known = Known {
-            mailbox: group.mailbox.clone(),
-            away: None,
-            place,
-        };
+        let known = Known::new(group.mailbox.clone(), place);
         lock(&self.known).insert(group.mailbox.client_id.clone(), known);
     }
 

@@ -41,7 +41,6 @@ fn retained_at_each(plant: &Plant, topic: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "a gateway gives a session up before the log says that it moved"]
 fn a_client_that_gives_up_on_a_connect_keeps_its_session() {
     let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
     wait_until_ready(&mut plant);
@@ -83,7 +82,6 @@ fn a_client_that_gives_up_on_a_connect_keeps_its_session() {
 }
 
 #[test]
-#[ignore = "the leader takes a spooled QoS 2 message of a connection that is over"]
 fn a_qos_2_message_that_is_repeated_at_another_gateway_is_stored_once() {
     let mut plant = Plant::new(2, &settings(NEVER_S));
     let (a, b) = roles(&mut plant);
@@ -106,7 +104,6 @@ fn a_qos_2_message_that_is_repeated_at_another_gateway_is_stored_once() {
 }
 
 #[test]
-#[ignore = "a gateway that has just started takes QoS 2 messages on an outdated session"]
 fn qos_2_messages_that_are_repeated_after_a_kill_are_stored_once() {
     let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
     let (a, b) = roles(&mut plant);
@@ -137,7 +134,6 @@ fn qos_2_messages_that_are_repeated_after_a_kill_are_stored_once() {
 }
 
 #[test]
-#[ignore = "a gateway that has just started delivers from an outdated session"]
 fn a_gateway_that_has_just_started_does_not_repeat_what_another_delivered() {
     let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
     let (a, b) = roles(&mut plant);
@@ -190,7 +186,6 @@ fn ends_online(plant: &Plant, sensor: &Device) {
 }
 
 #[test]
-#[ignore = "the leader takes the spooled will of a connection that was replaced"]
 fn a_spooled_will_does_not_overwrite_the_status_of_a_device_that_moved() {
     let mut plant = Plant::new(2, &settings(NEVER_S));
     let (a, b) = roles(&mut plant);
@@ -210,7 +205,6 @@ fn a_spooled_will_does_not_overwrite_the_status_of_a_device_that_moved() {
 }
 
 #[test]
-#[ignore = "a device whose will the leader sent stays connected, and never announces itself"]
 fn a_device_whose_will_was_sent_while_it_was_connected_announces_itself_again() {
     let mut plant = Plant::new(2, &settings(2));
     let (a, b) = roles(&mut plant);
@@ -259,7 +253,6 @@ fn valve_after_a_conflict(is_open_later: bool) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "a retained message from a spool overwrites a later one"]
 fn a_spooled_retained_message_yields_to_a_later_one() {
     assert_eq!(valve_after_a_conflict(false), ["closed", "closed"]);
 }

@@ -87,13 +87,11 @@ fn run_long(count: u8) {
 }
 
 #[test]
-#[ignore = "sessions, QoS 2 and wills do not survive all moves yet"]
 fn clients_of_a_pair_see_no_fault() {
     proved("site", &summary(&run(2, SHORT)));
 }
 
 #[test]
-#[ignore = "sessions, QoS 2 and wills do not survive all moves yet"]
 fn clients_of_three_gateways_see_no_fault() {
     proved("site", &summary(&run(3, SHORT)));
 }
