@@ -11,8 +11,8 @@
 //! `one` drives a gateway alone, `three` a site of three voters. `site` is a site that is founded
 //! and joined, for the schedules of `pair`, `members`, `disks`, `links`, `spools` and `hours`;
 //! `growing` one that gateways join and leave for a while, for `copying` and `images`. `kafka`
-//! has Kafka clients at a `site`. A failing seed is printed; put it into `OLD_SEEDS` of its test,
-//! so that it is run for ever. More seeds, or one of them:
+//! and `mqtt` have clients at a `site`. A failing seed is printed; put it into `OLD_SEEDS` of its
+//! test, so that it is run for ever. More seeds, or one of them:
 //!
 //! ```text
 //! EDGE_SIM_SEEDS=100000 cargo test --release -p edge-site --test simulation
@@ -31,6 +31,7 @@ mod images;
 mod kafka;
 mod links;
 mod members;
+mod mqtt;
 mod network;
 mod node;
 mod one;

@@ -21,7 +21,7 @@ use crate::work::Work;
 /// The time that a write takes at a moment.
 pub type WriteMs = dyn FnMut(u64, &mut fastrand::Rng) -> u64;
 
-/// Tickets from this one on are those of Kafka clients.
+/// Tickets from this one on are those of Kafka and MQTT clients.
 pub const KAFKA_TICKETS: u64 = 1 << 62;
 
 /// An answer for a Kafka client.
@@ -43,6 +43,10 @@ pub struct Node {
     /// Questions for the referee since the last step.
     pub questions: Vec<Option<Question>>,
     pub up: Option<Up>,
+    /// It has an MQTT door, which takes the frames and the moves of sessions.
+    pub has_door: bool,
+    pub frames: Vec<edge_site::CommittedFrame>,
+    pub moves: Vec<(String, edge_site::state::SessionMove)>,
     /// So often it was started.
     pub starts: u64,
     pub rng: fastrand::Rng,
@@ -132,6 +136,9 @@ impl Node {
             write_ms: None,
             questions: Vec::new(),
             up: None,
+            has_door: false,
+            frames: Vec::new(),
+            moves: Vec::new(),
             starts: 0,
             clocks: Clocks::new(number, rng.i64(0..1_000_000)),
             rng,
@@ -260,6 +267,7 @@ impl Node {
     /// The process dies; with `cut` the power too.
     pub fn kill(&mut self, cut: bool, work: &mut Work, seen: &mut Seen) {
         self.up = None;
+        self.moves.clear();
         self.boots |= cut;
         if crate::tracing() {
             eprintln!("kill cut={cut}");
@@ -474,7 +482,11 @@ impl Node {
                     seen.handed_in += u64::from(stored && !up.core.leads());
                     work.spent(ticket, outcome);
                 }
-                Output::Committed(frame) => checker.committed(&frame),
+                Output::Committed(frame) => {
+                    checker.committed(&frame);
+                    self.frames.extend(self.has_door.then_some(frame));
+                }
+                Output::Sessions(moves) => self.moves.extend(moves),
                 Output::SaveCheckpoint(checkpoint) => up.checkpoint = Some(checkpoint),
                 Output::Starts(starts) => {
                     up.told_starts = Some(starts.clone());
@@ -517,10 +529,7 @@ impl Node {
                 Output::Replied { ticket, outcome } => {
                     up.told.insert(ticket, Told::Replied(outcome));
                 }
-                Output::Members
-                | Output::Sessions(_)
-                | Output::TopicDone { .. }
-                | Output::Topics(_) => {}
+                Output::Members | Output::TopicDone { .. } | Output::Topics(_) => {}
             }
         }
         if up.core.leads() {

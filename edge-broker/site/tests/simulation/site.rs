@@ -172,6 +172,10 @@ impl Site {
         self.seen.pauses += 1;
     }
 
+    pub fn is_paused(&self, number: usize) -> bool {
+        self.now.mono_ms < self.paused_until_ms[number]
+    }
+
     /// Nobody hears a gateway, and it hears nobody.
     pub fn isolate(&mut self, number: usize) {
         for other in (0..self.nodes.len()).filter(|other| *other != number) {
