@@ -8,8 +8,9 @@
 //! [`Line::asked`]; the transactional id `edge.<site>.seat` makes it a compare-and-set, since only
 //! the last one who took it over can write. An error says nothing about the line: ask again.
 //!
-//! It has connections of its own, new ones for each question. So a backlog on its way to central
-//! delays nothing, and no question waits on a connection that a modem has forgotten. Called by the
+//! It has connections of its own, new ones for each change. So a backlog on its way to central
+//! delays nothing, and no change waits on a connection that a modem has forgotten. Reads come twice
+//! a minute and keep their connection, because handshakes would cost megabytes a day. Called by the
 //! gateways of a pair.
 
 mod error;
@@ -68,6 +69,8 @@ pub struct Seat {
 struct Kept {
     /// Taken out by each question, and put back if it succeeded.
     place: Option<Place>,
+    /// The connection of the last read, to the leader of `place`.
+    reader: Option<Connection>,
     /// As far as the topic of that id was read.
     table: Table,
     topic_id: KafkaUuid,
@@ -93,6 +96,7 @@ impl Seat {
             deadline: DEADLINE,
             kept: Mutex::new(Kept {
                 place: None,
+                reader: None,
                 table: Table::new(&key),
                 topic_id: KafkaUuid::default(),
                 searches: 0,
@@ -133,11 +137,24 @@ impl Seat {
 
     async fn try_read(&self) -> Result<Line, SeatError> {
         let kept = &mut *self.kept.lock().await;
-        let place = self.place(kept).await?;
-        let mut leader = self.dial(&place.leader).await?;
-        catch_up(&mut kept.table, &place.partition, &mut leader).await?;
-        kept.place = Some(place);
+        if !self.read_again(kept).await {
+            let place = self.place(kept).await?;
+            let mut leader = self.dial(&place.leader).await?;
+            catch_up(&mut kept.table, &place.partition, &mut leader).await?;
+            (kept.place, kept.reader) = (Some(place), Some(leader));
+        }
         self.line(&kept.table)
+    }
+
+    /// Reads on the connection of the last read. If that fails, time is left for a new one.
+    async fn read_again(&self, kept: &mut Kept) -> bool {
+        let (Some(place), Some(mut reader)) = (&kept.place, kept.reader.take()) else {
+            return false;
+        };
+        let read = catch_up(&mut kept.table, &place.partition, &mut reader);
+        let read = within(self.deadline / 4, read).await;
+        kept.reader = matches!(read, Some(Ok(()))).then_some(reader);
+        kept.reader.is_some()
     }
 
     async fn try_ask(&self, question: Question) -> Result<Line, SeatError> {
@@ -206,6 +223,7 @@ impl Seat {
         if let Some(place) = kept.place.take() {
             return Ok(place);
         }
+        kept.reader = None;
         let number = kept.searches;
         kept.searches += 1;
         let place = Box::pin(self.search(number)).await?;

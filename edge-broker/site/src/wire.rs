@@ -31,6 +31,7 @@ enum Form<'a> {
     Call(u64, u64, Option<Call>),
     Replied(u64, u64, Outcome),
     Stopping(u64, bool),
+    NoReferee,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +73,7 @@ impl PeerMessage {
                 Form::Replied(*id, *index, outcome.clone())
             }
             PeerMessage::Stopping { boot_count, leaves } => Form::Stopping(*boot_count, *leaves),
+            PeerMessage::NoReferee => Form::NoReferee,
             PeerMessage::Ask { id, op } => Form::Ask(*id, op.clone()),
             PeerMessage::Answered { id, index, outcome } => {
                 Form::Answered(*id, *index, outcome.clone())
@@ -107,6 +109,7 @@ impl PeerMessage {
             Form::Call(id, term, call) => PeerMessage::Call { id, term, call },
             Form::Replied(id, index, outcome) => PeerMessage::Replied { id, index, outcome },
             Form::Stopping(boot_count, leaves) => PeerMessage::Stopping { boot_count, leaves },
+            Form::NoReferee => PeerMessage::NoReferee,
             Form::Ask(id, op) => PeerMessage::Ask { id, op },
             Form::Answered(id, index, outcome) => PeerMessage::Answered { id, index, outcome },
         })

@@ -11,14 +11,13 @@ impl<T> SiteCore<T> {
             let codes = ["site.single_copy", "site.spooling", "site.referee"];
             return codes.iter().for_each(|code| self.clear(code));
         }
-        let copies = self.single_copy();
-        let fix = "bring the other gateways back: they catch up by themselves; or take one out of \
-                   the site: edge-broker site remove NAME";
-        self.say_or_clear(now, "site.single_copy", copies.map(|text| (text, fix)));
+        match self.single_copy() {
+            Some(text) => self.raise(now, "site.single_copy", text, &self.single_copy_fix()),
+            None => self.clear("site.single_copy"),
+        }
         let spools = self.spools() || self.cut_off_ms() >= AWAY_MS;
         let text = "the site's log takes nothing from here: messages wait on this disk only";
-        let fix = "bring the other gateways or their links back; then all is handed in. If \
-                   this one was taken out of the site, invite it again";
+        let fix = "bring the other gateways or their links back; then all is handed in";
         self.say_or_clear(now, "site.spooling", spools.then(|| (text.to_owned(), fix)));
         let trouble = self.referee_trouble(now);
         self.say_or_clear(now, "site.referee", trouble);
@@ -45,6 +44,20 @@ impl<T> SiteCore<T> {
                 Some(format!("only {name} surely has all acknowledged messages"))
             }
             _ => None,
+        }
+    }
+
+    /// The remedy for a single copy. Only a gateway that leads can advise a removal.
+    fn single_copy_fix(&self) -> String {
+        let mut ids = self.state.members.list.keys().copied();
+        let away = ids.find(|id| *id != self.store_id && self.silent_ms(*id) >= AWAY_MS);
+        match away.map(|id| self.name_of(id)) {
+            Some(name) if self.leads => format!(
+                "bring {name} back, and it catches up by itself; if it is gone for good: \
+                 edge-broker site remove {name}"
+            ),
+            Some(name) => format!("bring {name} or its link back"),
+            None => "wait until the others have caught up; if they do not, see their alarms".into(),
         }
     }
 

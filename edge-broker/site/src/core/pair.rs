@@ -22,6 +22,7 @@
 use raft::StateRole;
 
 use super::members::change;
+use super::referee::NoReferee;
 use super::{PendingControl, SiteCore};
 use crate::append::Now;
 use crate::control::Control;
@@ -57,6 +58,7 @@ pub(super) struct Pair {
     pub(super) asked_at_ms: Option<u64>,
     pub(super) fails_since_ms: Option<u64>,
     pub(super) trouble: String,
+    pub(super) no_referee: NoReferee,
     /// A person said that the others are off.
     pub(super) by_hand: bool,
     /// The gateway that is to leave a site of two, and until when that counts.
@@ -103,6 +105,7 @@ impl<T> SiteCore<T> {
                 Step::GoOn => self.go_on_alone(now),
                 Step::Write(line) => self.write_line(line),
             }
+            self.report_missing_referee();
         }
         self.member_alarms(now);
     }
@@ -237,7 +240,8 @@ impl<T> SiteCore<T> {
             return members.held && members.line.alone == Some(id);
         }
         let is_written = |line: &Line| !members.held && members.line.both() == line.both();
-        let line = self.line().filter(is_written);
+        let line = self.line().filter(|_| !self.lacks_referee(id));
+        let line = line.filter(is_written);
         line.is_some_and(|line| line.alone.is_none_or(|alone| alone == id))
     }
 

@@ -35,6 +35,7 @@ impl<T> SiteCore<T> {
             PeerMessage::Replied { id, index, outcome } => {
                 self.handle_replied(now, id, index, outcome);
             }
+            PeerMessage::NoReferee => self.handle_no_referee(),
             PeerMessage::Ask { id, op } => self.handle_ask(from, id, op),
             PeerMessage::Answered { id, index, outcome } => {
                 self.handle_answered(id, index, outcome);
@@ -166,7 +167,8 @@ impl<T> SiteCore<T> {
             "gateway {} hands in what cannot be read: {error}",
             node_id(from)
         );
-        self.raise(now, "site.unreadable", text, error.fix());
+        let fix = "update edge-broker on this gateway to the version that the other one runs";
+        self.raise(now, "site.unreadable", text, fix);
     }
 
     /// Has entries read for followers, one piece at a time. Raft asks anew with each heartbeat and

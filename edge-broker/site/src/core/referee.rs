@@ -2,9 +2,13 @@
 //!
 //! One question is out at a time. An error says nothing about the line, and a question may arrive
 //! after its gateway gave it up; `pair` decides what is asked, and what an answer means.
+//!
+//! Each gateway of a pair reads the line twice a minute. One that gets no answer could not go on
+//! alone, and tells the other one, whose own route to the referee may still work.
 
-use super::{Output, SiteCore};
+use super::{Output, PeerMessage, SiteCore};
 use crate::append::Now;
+use crate::control::Level;
 use crate::referee::{Line, Question, Wish};
 
 /// Questions are at least so far apart.
@@ -16,17 +20,24 @@ const AGAIN_MS: u64 = 1000;
 /// The same while both gateways are there.
 const CALM_AGAIN_MS: u64 = 20_000;
 
-/// For so long after the first error it is not calm: the way to the referee may just open.
-const OPENS_MS: u64 = 5000;
-
-/// A referee that nobody needs is looked after this often: a question costs kilobytes.
-const LOOK_MS: u64 = 3_600_000;
+/// The line is read this often, so that the status shows the loss of the referee within a minute.
+const LOOK_MS: u64 = 30_000;
 
 /// An answer that is missing for so long does not come.
 const ANSWER_MS_MAX: u64 = 30_000;
 
-/// A referee that fails for so long is worth an alarm.
-const SILENT_MS_MAX: u64 = 60_000;
+/// After the first error the referee is asked every second for so long. Then an alarm is raised.
+const SILENT_MS_MAX: u64 = 15_000;
+
+/// A [`PeerMessage::NoReferee`] is sent every [`AGAIN_MS`], and counts for so long.
+const NO_REFEREE_MS: u64 = 3 * AGAIN_MS;
+
+/// The last [`PeerMessage::NoReferee`] in each direction, in time that this process lived.
+#[derive(Default)]
+pub(super) struct NoReferee {
+    sent_ms: u64,
+    heard_ms: Option<u64>,
+}
 
 impl<T> SiteCore<T> {
     /// The answer to [`Output::AskReferee`]: the line, or why there is none.
@@ -60,7 +71,7 @@ impl<T> SiteCore<T> {
         let others = self.hellos.heard.values();
         let news = others.map(|heard| heard.hello.generation).max() > Some(self.generation());
         let pause_ms = match (self.pair.fails_since_ms, self.pair.line) {
-            (Some(since), _) if now.mono_ms < since + OPENS_MS => AGAIN_MS,
+            (Some(since), _) if now.mono_ms < since + SILENT_MS_MAX => AGAIN_MS,
             (Some(_), _) => CALM_AGAIN_MS,
             (None, Some(_)) if self.line().is_none() => CALM_AGAIN_MS,
             (None, Some(_)) if !news => LOOK_MS,
@@ -104,13 +115,60 @@ impl<T> SiteCore<T> {
         true
     }
 
+    /// Whether a gateway of a pair would need the referee to go on alone, and cannot ask it.
+    pub(super) fn lacks_referee(&self, id: u64) -> bool {
+        let fails = self.pair.fails_since_ms.is_some();
+        if id == self.store_id {
+            return match self.config.site.referee {
+                true => fails && !self.holds_line(),
+                false => !self.state.members.held,
+            };
+        }
+        let is_fresh = |at_ms: u64| self.elections.lived_ms < at_ms + NO_REFEREE_MS;
+        match self.reports_referee(id) {
+            true => self.pair.no_referee.heard_ms.is_some_and(is_fresh),
+            false => fails,
+        }
+    }
+
+    /// Whether the program of another gateway knows [`PeerMessage::NoReferee`].
+    fn reports_referee(&self, id: u64) -> bool {
+        let heard = self.heard(id);
+        heard.is_some_and(|heard| heard.hello.level >= Level::SEVENTH)
+    }
+
+    /// Tells the other gateway of a pair that this one could not go on without it.
+    pub(super) fn report_missing_referee(&mut self) {
+        let lived_ms = self.elections.lived_ms;
+        let is_due = lived_ms >= self.pair.no_referee.sent_ms + AGAIN_MS;
+        if !is_due || self.state.voters.len() != 2 || !self.lacks_referee(self.store_id) {
+            return;
+        }
+        self.pair.no_referee.sent_ms = lived_ms;
+        let mut others = self.state.voters.iter().filter(|id| **id != self.store_id);
+        if let Some(&other) = others.find(|id| self.reports_referee(**id)) {
+            let report = Output::Send(other, PeerMessage::NoReferee);
+            self.out.push_back(report);
+        }
+    }
+
+    pub(super) fn handle_no_referee(&mut self) {
+        self.pair.no_referee.heard_ms = Some(self.elections.lived_ms);
+    }
+
     /// Why nobody says which of two gateways goes on, and the remedy.
     pub(super) fn referee_trouble(&self, now: Now) -> Option<(String, &'static str)> {
         let (voters, _) = self.newest_members();
-        let other = voters.iter().copied().find(|id| *id != self.store_id)?;
-        if voters.len() != 2 {
-            return None;
+        let other = voters.iter().copied().find(|id| *id != self.store_id);
+        match (voters.len(), other) {
+            (2, Some(other)) => self.trouble_of_pair(now, other),
+            // A second gateway gets its vote only with the help of the referee.
+            (1, None) => Some((self.referee_silence(now)?, REFEREE_FIX)),
+            _ => None,
         }
+    }
+
+    fn trouble_of_pair(&self, now: Now, other: u64) -> Option<(String, &'static str)> {
         let gone = self.is_gone(now, other);
         let name = self.name_of(other);
         if !self.config.site.referee {
@@ -121,19 +179,31 @@ impl<T> SiteCore<T> {
             let (here, there) = (self.generation(), self.pair.line.unwrap_or_default());
             let there = there.generation;
             let text = format!("the referee forgot changes: {here} known, {there} there");
-            let fix = "bring both gateways together: they take note of the new line";
-            return Some((text, fix));
+            return Some((text, if gone { PROMOTE_FIX } else { FORGOT_FIX }));
         }
         if gone && self.line().is_some_and(|line| line.alone == Some(other)) {
             let text = format!("{name} went on alone, and has messages that are not here");
             return Some((text, PROMOTE_FIX));
         }
-        let fails = self.pair.fails_since_ms;
-        let long = fails.is_some_and(|since| now.mono_ms >= since + SILENT_MS_MAX);
-        let text = format!("no answer from the referee: {}", self.pair.trouble);
-        long.then_some((text, "check site.referee and the way there"))
+        let fix = if gone { ALONE_FIX } else { REFEREE_FIX };
+        Some((self.referee_silence(now)?, fix))
+    }
+
+    /// The last error of a referee that has not answered for a while.
+    fn referee_silence(&self, now: Now) -> Option<String> {
+        let since_ms = self.pair.fails_since_ms?;
+        let is_long = now.mono_ms >= since_ms + SILENT_MS_MAX;
+        is_long.then(|| format!("no answer from the referee: {}", self.pair.trouble))
     }
 }
 
-const PROMOTE_FIX: &str = "bring it back, or its link; only if it is off for good: edge-broker \
-                           site promote --the-other-is-off";
+const REFEREE_FIX: &str = "start the referee or repair the network to it, or correct site.referee \
+                           and restart the gateway";
+
+const FORGOT_FIX: &str = "keep both gateways running: they take note of the new line";
+
+const PROMOTE_FIX: &str = "bring the other gateway or its link back; only if it is off: \
+                           edge-broker site promote --the-other-is-off";
+
+const ALONE_FIX: &str = "bring the referee or the other gateway back; only if that gateway is off: \
+                         edge-broker site promote --the-other-is-off";

@@ -203,7 +203,8 @@ impl<T> SiteCore<T> {
         let trouble = match (&spooling.unwritable, &spooling.unreadable) {
             (Some(why), _) => Some((
                 format!("messages cannot be kept until the site has a leader: {why}"),
-                "free space on the disk, or bring the other gateways back",
+                "bring the other gateways back; or free space on the disk, or raise \
+                 site.spool_bytes_max and restart if the spool has reached it",
             )),
             (None, Some(why)) => Some((
                 format!("messages that wait in the spool cannot be read: {why}"),

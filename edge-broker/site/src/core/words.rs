@@ -121,6 +121,9 @@ pub enum PeerMessage {
         /// It does not lead, and waits for the other gateway of a pair to go on without it.
         leaves: bool,
     },
+    /// The sender cannot ask the referee, so it would not go on if the other gateway of the pair
+    /// failed. Only sent to programs of level 7 or later.
+    NoReferee,
 }
 
 /// An operation that the leader carries out: on topics, or on the members of the site.

@@ -207,3 +207,27 @@ fn without_a_referee_only_the_leader_goes_on() {
         site.finish(2);
     }
 }
+
+/// Whether each gateway would go on alone, as the gateway `seen_by` shows it.
+fn may_go_on(site: &Site, seen_by: usize) -> [bool; 2] {
+    let core = |number: usize| &site.nodes[number].up.as_ref().unwrap().core;
+    [0, 1].map(|number| core(seen_by).may_go_on(core(number).store_id()))
+}
+
+#[test]
+fn both_gateways_know_within_a_minute_which_one_cannot_reach_the_referee() {
+    for away in [[true, true], [true, false], [false, true]] {
+        let (mut site, _) = a_pair(3, |_| Vec::new());
+        let shows = |site: &Site, so| (0..2).all(|number| may_go_on(site, number) == so);
+        assert!(site.until(30_000, |site| shows(site, [true; 2])));
+        site.referee.away = away.into();
+        site.run(55_000);
+        assert!(site.until(5000, |site| shows(site, away.map(|away| !away))));
+        for (node, is_away) in site.nodes.iter().zip(away) {
+            let mut alarms = node.up.as_ref().unwrap().core.alarms();
+            assert_eq!(alarms.any(|alarm| alarm.code == "site.referee"), is_away);
+        }
+        site.referee.away.fill(false);
+        assert!(site.until(60_000, |site| shows(site, [true; 2])));
+    }
+}
