@@ -114,7 +114,8 @@ impl Identity {
         Ok(identity)
     }
 
-    fn make(folder: &Path) -> Result<Identity, OpenError> {
+    /// Makes a new identity, which replaces the one that the folder keeps. Blocks.
+    pub fn make(folder: &Path) -> Result<Identity, OpenError> {
         let failed = || OpenError::of(&folder.join(FILE).display());
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
         let pair = pair.map_err(|_| std::io::Error::other("the system gives no random numbers"));

@@ -9,6 +9,7 @@
 //! A gateway is known by its key alone. Nothing here reads the date or checks a name, so a gateway
 //! that boots in 1970 finds its site. This is the only package that knows quinn.
 
+mod discovery;
 mod error;
 pub mod files;
 mod identity;
@@ -24,5 +25,5 @@ mod wire;
 pub use error::{AskError, OpenError};
 pub use identity::{Identity, Key};
 pub use lane::Lane;
-pub use links::{Event, Links, LinksConfig, Peer};
+pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
 pub use questions::{JOIN, MESSAGE_BYTES_MAX, ask};

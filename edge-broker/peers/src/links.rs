@@ -11,18 +11,22 @@
 //! lost; whoever needs them sends them again after the next `Up`.
 
 mod member;
+mod refusal;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quinn::Connection;
 use smol::Task;
-use smol::channel::{Sender, bounded};
+use smol::channel::{Receiver, Sender, bounded};
 
-use self::member::Member;
+use self::member::{Member, read_greeting};
+pub use self::refusal::{Refusal, Revision};
+use crate::discovery;
 use crate::port::{Guest, Port};
 use crate::questions::{Desk, JOIN};
 use crate::{Identity, Key, Lane, OpenError};
@@ -31,6 +35,8 @@ use crate::{Identity, Key, Lane, OpenError};
 const LINK: &[u8] = b"edge-peer/1";
 /// Questions that may come from one address in a second.
 const QUESTIONS_PER_S: u64 = 1;
+/// The time that a caller with an unknown key has to say which site it belongs to.
+const STRANGER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Another gateway of the site.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +91,9 @@ pub struct Links {
     own: Arc<Own>,
     members: Arc<Members>,
     listen: SocketAddr,
+    refusals: Receiver<Refusal>,
     _calls: Task<()>,
+    _announcements: Task<()>,
 }
 
 /// The part that each task needs.
@@ -94,6 +102,15 @@ struct Own {
     site_id: u128,
     store_id: u64,
     hear: Box<dyn Fn(Event) + Send + Sync>,
+    /// The revision of the list of peers.
+    revision: Mutex<Revision>,
+    refusals: Sender<Refusal>,
+}
+
+impl Own {
+    fn revision(&self) -> MutexGuard<'_, Revision> {
+        self.revision.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[derive(Default)]
@@ -123,17 +140,22 @@ impl Links {
         let listen = port.listen_addr().map_err(failed())?;
         let members = Arc::<Members>::default();
         let desk = Arc::new(Desk::new(QUESTIONS_PER_S, answer));
+        let (refused, refusals) = bounded(1);
         let own = Arc::new(Own {
             port,
             site_id: config.site_id,
             store_id: config.store_id,
             hear: Box::new(hear),
+            revision: Mutex::default(),
+            refusals: refused,
         });
         let calls = take_calls(own.clone(), members.clone(), desk);
         Ok(Links {
+            _announcements: smol::spawn(hear_announcements(own.clone(), members.clone())),
             own,
             members,
             listen,
+            refusals,
             _calls: smol::spawn(calls),
         })
     }
@@ -156,6 +178,36 @@ impl Links {
             };
             members.insert(kept.member.store_id, kept);
         }
+    }
+
+    /// Gives the revision of the list that the last `set_peers` named.
+    pub fn set_revision(&self, revision: Revision) {
+        *self.own.revision() = revision;
+    }
+
+    /// The refusals of peers. One waits at most, and the channel ends with the links.
+    pub fn refusals(&self) -> Receiver<Refusal> {
+        self.refusals.clone()
+    }
+
+    /// Whether a peer has answered a call, and has not yet said whether it accepts this gateway.
+    pub fn awaits_greeting(&self) -> bool {
+        let members = self.members.lock();
+        members.values().any(|kept| kept.member.awaits_greeting())
+    }
+
+    /// The ports of the peers to which there is no link.
+    pub fn missing_ports(&self) -> BTreeSet<u16> {
+        let members = self.members.lock();
+        let missing = members.values().filter(|kept| kept.member.link().is_none());
+        missing.flat_map(|kept| kept.member.ports()).collect()
+    }
+
+    /// Announces this gateway at a broadcast address. Peers that have no link to it dial it then.
+    /// Only a socket on all addresses can send and receive announcements.
+    pub fn announce(&self, broadcast: Ipv4Addr, port: u16) {
+        let tag = discovery::tag(self.own.site_id, self.own.store_id);
+        self.own.port.announce(&tag, (broadcast, port));
     }
 
     fn keep(&self, peer: &Peer, before: Option<Task<()>>) -> Kept {
@@ -229,21 +281,42 @@ async fn take_calls(own: Arc<Own>, members: Arc<Members>, desk: Arc<Desk>) {
     port.serve(take).await;
 }
 
+/// Tells the task of a peer where that peer has announced itself.
+async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
+    while let Ok((tag, from)) = own.port.announcements.recv().await {
+        let members = members.lock();
+        let is_sender = |kept: &&Kept| discovery::tag(own.site_id, kept.member.store_id) == tag;
+        if let Some(kept) = members.values().find(is_sender) {
+            kept.member.hint(from);
+        }
+    }
+}
+
+/// Closes the call of an unknown key. A former member learns how new the list is that lacks it.
+async fn turn_away(own: &Own, guest: &Guest, revision: Revision) {
+    let (key, ip) = (guest.key, guest.address.ip());
+    log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
+    let greeting = read_greeting(&guest.connection, STRANGER_LIMIT).await;
+    let reason = match greeting.is_some_and(|said| said.starts_with(&own.site_id.to_be_bytes())) {
+        true => refusal::no_member_as_of(revision),
+        false => refusal::NO_MEMBER.to_owned(),
+    };
+    guest.connection.close(0u32.into(), reason.as_bytes());
+}
+
 impl Members {
     /// Hands a call to the task of its peer, once the caller has said who it is.
     async fn take(&self, own: &Own, guest: Guest) {
+        // The revision is read first, so that it is never newer than the list.
+        let revision = *own.revision();
         let found = (self.lock().values())
             .find(|kept| kept.member.key == guest.key)
             .map(|kept| (kept.member.clone(), kept.calls.clone()));
         let Some((member, calls)) = found else {
-            let (key, ip) = (guest.key, guest.address.ip());
-            log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
-            guest
-                .connection
-                .close(0u32.into(), b"no member of this site");
-            return;
+            return turn_away(own, &guest, revision).await;
         };
-        if member.is_greeted(own, &guest.connection).await {
+        let call = &guest.connection;
+        if member.is_greeted(own, call).await && member.may_replace_link(call).await {
             // If another call waits there already, this one ends here, and the peer calls again.
             let _ = calls.try_send(guest.connection);
         }

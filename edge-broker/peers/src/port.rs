@@ -22,6 +22,7 @@ use quinn::{
 use rustls::pki_types::CertificateDer;
 use smol::Timer;
 
+use crate::discovery::{self, Announcements, SharedSocket, Tag};
 use crate::{AskError, Identity, Key, Lane, trust};
 
 /// The socket; clones share it.
@@ -31,6 +32,7 @@ pub(crate) struct Port {
     /// The socket, as long as quinn holds it.
     socket: Weak<dyn AsyncUdpSocket>,
     identity: Identity,
+    pub announcements: Announcements,
 }
 
 /// Somebody who called, and has proved to hold this key.
@@ -62,6 +64,9 @@ const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// The system may give less.
 const SOCKET_BUFFER_BYTES: usize = 2 << 20;
 
+/// The first packets of QUIC have 1,200 bytes, and the headers of IPv4 and UDP.
+const MTU_MIN: u32 = 1228;
+
 const KEEP_ALIVE: Duration = Duration::from_secs(4);
 const IDLE_MS_MAX: u32 = 12_000;
 /// Gateways of a site are near each other: a lost first packet is sent again after 0.3 s, not 1 s.
@@ -78,7 +83,9 @@ impl Port {
             .max_incoming(HANDSHAKES_MAX)
             .incoming_buffer_size(INCOMING_BYTES_MAX)
             .incoming_buffer_size_total(ALL_INCOMING_BYTES_MAX);
-        Port::on(bind(listen)?, identity, Some(config))
+        let socket = bind(listen)?;
+        socket.set_broadcast(listen.ip().is_unspecified())?;
+        Port::on(socket, identity, Some(config))
     }
 
     /// Only dials.
@@ -95,12 +102,23 @@ impl Port {
         let runtime = Arc::new(SmolRuntime);
         let socket = runtime.wrap_udp_socket(socket)?;
         let held = Arc::downgrade(&socket);
+        let (socket, announcements) = SharedSocket::wrap(socket);
         let own = EndpointConfig::default();
         Ok(Port {
             endpoint: Endpoint::new_with_abstract_socket(own, config, socket, runtime)?,
             socket: held,
             identity: identity.clone(),
+            announcements,
         })
+    }
+
+    /// Sends an announcement to a broadcast address and port.
+    pub fn announce(&self, tag: &Tag, to: (Ipv4Addr, u16)) {
+        let socket = self.socket.upgrade();
+        let sent = socket.map(|socket| discovery::announce(&*socket, tag, to));
+        if let Some(Err(error)) = sent {
+            log::debug!("no announcement goes to {}: {error}", to.0);
+        }
     }
 
     /// The real address, also if port 0 was asked for.
@@ -133,9 +151,9 @@ impl Port {
                 }
             }
         };
-        let all = resolve(address.to_owned()).await?.into_iter().map(connect);
-        let connected = within(HANDSHAKE_LIMIT, first(all)).await;
-        connected.unwrap_or_else(|| Err(AskError::Silent("timed out".into())))
+        let all = resolve(address.to_owned()).await?;
+        let connected = within(HANDSHAKE_LIMIT, first(all.iter().copied().map(connect))).await;
+        connected.unwrap_or_else(|| Err(explain_silence(&all)))
     }
 
     /// Hands everybody who calls to `take`, until the port is closed.
@@ -203,6 +221,26 @@ fn bind(at: SocketAddr) -> io::Result<UdpSocket> {
         log::debug!("the buffers of the UDP socket stay as they are: {error}");
     }
     Ok(socket)
+}
+
+/// The error of a handshake that got no answer at these addresses.
+fn explain_silence(addresses: &[SocketAddr]) -> AskError {
+    let mut mtus = addresses.iter().filter_map(|at| mtu_towards(*at));
+    match mtus.find(|mtu| *mtu < MTU_MIN) {
+        Some(mtu) => AskError::Address(format!(
+            "the route to it has an MTU of {mtu}, and QUIC needs {MTU_MIN}; raise the MTU of that \
+             network interface or tunnel, as in ip link set eth0 mtu 1280"
+        )),
+        None => AskError::Silent("timed out".into()),
+    }
+}
+
+/// The MTU of an IPv4 route, as far as the system knows it. Nothing is sent to find it. That of an
+/// IPv6 route is always large enough.
+fn mtu_towards(address: SocketAddr) -> Option<u32> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect(address).ok()?;
+    rustix::net::sockopt::ip_mtu(&socket).ok()
 }
 
 fn transport() -> Arc<TransportConfig> {

@@ -8,17 +8,23 @@
 //!  store 8   takes each call of store 3, and drops the one that it had
 //! ```
 //! After two seconds, store 3 takes a second call, too: store 8 calls only if it has lost the link.
+//!
+//! A call from another address than that of the link comes from a peer that has moved, or from a
+//! copy of its data folder. The link tells which: a peer that has moved sends nothing more on it.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use door::within;
 use quinn::{Connection, ConnectionError, RecvStream, Side};
-use smol::channel::Receiver;
+use smol::channel::{Receiver, Sender, bounded};
 use smol::future::{or, pending};
 use smol::{Executor, Timer};
 
+use super::refusal::{DUPLICATE, Refusal};
 use super::{Event, LINK, Own, Peer};
 use crate::port;
 use crate::queue::Queue;
@@ -31,6 +37,12 @@ pub(super) struct Member {
     pub key: Key,
     addresses: Mutex<Vec<String>>,
     queues: [Queue; Lane::ALL.len()],
+    /// The connection from `Event::Up` to `Event::Down`.
+    link: Mutex<Option<Connection>>,
+    /// The address at which the peer has announced itself last.
+    hints: (Sender<SocketAddr>, Receiver<SocketAddr>),
+    /// Own calls that the peer has neither accepted nor refused yet.
+    open_calls: AtomicUsize,
 }
 
 /// Calls that come so soon after each other have crossed.
@@ -40,6 +52,11 @@ const STEADY: Duration = Duration::from_secs(10);
 /// Said to the one whose call is not used.
 const CROSSED: &str = "another link is used";
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
+/// Data that arrives on a link so soon after a second call may have been sent before that call.
+const IN_FLIGHT: Duration = Duration::from_millis(500);
+/// A link that is silent for so long after a second call has no process at its other end.
+const LINK_SILENCE: Duration = Duration::from_secs(3);
+const LINK_LOOK: Duration = Duration::from_millis(50);
 const FIRST_PAUSE_MS: u64 = 200;
 const PAUSE_MS_MAX: u64 = 10_000;
 
@@ -50,6 +67,31 @@ impl Member {
             key: peer.key,
             addresses: Mutex::new(peer.addresses.clone()),
             queues: Lane::ALL.map(|lane| Queue::new(lane.queue_bytes_max())),
+            link: Mutex::default(),
+            hints: bounded(1),
+            open_calls: AtomicUsize::default(),
+        }
+    }
+
+    pub fn link(&self) -> MutexGuard<'_, Option<Connection>> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn awaits_greeting(&self) -> bool {
+        self.open_calls.load(Ordering::Relaxed) > 0
+    }
+
+    /// The ports of its known addresses.
+    pub fn ports(&self) -> Vec<u16> {
+        let addresses = self.addresses();
+        let parsed = addresses.iter().flat_map(|at| door::parse_address(at));
+        parsed.map(|(_, port)| port).collect()
+    }
+
+    /// Has this address dialled, unless there is a link.
+    pub fn hint(&self, address: SocketAddr) {
+        if self.link().is_none() {
+            let _ = self.hints.0.force_send(address);
         }
     }
 
@@ -74,7 +116,10 @@ impl Member {
         loop {
             let connection = match next.take() {
                 Some(connection) => connection,
-                None => or(self.dial(own, &mut failures), called(calls)).await,
+                None => {
+                    let dialled = or(self.dial(own, &mut failures), self.dial_hints(own));
+                    or(dialled, called(calls)).await
+                }
             };
             let begun = Instant::now();
             let link = async {
@@ -107,6 +152,44 @@ impl Member {
         }
     }
 
+    /// Dials each address at which the peer announces itself, until it answers.
+    async fn dial_hints(&self, own: &Own) -> Connection {
+        while let Ok(address) = self.hints.1.recv().await {
+            let address = address.to_string();
+            match own.port.dial(&address, LINK, Some(self.key)).await {
+                Ok((connection, _)) => return connection,
+                Err(error) => log::debug!("no link to {self} at {address}: {error}"),
+            }
+        }
+        pending().await
+    }
+
+    /// Whether a call may take the place of the link. It is refused if it comes from another
+    /// address while the peer goes on sending on the link.
+    pub async fn may_replace_link(&self, call: &Connection) -> bool {
+        let (link, from) = (self.link().clone(), call.remote_address());
+        let Some(link) = link.filter(|link| link.remote_address() != from) else {
+            return true;
+        };
+        let received = || link.stats().frame_rx.stream;
+        let (begun, mut before) = (Instant::now(), received());
+        while begun.elapsed() < LINK_SILENCE && link.close_reason().is_none() {
+            let is_early = begun.elapsed() < IN_FLIGHT;
+            Timer::after(LINK_LOOK).await;
+            if call.close_reason().is_some() {
+                return false;
+            } else if is_early {
+                before = received();
+            } else if received() > before {
+                let ip = from.ip().to_canonical();
+                log::warn!("{ip} calls as {self}, and is refused: {DUPLICATE}");
+                call.close(0u32.into(), DUPLICATE.as_bytes());
+                return false;
+            }
+        }
+        true
+    }
+
     /// Waits for a call that replaces the connection of `begun`.
     async fn replaced(
         &self,
@@ -129,10 +212,10 @@ impl Member {
         let said = self.say(own, connection).await.is_some();
         // A caller has said before who it is.
         let is_caller = connection.side() == Side::Server;
-        if !said || !(is_caller || self.is_greeted(own, connection).await) {
+        if !said || !(is_caller || self.is_accepted(own, connection).await) {
             return;
         }
-        let _up = Up::new(own, self);
+        let _up = Up::new(own, self, connection);
         log::info!("linked to {self} at {}", connection.remote_address());
         let error = self.run(own, connection).await;
         log::warn!("the link to {self} has ended: {error}");
@@ -146,13 +229,15 @@ impl Member {
         stream.finish().ok()
     }
 
+    /// Waits for the answer to an own call.
+    async fn is_accepted(&self, own: &Own, connection: &Connection) -> bool {
+        let _open = OpenCall::new(&self.open_calls);
+        self.is_greeted(own, connection).await
+    }
+
     /// Whether the other side says that it is this peer. Otherwise it is turned away.
     pub async fn is_greeted(&self, own: &Own, connection: &Connection) -> bool {
-        let said = within(GREETING_LIMIT, async {
-            let mut stream = connection.accept_uni().await.ok()?;
-            stream.read_to_end(GREETING_BYTES).await.ok()
-        });
-        let why = match said.await.flatten() {
+        let why = match read_greeting(connection, GREETING_LIMIT).await {
             Some(said) if said == greeting(own.site_id, self.store_id) => return true,
             Some(said) if said.starts_with(&own.site_id.to_be_bytes()) => {
                 "it has another store than the site knows: take it into the site anew"
@@ -166,6 +251,10 @@ impl Member {
             None => log::warn!("no link to {self}: {why}"),
             Some(AskError::Refused(said)) if said != CROSSED => {
                 log::warn!("no link to {self}, it refuses: {said}");
+                if let Some(refusal) = Refusal::read(&said, *own.revision()) {
+                    // If one waits already, this one comes again with the next call.
+                    let _ = own.refusals.try_send(refusal);
+                }
             }
             Some(lost) => log::debug!("no link to {self}: {lost}"),
         }
@@ -226,6 +315,15 @@ fn greeting(site_id: u128, store_id: u64) -> Vec<u8> {
     [&site_id.to_be_bytes()[..], &store_id.to_be_bytes()].concat()
 }
 
+/// The first stream of the other side, if it comes in time.
+pub(super) async fn read_greeting(connection: &Connection, limit: Duration) -> Option<Vec<u8>> {
+    let said = within(limit, async {
+        let mut stream = connection.accept_uni().await.ok()?;
+        stream.read_to_end(GREETING_BYTES).await.ok()
+    });
+    said.await.flatten()
+}
+
 /// The next call; waits for ever once nobody can call.
 async fn called(calls: &Receiver<Connection>) -> Connection {
     match calls.recv().await {
@@ -243,6 +341,22 @@ fn pause(failures: u32) -> Duration {
     Duration::from_millis(fastrand::u64(longest_ms / 2..=longest_ms))
 }
 
+/// Counts a call for as long as it lives.
+struct OpenCall<'m>(&'m AtomicUsize);
+
+impl OpenCall<'_> {
+    fn new(count: &AtomicUsize) -> OpenCall<'_> {
+        count.fetch_add(1, Ordering::Relaxed);
+        OpenCall(count)
+    }
+}
+
+impl Drop for OpenCall<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// From `Event::Up` to `Event::Down`, also if the task is dropped in between.
 struct Up<'m> {
     own: &'m Own,
@@ -250,7 +364,8 @@ struct Up<'m> {
 }
 
 impl<'m> Up<'m> {
-    fn new(own: &'m Own, member: &'m Member) -> Up<'m> {
+    fn new(own: &'m Own, member: &'m Member, connection: &Connection) -> Up<'m> {
+        *member.link() = Some(connection.clone());
         member.queues.iter().for_each(|queue| queue.reset(true));
         let peer = member.store_id;
         (own.hear)(Event::Up { peer });
@@ -260,6 +375,7 @@ impl<'m> Up<'m> {
 
 impl Drop for Up<'_> {
     fn drop(&mut self) {
+        *self.member.link() = None;
         self.member
             .queues
             .iter()

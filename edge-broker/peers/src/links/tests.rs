@@ -291,6 +291,41 @@ fn a_peer_that_lost_its_link_replaces_it() {
 }
 
 #[test]
+fn only_a_newer_list_tells_a_gateway_that_it_was_removed() {
+    block_on(async {
+        let [one, two] = [Gateway::new(1), Gateway::new(2)];
+        one.links.set_revision(7);
+        two.links.set_revision(8);
+        two.links.set_peers(vec![one.peer()]);
+        let refusals = two.links.refusals();
+        let early = door::within(Duration::from_secs(1), refusals.recv()).await;
+        assert_eq!(
+            early, None,
+            "the first has only missed that the second joined"
+        );
+        one.links.set_revision(9);
+        let refusal = door::within(Duration::from_secs(20), refusals.recv()).await;
+        assert_eq!(refusal, Some(Ok(Refusal::Removed)));
+    });
+}
+
+#[test]
+fn a_peer_at_another_address_replaces_a_link_only_if_that_is_silent() {
+    block_on(async {
+        let site = site(&[1, 2]).await;
+        let copy = Gateway::open(2, &site[1].identity, free());
+        copy.links.set_peers(vec![site[0].peer()]);
+        let refusals = copy.links.refusals();
+        while refusals.is_empty() {
+            site[1].reaches(&site[0], Lane::Control, "hello").await;
+            Timer::after(Duration::from_millis(100)).await;
+        }
+        assert_eq!(refusals.try_recv(), Ok(Refusal::Duplicate));
+        copy.meets(vec![1]).await;
+    });
+}
+
+#[test]
 fn a_full_lane_refuses_and_recovers_while_others_go_on() {
     block_on(async {
         let gateway = Gateway::new(1);

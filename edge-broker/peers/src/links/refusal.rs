@@ -1,0 +1,40 @@
+//! Refusals that concern the caller's place in the site, and their form on the wire.
+//!
+//! A refusal is the reason with which a connection is closed. It is a sentence, because version
+//! 0.2.0 writes it to its log as it is.
+
+/// Orders the lists of members that a site has had: a later list has a higher revision.
+pub type Revision = u128;
+
+/// A peer has refused a link to this gateway, and calling again will not help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// This gateway is missing from the peer's list of members, which is newer than its own.
+    Removed,
+    /// The peer has a working link to another process with the same key and store.
+    Duplicate,
+}
+
+pub(super) const NO_MEMBER: &str = "no member of this site";
+pub(super) const DUPLICATE: &str =
+    "it runs on a copy of the data folder of a gateway that is linked already";
+
+const AS_OF: &str = ", as of revision ";
+
+/// The reason for a caller that knows the id of the site, and is not among its members.
+pub(super) fn no_member_as_of(revision: Revision) -> String {
+    format!("{NO_MEMBER}{AS_OF}{revision}")
+}
+
+impl Refusal {
+    /// Reads a reason. A peer whose list is older than `own` has only missed that this gateway
+    /// joined.
+    pub(super) fn read(reason: &str, own: Revision) -> Option<Refusal> {
+        if reason == DUPLICATE {
+            return Some(Refusal::Duplicate);
+        }
+        let revision = reason.strip_prefix(NO_MEMBER)?.strip_prefix(AS_OF)?;
+        (revision.parse::<Revision>().ok()? > own).then_some(Refusal::Removed)
+    }
+}
