@@ -10,6 +10,8 @@
 
 mod support;
 
+#[path = "lan/addresses.rs"]
+mod addresses;
 #[path = "lan/disks.rs"]
 mod disks;
 #[path = "lan/faults.rs"]
@@ -27,6 +29,8 @@ mod moving_address;
 mod plant;
 #[path = "lan/power_cuts.rs"]
 mod power_cuts;
+#[path = "lan/referees.rs"]
+mod referees;
 #[path = "lan/relay.rs"]
 mod relay;
 #[path = "lan/sessions/mod.rs"]

@@ -6,8 +6,12 @@
 
 mod support;
 
+#[path = "site/advice.rs"]
+mod advice;
 #[path = "site/commands.rs"]
 mod commands;
+#[path = "site/copies.rs"]
+mod copies;
 #[path = "site/damage.rs"]
 mod damage;
 #[path = "site/gateways.rs"]

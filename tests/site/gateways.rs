@@ -209,3 +209,24 @@ pub fn sees_lead(gateway: &Gateway, name: &str) {
         (leader["name"] == name).then_some(())
     });
 }
+
+/// Waits until a gateway raises an alarm, and gives it as `status --json` has it.
+pub fn raises(gateway: &Gateway, code: &str) -> Value {
+    eventually(&format!("the alarm {code}"), AGREED, || {
+        let status: Value =
+            serde_json::from_slice(&gateway.run(&["status", "--json"]).stdout).ok()?;
+        let mut alarms = status["alarms"].as_array()?.iter();
+        alarms.find(|alarm| alarm["code"] == code).cloned()
+    })
+}
+
+/// Runs the commands that the remedy of an alarm names, exactly as they are printed.
+pub fn follow_advice(gateway: &Gateway, alarm: &Value) {
+    let fix = alarm["fix"].as_str().unwrap();
+    let commands: Vec<&str> = fix.split("edge-broker ").skip(1).collect();
+    assert!(!commands.is_empty(), "no command in: {fix}");
+    for command in commands {
+        let words = command.split([',', ';']).next().unwrap();
+        gateway.ask(&words.split(' ').collect::<Vec<_>>());
+    }
+}

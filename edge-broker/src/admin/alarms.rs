@@ -14,7 +14,7 @@ use crate::config::units::{show_bytes, show_count, show_day, show_time};
 use crate::failure::Failure;
 
 /// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 31] = [
+pub const CODES: [&str; 32] = [
     "central.unreachable",
     "central.degraded",
     "central.auth",
@@ -45,6 +45,7 @@ pub const CODES: [&str; 31] = [
     "site.unreadable",
     "site.port",
     "site.removed",
+    "site.duplicate",
     "site.merging",
 ];
 

@@ -66,9 +66,7 @@ pub async fn report(app: &App) -> Report {
     report
         .alarms
         .extend(full_by.map(|key| alarms::of_retained(key, now_ms)));
-    report
-        .alarms
-        .extend(members::alarms(&report, app.peering.fault()));
+    members::add_alarms(&mut report, app.peering.standing());
     let wants_site = app.facts.wants_site.as_deref();
     report.alarms.extend(members::missing(&report, wants_site));
     let former_log = Some(swap::before(&app.facts.data)).filter(|folder| folder.exists());

@@ -2,8 +2,10 @@
 
 use edge_site::{MemberStatus, SiteStatus};
 
+use super::api::Refusal;
 use super::report::{Alarm, Member, Report};
 use crate::config::units::show_age;
+use crate::peers::{Exclusion, RunningCopy, Standing};
 
 /// A gateway that is silent for so long is worth a word: a restart takes less.
 const AWAY_MS: u64 = 60_000;
@@ -62,24 +64,45 @@ pub fn is_led_by_others(site: &SiteStatus) -> bool {
     site.members.len() > 1 && !site.leader
 }
 
-/// Alarms about the site. `fault`: why the others cannot reach this gateway.
-pub fn alarms(report: &Report, fault: Option<String>) -> Vec<Alarm> {
+/// Adds the alarms about the site. An excluded gateway has none about the other members: they are
+/// not away, and it must not be promoted.
+pub fn add_alarms(report: &mut Report, standing: Standing) {
+    const MISLEADING: [&str; 3] = ["site.referee", "site.single_copy", "site.spooling"];
     let now_ms = report.time_ms;
-    let port = fault.map(|what| {
-        let fix = "name another port, site.listen, and restart the gateway; it tries again by \
-                   itself";
-        let text = format!("the other gateways of the site cannot reach this one: {what}");
-        Alarm::new("site.port", now_ms, text, fix)
-    });
+    // The log of a gateway that has just joined may not have reached its entry yet.
     let is_member = report.members.is_empty() || report.members.iter().any(|one| one.is_self);
-    let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then(|| {
-        let text = "this gateway was taken out of its site: it stores messages for itself only";
-        let fix = "take it in again: edge-broker site invite at a member, and here edge-broker \
-                   site join TOKEN";
-        Alarm::new("site.removed", now_ms, text, fix)
+    let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
+    if let Some(exclusion) = standing.exclusion.or(removed) {
+        let alarms = &mut report.alarms;
+        alarms.retain(|alarm| !MISLEADING.contains(&alarm.code.as_str()));
+        return alarms.push(of_exclusion(exclusion, now_ms));
+    }
+    let port = standing.fault.map(|Refusal { error, fix }| {
+        let text = format!("the other gateways of the site cannot reach this one: {error}");
+        Alarm::new("site.port", now_ms, text, fix.join("; "))
     });
+    let copy = standing.copy.map(|copy| of_copy(&copy, now_ms));
     let away = report.members.iter().filter_map(|one| away(one, report));
-    port.into_iter().chain(removed).chain(away).collect()
+    let alarms: Vec<Alarm> = port.into_iter().chain(copy).chain(away).collect();
+    report.alarms.extend(alarms);
+}
+
+fn of_exclusion(exclusion: Exclusion, now_ms: i64) -> Alarm {
+    let code = match exclusion {
+        Exclusion::Removed => "site.removed",
+        Exclusion::Copy => "site.duplicate",
+    };
+    let text = format!("{}: its messages stay on this disk", exclusion.text());
+    Alarm::new(code, now_ms, text, Exclusion::FIX)
+}
+
+fn of_copy(RunningCopy { of, at, .. }: &RunningCopy, now_ms: i64) -> Alarm {
+    let text = format!("a copy of the data folder of {of} runs at {at}, and is refused");
+    let fix = format!(
+        "stop that gateway; or make it a member: run edge-broker site invite here, and the command \
+         that it prints on {at}"
+    );
+    Alarm::new("site.duplicate", now_ms, text, fix)
 }
 
 /// The alarm of a gateway without others, if the route with this filter asks for two disks.
@@ -97,19 +120,42 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
     }
     let (name, since_ms) = (&member.name, report.time_ms - silent_ms as i64);
     let text = format!("{name} has not been heard for {}", show_age(silent_ms));
-    let fix = format!(
-        "look at its power and its network; if it does not come back: edge-broker site remove \
-         {name}"
-    );
+    let fix = away_fix(name, &report.members);
     Some(Alarm {
         about: name.clone(),
         ..Alarm::new("site.away", since_ms, text, fix)
     })
 }
 
+/// The remedy for a gateway that is away. A site changes only while somebody leads it, and a
+/// gateway is promoted only while it hears no other.
+fn away_fix(name: &str, members: &[Member]) -> String {
+    let runs = |one: &&Member| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
+    let running: Vec<&Member> = members.iter().filter(runs).collect();
+    let remove = format!("edge-broker site remove {name}");
+    let otherwise = match (running.iter().any(|one| one.leads), running.len()) {
+        (true, _) => format!("if it does not come back: {remove}"),
+        (false, 0 | 1) => format!(
+            "if no other gateway comes back: edge-broker site promote --the-other-is-off, and \
+             then {remove}"
+        ),
+        (false, _) => "it can be removed only while a gateway leads the site".to_owned(),
+    };
+    format!("look at its power and its network; {otherwise}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn alarms(mut report: Report, exclusion: Option<Exclusion>) -> Vec<Alarm> {
+        let standing = Standing {
+            exclusion,
+            ..Standing::default()
+        };
+        add_alarms(&mut report, standing);
+        report.alarms
+    }
 
     fn report(silent_ms: Option<u64>, up_s: u64) -> Report {
         let gw2 = Member {
@@ -132,12 +178,37 @@ mod tests {
 
     #[test]
     fn a_gateway_that_restarts_is_no_alarm_and_one_that_stays_away_is() {
-        assert!(alarms(&report(Some(20_000), 500), None).is_empty());
-        assert!(alarms(&report(None, 20), None).is_empty());
-        let away = alarms(&report(Some(300_000), 500), None);
+        assert!(alarms(report(Some(20_000), 500), None).is_empty());
+        assert!(alarms(report(None, 20), None).is_empty());
+        let away = alarms(report(Some(300_000), 500), None);
         assert_eq!(away[0].code, "site.away");
         assert_eq!(away[0].message, "gw2 has not been heard for 5 min");
         assert_eq!(away[0].since_ms, 1_000_000_000 - 300_000);
+    }
+
+    #[test]
+    fn a_removal_is_advised_only_with_the_steps_that_make_it_possible() {
+        let mut report = report(None, 500);
+        let fix = |report: &Report| alarms(report.clone(), None).remove(0).fix;
+        let both = "site promote --the-other-is-off, and then edge-broker site remove gw2";
+        assert!(fix(&report).ends_with(both), "{}", fix(&report));
+        report.members.push(Member {
+            silent_ms: Some(100),
+            ..Member::default()
+        });
+        assert!(!fix(&report).contains("edge-broker"), "{}", fix(&report));
+        report.members[2].leads = true;
+        assert!(fix(&report).ends_with("come back: edge-broker site remove gw2"));
+    }
+
+    #[test]
+    fn a_removed_gateway_gives_no_advice_about_the_others() {
+        let mut report = report(None, 500);
+        let codes = ["site.referee", "site.spooling", "site.spool"];
+        report.alarms = codes.map(|code| Alarm::new(code, 0, "", "")).into();
+        let left = alarms(report, Some(Exclusion::Removed));
+        let left: Vec<&str> = left.iter().map(|alarm| alarm.code.as_str()).collect();
+        assert_eq!(left, ["site.spool", "site.removed"]);
     }
 
     #[test]

@@ -317,9 +317,9 @@ Example:
 
 /// `edge-broker site promote --help`.
 pub const SITE_PROMOTE: &str = "\
-Use this only in a site of two gateways without a referee, and only while the leader is off. If it
-is still running, both gateways lead. When they meet again, its newest messages get new offsets, so
-the offsets that its readers have seen are no longer valid.
+Use this only if no gateway leads, no referee can decide, and all other gateways are off. If one is
+still running, two gateways lead. When they meet again, its newest messages get new offsets, so the
+offsets that its readers have seen are no longer valid.
 
 Example:
   edge-broker site promote --the-other-is-off";

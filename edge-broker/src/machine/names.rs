@@ -22,14 +22,31 @@ pub fn own_addresses() -> Vec<IpAddr> {
     v4.chain(addresses_v6(&v6)).collect()
 }
 
-/// Addresses that the kernel calls LOCAL: the line with the address comes first.
+/// The broadcast addresses of its IPv4 networks, without that of loopback.
+pub fn broadcast_addresses() -> Vec<Ipv4Addr> {
+    broadcasts(&fs::read_to_string("/proc/net/fib_trie").unwrap_or_default())
+}
+
+fn broadcasts(table: &str) -> Vec<Ipv4Addr> {
+    let mut found = routes(table, "/32 link BROADCAST");
+    found.retain(|address| !address.is_loopback());
+    found
+}
+
 fn addresses_v4(table: &str) -> Vec<IpAddr> {
-    let mut found = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
-    let mut last = None;
+    let mut found = routes(table, "/32 host LOCAL");
+    found.retain(|address| *address != Ipv4Addr::LOCALHOST);
+    found.insert(0, Ipv4Addr::LOCALHOST);
+    found.into_iter().map(IpAddr::from).collect()
+}
+
+/// The addresses that have a route of this kind: the line with the address comes first.
+fn routes(table: &str, kind: &str) -> Vec<Ipv4Addr> {
+    let (mut found, mut last) = (Vec::new(), None);
     for line in table.lines().map(str::trim) {
         if let Some(address) = line.strip_prefix("|-- ") {
             last = address.parse().ok();
-        } else if line == "/32 host LOCAL"
+        } else if line == kind
             && let Some(address) = last
             && !found.contains(&address)
         {
@@ -64,6 +81,8 @@ mod tests {
                      \x20          /32 link BROADCAST\n";
         let expected = [[127, 0, 0, 1], [192, 168, 7, 2]].map(IpAddr::from);
         assert_eq!(addresses_v4(table), expected);
+        let table = format!("{table}  |-- 127.255.255.255\n     /32 link BROADCAST\n");
+        assert_eq!(broadcasts(&table), [Ipv4Addr::new(192, 168, 7, 255)]);
         let table = "fe80000000000000021122fffe334455 02 40 20 80     eth0\n\
                      00000000000000000000000000000001 01 80 10 80       lo\n";
         assert_eq!(addresses_v6(table), [IpAddr::from(Ipv6Addr::LOCALHOST)]);

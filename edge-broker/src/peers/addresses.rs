@@ -1,6 +1,6 @@
 //! Addresses by which the other gateways reach this one.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use crate::config::Site;
 use crate::machine;
@@ -19,6 +19,15 @@ pub fn own(config: &Site, listen: SocketAddr) -> Vec<String> {
     };
     let address = |ip| SocketAddr::new(ip, listen.port()).to_string();
     ips.into_iter().map(address).take(ADDRESSES_MAX).collect()
+}
+
+/// The broadcast addresses at which this gateway looks for missing members. There are none where
+/// the configuration fixes its address, and so none for a gateway on loopback.
+pub fn broadcasts(config: &Site, listen: SocketAddr) -> Vec<Ipv4Addr> {
+    match config.addresses.is_empty() && listen.ip().is_unspecified() {
+        true => machine::broadcast_addresses(),
+        false => Vec::new(),
+    }
 }
 
 /// The address that this machine uses towards others. Nothing is sent to find it.
@@ -57,6 +66,14 @@ mod tests {
         );
         let lonely = ips(&["127.0.0.1", "::1"]);
         assert_eq!(sorted(lonely.clone(), None), lonely);
+    }
+
+    #[test]
+    fn a_gateway_with_a_fixed_address_does_not_broadcast() {
+        let mut config = Site::default();
+        assert!(broadcasts(&config, "127.0.0.2:4883".parse().unwrap()).is_empty());
+        config.addresses = vec!["gw1.example:4883".into()];
+        assert!(broadcasts(&config, "[::]:4883".parse().unwrap()).is_empty());
     }
 
     #[test]

@@ -17,6 +17,7 @@
 //! A gateway that joined its own site anew brings what it acknowledged and the others never got:
 //! its spool, and what it wrote while a person let another one go on. The rest is there.
 
+mod image;
 mod keys;
 mod request;
 
@@ -33,6 +34,7 @@ use edge_site::{
 };
 use smol::future::Boxed;
 
+pub use self::image::CopyNote;
 use self::keys::Keys;
 use self::request::Request;
 use super::{Peering, swap};
@@ -121,14 +123,16 @@ impl Peering {
     async fn try_bring(&self, before: &Path) -> Result<(), Failure> {
         let forgets = swap::site(&self.data).join("forget");
         if !forgets.exists() {
-            let spooled = self.bring_spool(before).await?;
+            let note = CopyNote::read(&self.data).await;
+            let spooled = self.bring_spool(before, note).await?;
             let (dir, config) = (before.to_owned(), beside(&self.store));
             let opened = smol::unblock(move || Site::open(&dir, config)).await;
             let (log, opened) = opened.map_err(|error| failure(error.to_string()))?;
             let bringer = Bringer {
                 log,
                 site: self.site.clone(),
-                name: format!("before {}", node_id(opened.store_id)),
+                name: format!("before {}", node_id(self.store_id)),
+                is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
             };
             let brought = bringer.bring(&self.left).await;
             self.site.release_appends();
@@ -150,12 +154,16 @@ impl Peering {
     }
 
     /// Hands in what the old log never got.
-    async fn bring_spool(&self, before: &Path) -> Result<u64, Failure> {
+    async fn bring_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
         let spool = before.join("spool");
         if !spool.exists() {
             return Ok(0);
         }
-        let taken = self.site.take_spool(&spool, &self.store.store).await;
+        let (site, config) = (&self.site, &self.store.store);
+        let taken = match note.map(|note| (note.store_id, note.next_proposal)) {
+            Some(parted) => site.take_spool_of_copy(&spool, config, parted).await,
+            None => site.take_spool(&spool, config).await,
+        };
         taken.map_err(|error| failure(error.to_string()))
     }
 }
@@ -188,8 +196,11 @@ fn beside(own: &SiteConfig) -> SiteConfig {
 struct Bringer {
     log: Site,
     site: Site,
-    /// By which the site knows messages that come twice.
+    /// By which the site knows messages that come twice. It names the new store, because the old
+    /// stores of gateways that began as one image have the same id.
     name: String,
+    /// The old log is a copy of that of a member which went on beside it.
+    is_copy: bool,
 }
 
 impl Bringer {
@@ -227,13 +238,13 @@ impl Bringer {
 
     /// The first messages that only the old log has; none if the site has all of it.
     async fn begins(&self) -> Result<Option<Begins>, Failure> {
-        if !is_shared(&self.log) {
-            return Ok(Some(Begins::new()));
+        let members = self.log.status().await.members;
+        let was_alone = members.iter().all(|one| one.is_self || !one.votes);
+        if !is_shared(&self.log) || self.is_copy && was_alone {
+            return Ok(Some(image::common_ends(&self.log, &self.site).await));
         }
         let (then, now) = (self.log.members(), self.site.members());
         let parted = then.site_id == now.site_id && then.line.reign() < now.line.reign();
-        let members = self.log.status().await.members;
-        let was_alone = members.iter().all(|one| one.is_self || !one.votes);
         if !parted || !was_alone {
             return Ok(None);
         }

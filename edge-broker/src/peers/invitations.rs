@@ -44,6 +44,17 @@ impl Invitations {
         });
     }
 
+    /// Whether this gateway gave out that secret.
+    pub fn has(&self, secret: &Secret) -> bool {
+        self.open.iter().any(|one| one.secret == *secret)
+    }
+
+    /// Makes an invitation free again, for a gateway that has to come back with another key.
+    pub fn release(&mut self, secret: &Secret) {
+        let used = self.open.iter_mut().filter(|one| one.secret == *secret);
+        used.for_each(|one| one.used_by = None);
+    }
+
     /// The secret that a gateway knows, or why it may not come in.
     pub fn admit(
         &mut self,

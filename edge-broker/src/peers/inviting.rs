@@ -1,20 +1,25 @@
 //! A member's side of joining: it gives out tokens, and takes in who brings one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::peers::Key;
 use bytes::Bytes;
-use edge_site::{Member, Members, TopicError};
+use edge_site::{Member, Members, SiteStatus, TopicError};
 
 use super::token::{Secret, Side, Token};
-use super::words::{Answer, Proven, Welcome, Wish, decode, encode};
-use super::{Peering, addresses};
+use super::words::{Answer, Proven, SAME_KEY, Welcome, Wish, decode, encode};
+use super::{Exclusion, Peering, addresses};
 use crate::admin::api::{InviteToSite, Invited};
 use crate::failure::{Exit, Failure};
 use crate::peers::invitations::VALID;
 
 /// A member that says anything in this time runs.
 const RUNS_MS: u64 = 3000;
+/// A member that says anything in this time runs beyond doubt, however late its messages arrive.
+const SURELY_RUNS_MS: u64 = 1000;
+/// A promoted gateway leads as soon as its disk has taken what it was writing.
+const PROMOTION_MAX: Duration = Duration::from_secs(10);
 /// Letters of a gateway's name.
 const NAME_LETTERS_MAX: usize = 40;
 
@@ -22,6 +27,7 @@ impl Peering {
     /// Makes a token for one more gateway, and the site if there is none yet.
     pub async fn invite(self: &Arc<Self>, wanted: &InviteToSite) -> Result<Invited, Failure> {
         let _alone = self.changes.acquire().await;
+        self.check_not_excluded()?;
         self.found(wanted.name.as_deref()).await?;
         let links = self.open(self.site.members().site_id).await?;
         let secret = door::random().map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
@@ -37,6 +43,11 @@ impl Peering {
         })
     }
 
+    /// A gateway that its site refuses cannot change that site.
+    fn check_not_excluded(&self) -> Result<(), Failure> {
+        self.exclusion().map_or(Ok(()), |why| Err(refused_as(why)))
+    }
+
     /// Founds a site with this gateway alone, unless it is in one.
     async fn found(self: &Arc<Self>, name: Option<&str>) -> Result<(), Failure> {
         let members = self.site.members();
@@ -44,9 +55,7 @@ impl Peering {
             return Ok(());
         }
         if members.site_id != 0 {
-            let text = format!("this gateway was taken out of {}", members.site_name);
-            return Err(Failure::new(Exit::REFUSED, text)
-                .fix("a member can invite it again: edge-broker site invite there"));
+            return Err(refused_as(Exclusion::Removed));
         }
         let name = match name {
             Some(name) => check_name(name)?.to_owned(),
@@ -71,6 +80,7 @@ impl Peering {
     /// Takes a gateway out of the site.
     pub async fn remove(&self, name: &str) -> Result<(), Failure> {
         let _alone = self.changes.acquire().await;
+        self.check_not_excluded()?;
         let members = self.site.members();
         if members.list.len() == 1 && members.list.values().any(|one| one.name == name) {
             let text = format!("{name} is the only gateway of its site: there is nothing to leave");
@@ -92,14 +102,13 @@ impl Peering {
 
     /// Lets this gateway lead though it does not see the other one: a person knows that it is off.
     pub async fn promote(&self) -> Result<(), Failure> {
+        self.check_not_excluded()?;
+        if self.site.members().site_id != 0 && !self.is_in_own_log().await {
+            return Err(refused_as(Exclusion::Removed));
+        }
         if self.site.members().list.len() < 2 {
             let text = "this gateway is in no site with others: it goes on by itself";
             return Err(Failure::new(Exit::REFUSED, text));
-        }
-        if let Some(name) = super::referee::name(&self.config, &self.central) {
-            let text = format!("the referee says which gateway goes on alone: {name}");
-            return Err(Failure::new(Exit::REFUSED, text)
-                .fix("bring it back; or set site.referee = \"none\", start again, and promote"));
         }
         let status = self.site.status().await;
         let mut others = status.members.iter().filter(|one| !one.is_self);
@@ -110,8 +119,25 @@ impl Peering {
                 Failure::new(Exit::REFUSED, text).fix("see who leads: edge-broker site status")
             );
         }
-        self.site.promote_by_hand();
-        Ok(())
+        // A promotion would make the offsets of one that goes on alone jump for nothing.
+        let is_alone = status.members.iter().all(|one| one.votes == one.is_self);
+        if !is_alone {
+            self.site.promote_by_hand();
+        }
+        self.wait_for_lead().await
+    }
+
+    async fn wait_for_lead(&self) -> Result<(), Failure> {
+        let mut lead = self.site.watch_lead();
+        let leads = door::within(PROMOTION_MAX, async {
+            while !self.site.lead().is_here {
+                lead.changed().await;
+            }
+        });
+        leads.await.ok_or_else(|| {
+            let text = "this gateway is promoted, but does not lead yet";
+            Failure::new(Exit::REFUSED, text).fix("see what its disk does: edge-broker status")
+        })
     }
 
     /// Answers a gateway that wants to join.
@@ -127,6 +153,11 @@ impl Peering {
                 (None, Err(format!("{why}; {remedy}")))
             }
         };
+        if let (Some(secret), Err(why)) = (&secret, &answer)
+            && why.ends_with(SAME_KEY)
+        {
+            self.invitations().release(secret);
+        }
         let message = encode::<Answer>(&answer);
         let own = self.identity().await.map(|identity| identity.key()).ok();
         let proof = secret.map(|secret| secret.prove(Side::Member, key, own, &message));
@@ -188,27 +219,40 @@ impl Peering {
         let mut list = members.list.iter();
         let itself = list.find(|(id, one)| one.key == key.0 && **id != wish.store_id);
         let itself = itself.map(|(_, one)| one.name.clone());
-        let Some(named) = wish.replaces.clone().or(itself) else {
+        let Some(named) = wish.replaces.clone().or(itself.clone()) else {
             return Ok(None);
         };
         // One that has just been switched off was heard a moment ago, too.
-        smol::Timer::after(std::time::Duration::from_millis(RUNS_MS)).await;
+        smol::Timer::after(Duration::from_millis(RUNS_MS)).await;
         let status = self.site.status().await;
+        if let Some(original) = itself.filter(|itself| is_copy(&status, itself, &named)) {
+            return Err(format!("{original} is another gateway; {SAME_KEY}"));
+        }
         let Some(known) = status.members.iter().find(|one| one.name == named) else {
             // If it is there itself, the answer of the first time got lost.
             let is_there = members.list.contains_key(&wish.store_id);
             let why = format!("no such member; see edge-broker site status: {named}");
             return is_there.then_some(None).ok_or(why);
         };
-        let remedy = match wish.replaces {
-            Some(_) => "stop it before another takes its place",
-            None => "it has the same key, as a copied card: remove the data folder of the copy",
-        };
         match known.silent_ms.is_some_and(|silent_ms| silent_ms < RUNS_MS) {
-            true => Err(format!("{named} runs and is linked; {remedy}")),
+            true => Err(format!(
+                "{named} runs; stop it before another takes its place"
+            )),
             false => Ok(Some(named)),
         }
     }
+}
+
+fn refused_as(exclusion: Exclusion) -> Failure {
+    Failure::new(Exit::REFUSED, exclusion.text()).fix(Exclusion::FIX)
+}
+
+/// Whether a gateway that has the key of the member `original`, and is to take the place of the
+/// member `replaced`, is another machine than the original.
+fn is_copy(status: &SiteStatus, original: &str, replaced: &str) -> bool {
+    let member = status.members.iter().find(|one| one.name == original);
+    let silent_ms = member.and_then(|one| one.silent_ms);
+    original != replaced || silent_ms.is_some_and(|silent_ms| silent_ms < SURELY_RUNS_MS)
 }
 
 fn has_key(members: &Members, name: &str, key: Key) -> bool {

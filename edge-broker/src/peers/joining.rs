@@ -25,8 +25,8 @@ use smol::lock::SemaphoreGuard;
 use super::copying::{Copies, Courier};
 use super::inviting::{check_name, name_of_host};
 use super::token::{Secret, Side, Token};
-use super::words::{Answer, Proven, Welcome, Wish, decode, encode};
-use super::{Peering, addresses, bringing, peer_of, swap};
+use super::words::{Answer, Proven, SAME_KEY, Welcome, Wish, decode, encode};
+use super::{Exclusion, Peering, addresses, bringing, peer_of, swap};
 use crate::admin::api::{JoinSite, JoinStep};
 use crate::admin::report::Joining;
 use crate::failure::{Exit, Failure};
@@ -35,8 +35,8 @@ use edge_site::copy::{CopyRequest, copy_into, new_store};
 
 /// A member asks the others before it answers.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
-/// A leader that was not heard for so long is none for this gateway.
-const SILENT_MAX: Duration = Duration::from_secs(2);
+/// A member that was not heard for so long is away.
+const SILENT_MS_MAX: u64 = 2000;
 /// The last words for a command that does not listen are not waited for.
 const TELL_LIMIT: Duration = Duration::from_secs(1);
 
@@ -85,7 +85,7 @@ pub type Told = Sender<JoinStep>;
 impl Peering {
     /// Joins a site; `told` hears how it goes. Ends with a restart of the gateway.
     pub async fn join(self: Arc<Self>, order: JoinSite, told: Told) {
-        let joined = match self.may_join(&order) {
+        let joined = match self.may_join(&order).await {
             Ok((token, _alone)) => self.join_by(Way::Token(&token), &order, &told).await,
             Err(failure) => Err(failure),
         };
@@ -124,7 +124,9 @@ impl Peering {
         let (told, _) = smol::channel::bounded(1);
         let way = Way::Member(&members, own_index);
         let joined = self.join_by(way, &order, &told).await;
-        if joined.is_err() {
+        if joined.as_ref().is_err_and(has_same_key) {
+            self.exclude(Exclusion::Copy).await;
+        } else if joined.is_err() {
             // So that people see the others in the status, and the others this one.
             self.link(&members).await?;
         }
@@ -147,7 +149,7 @@ impl Peering {
             new_store(&dir, &config).map_err(|error| error.to_string())
         });
         let store_id = made.await.map_err(|what| Failure::new(Exit::IO, what))?;
-        let welcome = self.knock(way, order, store_id).await?;
+        let welcome = self.knock_with_own_key(way, order, store_id).await?;
         self.may_move(&welcome, order)?;
         let welcomed = JoinStep::Welcome {
             site: welcome.site_name.clone(),
@@ -168,7 +170,7 @@ impl Peering {
     }
 
     /// Whether it may; nobody else changes the site meanwhile.
-    fn may_join(&self, order: &JoinSite) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
+    async fn may_join(&self, order: &JoinSite) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
         let token = order.token.parse();
         let token = token.map_err(|what: &str| Failure::new(Exit::USAGE, what))?;
         order.name.as_deref().map(check_name).transpose()?;
@@ -179,21 +181,37 @@ impl Peering {
             )
             .fix("see how far it is: edge-broker site status")
         })?;
-        let members = self.site.members();
-        // Nobody tells a gateway that it was taken out: it only hears no leader any more.
-        let is_there = |id| id == self.store_id || self.site.silent_for(id) < SILENT_MAX;
-        if self.is_member() && self.site.lead().gateway.is_some_and(is_there) {
-            let text = format!("this gateway is a member of {} already", members.site_name);
-            return Err(Failure::new(Exit::REFUSED, text).fix(
-                "to move it, take it out first, at another member: edge-broker site remove NAME",
-            ));
-        }
+        self.check_is_free(&token).await?;
         if swap::before(&self.data).exists() {
             let text = "messages of before this gateway joined the last time still wait";
             return Err(Failure::new(Exit::REFUSED, text)
                 .fix("see how many, and try again once there are none: edge-broker site status"));
         }
         Ok((token, alone))
+    }
+
+    /// Refuses the gateway that made the token, and a member that takes part in its site.
+    async fn check_is_free(&self, token: &Token) -> Result<(), Failure> {
+        if self.invitations().has(&token.secret) {
+            return Err(Failure::new(Exit::REFUSED, "this gateway made the token")
+                .fix("run the same command on the gateway that is to join"));
+        }
+        // One that hears no leader may have been removed without being told, and one that leads
+        // alone may be a copy.
+        let mut heard = self.site.status().await.members;
+        heard.retain(|one| one.silent_ms.is_some_and(|ms| ms < SILENT_MS_MAX));
+        let is_led = heard.len() > 1 && heard.iter().any(|one| one.leads);
+        let members = self.site.members();
+        match members.list.get(&self.store_id) {
+            Some(own) if self.is_member() && is_led && self.exclusion().is_none() => {
+                let text = format!("this gateway is a member of {} already", members.site_name);
+                let name = &own.name;
+                let fix =
+                    format!("to move it, run on another member: edge-broker site remove {name}");
+                Err(Failure::new(Exit::REFUSED, text).fix(fix))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether it shares its log with others, as far as it knows.
@@ -214,6 +232,32 @@ impl Peering {
         );
         let fix = "if the other gateways there still have it, join with a new token and --forget";
         Err(Failure::new(Exit::REFUSED, text).fix(fix))
+    }
+
+    /// Knocks. An invited gateway that has the key of another member, because its data folder is a
+    /// copy, makes a key of its own and so joins beside that member.
+    async fn knock_with_own_key(
+        &self,
+        way: Way<'_>,
+        order: &JoinSite,
+        store_id: u64,
+    ) -> Result<Welcome, Failure> {
+        let (key, members) = (self.identity().await?.key(), self.site.members());
+        let is_known_copy = self.exclusion() == Some(Exclusion::Copy)
+            && members.list.values().any(|one| one.key == key.0);
+        if !is_known_copy {
+            let answer = self.knock(way, order, store_id).await;
+            if way.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
+                return answer;
+            }
+        }
+        let noted = bringing::CopyNote::write(&self.data, &self.site).await;
+        noted.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        let folder = swap::site(&self.data);
+        let made = smol::unblock(move || Identity::make(&folder)).await;
+        made.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        log::info!("this gateway had the key of another one, and has made its own");
+        self.knock(way, order, store_id).await
     }
 
     /// Asks at each address that it knows.
@@ -241,7 +285,7 @@ impl Peering {
                     };
                     return answer.map_err(refused);
                 }
-                Err(error) => reasons.push(format!("{address}: {error}")),
+                Err(error) => reasons.push((address, error)),
             }
         }
         Err(nobody_there(&reasons))
@@ -401,7 +445,7 @@ async fn knock_at(
     let request = Bytes::from(encode(&Proven { proof, message }));
     match ask(address, member, identity, JOIN, request, ANSWER_LIMIT).await {
         Ok((member, answer)) => Ok(read(secret, own, member, &answer)),
-        Err(AskError::Refused(why)) => Ok(Err(why)),
+        Err(AskError::Refused(why)) if !why.ends_with(SAME_KEY) => Ok(Err(why)),
         Err(error) => Err(error),
     }
 }
@@ -415,23 +459,39 @@ fn read(secret: Option<&Secret>, own: Key, member: Key, answer: &[u8]) -> Answer
     let between = (Side::Member, own, Some(member));
     let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
     match said {
-        // A refusal can do no harm.
+        // Only this refusal makes the gateway change anything.
+        Err(why) if why.ends_with(SAME_KEY) && !is_proven => Err(stranger.into()),
         Err(why) => Err(why),
         Ok(_) if !is_proven => Err(stranger.into()),
         Ok(welcome) => Ok(welcome),
     }
 }
 
-fn nobody_there(reasons: &[String]) -> Failure {
+fn has_same_key(failure: &Failure) -> bool {
+    failure.message.ends_with(SAME_KEY)
+}
+
+/// The failure of a join at addresses that did not answer, each with its error.
+fn nobody_there(reasons: &[(String, AskError)]) -> Failure {
+    let said = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
+    let said = said.collect::<Vec<_>>().join(", ");
     let text = match reasons {
         [] => "no address is known".to_owned(),
-        reasons => format!(
-            "nobody answers at the known addresses: {}",
-            reasons.join(", ")
-        ),
+        _ => format!("nobody answers at the known addresses: {said}"),
     };
-    Failure::new(Exit::REFUSED, text)
-        .fix("let UDP port 4883 through, both ways; see site.listen and site.addresses there")
+    let failure = Failure::new(Exit::REFUSED, text);
+    // The likeliest address comes first. An error of the address itself names its own remedy.
+    let Some((address, AskError::Silent(_) | AskError::OtherKey(_))) = reasons.first() else {
+        return failure;
+    };
+    let (host, port) = door::parse_address(address).unwrap_or_default();
+    failure
+        .fix("check that the gateway runs there; see its site.listen and site.addresses")
+        .fix(format!("let UDP port {port} through, both ways"))
+        .fix(format!(
+            "if ping -M do -s 1200 {host} fails and a plain ping works, raise the MTU of the \
+             network between the gateways to 1280"
+        ))
 }
 
 async fn tell(told: &Told, step: JoinStep) {

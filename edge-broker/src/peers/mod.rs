@@ -14,6 +14,7 @@
 mod addresses;
 mod bringing;
 mod copying;
+mod exclusion;
 mod invitations;
 mod inviting;
 mod joining;
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ::peers::{Event, Identity, Key, Links, LinksConfig, Peer};
+use ::peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
 use bridge::Bridge;
 use bytes::Bytes;
 use cloud_sync::CentralConfig;
@@ -41,14 +42,21 @@ use smol::future::Boxed;
 use smol::lock::Semaphore;
 
 use self::copying::Copies;
+use self::exclusion::Exclusions;
+pub use self::exclusion::{Exclusion, RunningCopy};
 use self::invitations::Invitations;
 use self::lanes::Lanes;
+use self::words::COPY_NOTICE;
+use crate::admin::api::Refusal;
 use crate::admin::report::Joining;
 use crate::config::{self, Config};
 use crate::failure::{Exit, Failure};
 
 /// A port that is taken is tried again after so long.
 const PORT_RETRY: Duration = Duration::from_secs(5);
+
+const LISTEN_FIX: &str =
+    "to listen on all addresses, set site.listen = \":4883\" and restart the gateway";
 
 /// This gateway's part in a site.
 pub struct Peering {
@@ -66,7 +74,8 @@ pub struct Peering {
     /// One change of the site at a time.
     changes: Semaphore,
     /// Why the others cannot reach it.
-    fault: Mutex<Option<String>>,
+    fault: Mutex<Option<Refusal>>,
+    exclusions: Mutex<Exclusions>,
     /// Messages of before it joined that the site does not have yet.
     left: AtomicU64,
     brings: AtomicBool,
@@ -79,10 +88,12 @@ pub struct Peering {
 impl Peering {
     /// Links this gateway to the others of its site, as soon as there are any.
     pub async fn start(config: &Config, store: SiteConfig, site: &Site) -> Arc<Peering> {
+        let (data, store_id) = (config.storage.dir.clone(), site.status().await.store_id);
+        let own = Exclusion::recorded(&data, store_id);
         let peering = Arc::new(Peering {
             site: site.clone(),
-            store_id: site.status().await.store_id,
-            data: config.storage.dir.clone(),
+            store_id,
+            data,
             config: config.site.clone(),
             central: config.central.clone(),
             store,
@@ -92,6 +103,7 @@ impl Peering {
             begun: Instant::now(),
             changes: Semaphore::new(1),
             fault: Mutex::default(),
+            exclusions: Mutex::new(Exclusions { own, copy: None }),
             left: AtomicU64::default(),
             brings: swap::before(&config.storage.dir).exists().into(),
             copied: Shown::default(),
@@ -117,6 +129,7 @@ impl Peering {
         let moving = self.clone();
         let tell = smol::spawn(async move { moving.tell_moves().await });
         self.tasks().extend([follow, bring, catch_up, tell]);
+        self.send_notices_if_copy();
     }
 
     /// Carries messages at QoS 0 between clients of this gateway and those of others.
@@ -140,10 +153,14 @@ impl Peering {
         }
     }
 
-    /// Why the other gateways cannot reach this one, if so.
-    pub fn fault(&self) -> Option<String> {
+    /// Anything that keeps this gateway, or a copy of a member, out of the site.
+    pub fn standing(&self) -> Standing {
         let fault = self.fault.lock();
-        fault.unwrap_or_else(PoisonError::into_inner).clone()
+        Standing {
+            fault: fault.unwrap_or_else(PoisonError::into_inner).clone(),
+            exclusion: self.exclusion(),
+            copy: self.running_copy(),
+        }
     }
 
     /// Messages of before it joined that are still on their way into the site's log.
@@ -171,14 +188,14 @@ impl Peering {
                 0 => Ok(()),
                 _ => self.link(&members).await,
             };
-            let fault = outcome.err().map(|failure| failure.message);
+            let fault = outcome.err().map(Refusal::from);
             let is_faulty = fault.is_some();
             let before = std::mem::replace(
                 &mut *self.fault.lock().unwrap_or_else(PoisonError::into_inner),
                 fault.clone(),
             );
             if let Some(fault) = fault.filter(|_| before.is_none()) {
-                log::error!("the other gateways cannot reach this one: {fault}");
+                log::error!("the other gateways cannot reach this one: {}", fault.error);
             }
             match is_faulty {
                 true => drop(smol::Timer::after(PORT_RETRY).await),
@@ -188,8 +205,11 @@ impl Peering {
     }
 
     async fn link(self: &Arc<Self>, members: &Members) -> Result<(), Failure> {
-        let links = self.open(members.site_id).await?;
-        links.set_peers(members.list.iter().map(peer_of).collect());
+        if self.exclusion().is_none() {
+            let links = self.open(members.site_id).await?;
+            links.set_peers(members.list.iter().map(peer_of).collect());
+            links.set_revision(revision(members));
+        }
         Ok(())
     }
 
@@ -212,7 +232,8 @@ impl Peering {
         let serve = smol::spawn(async move { copies.run(Some(&site), &served).await });
         self.lanes.set(Some((links.clone(), serve)));
         let asks = self.ask_referee(site_id).await?;
-        self.tasks().push(asks);
+        let heeds = smol::spawn(self.clone().heed_refusals(links.refusals()));
+        self.tasks().extend([asks, heeds]);
         Ok(links)
     }
 
@@ -230,16 +251,21 @@ impl Peering {
             store_id,
         };
         let links = Links::open(&config, hear, answer);
-        links.map(Arc::new).map_err(|error| cannot_open(&error))
+        let links = links.map_err(|error| cannot_open(config.listen, &error))?;
+        Ok(Arc::new(links))
     }
 
-    /// Answers those who want to join.
+    /// Answers those who want to join, and copies of members.
     fn answering(self: &Arc<Self>) -> impl Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + use<> {
         let peering = Arc::downgrade(self);
-        move |key, _, request| {
+        move |key, from: SocketAddr, request: Bytes| {
             let peering = peering.clone();
             Box::pin(async move {
                 match peering.upgrade() {
+                    Some(peering) if request == COPY_NOTICE => {
+                        peering.hear_of_copy(key, from.ip());
+                        request
+                    }
                     Some(peering) => peering.answer(key, &request).await,
                     None => Bytes::new(),
                 }
@@ -265,7 +291,8 @@ impl Peering {
                 .ok_or(format!("{text}: no address"))
         });
         found.await.map_err(|what| {
-            Failure::new(Exit::CONFIG, format!("site.listen cannot be used: {what}"))
+            let text = format!("site.listen cannot be used: {what}");
+            Failure::new(Exit::CONFIG, text).fix(LISTEN_FIX)
         })
     }
 
@@ -273,7 +300,10 @@ impl Peering {
     async fn identity(&self) -> Result<Identity, Failure> {
         let folder = swap::site(&self.data);
         let opened = smol::unblock(move || Identity::open(&folder)).await;
-        opened.map_err(|error| Failure::new(Exit::IO, error.to_string()))
+        opened.map_err(|error| {
+            let fix = "let the gateway's user read and write that file; it tries again by itself";
+            Failure::new(Exit::IO, error.to_string()).fix(fix)
+        })
     }
 
     fn now_ms(&self) -> u64 {
@@ -288,6 +318,17 @@ impl Peering {
     fn tasks(&self) -> MutexGuard<'_, Vec<smol::Task<()>>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The state of this gateway's links to its site.
+#[derive(Default)]
+pub struct Standing {
+    /// The reason why the others cannot reach it, and the remedy.
+    pub fault: Option<Refusal>,
+    /// The reason why the site refuses it.
+    pub exclusion: Option<Exclusion>,
+    /// A copy of a member that runs elsewhere.
+    pub copy: Option<RunningCopy>,
 }
 
 /// The referee of a pair, for people; none where a person decides.
@@ -314,7 +355,19 @@ fn peer_of((store_id, member): (&u64, &Member)) -> Peer {
     }
 }
 
-fn cannot_open(error: &::peers::OpenError) -> Failure {
-    Failure::new(Exit::UNAVAILABLE, error.to_string())
-        .fix("another program uses this port: name another one, site.listen = \":4885\"")
+/// A list that was written after a promotion is newer than any from before it.
+fn revision(members: &Members) -> Revision {
+    Revision::from(members.line.reign()) << 64 | Revision::from(members.changed_index)
+}
+
+fn cannot_open(listen: SocketAddr, error: &::peers::OpenError) -> Failure {
+    let failure = Failure::new(Exit::UNAVAILABLE, error.to_string());
+    if error.error.kind() != std::io::ErrorKind::AddrInUse {
+        return failure.fix(LISTEN_FIX);
+    }
+    let port = if listen.port() == 4885 { 4886 } else { 4885 };
+    failure.fix(format!(
+        "stop the program that uses this port; or set site.listen = \":{port}\", let that port \
+         through the firewall, and restart the gateway"
+    ))
 }

@@ -8,11 +8,14 @@
 //! the disk lost old records                  the same; those that only it has stay
 //! ```
 
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use ::peers::Links;
 use edge_site::Member;
 use edge_site::core::Lack;
+use edge_site::referee::Wish;
 use smol::channel::bounded;
 
 use super::copying::Courier;
@@ -25,11 +28,20 @@ const COPY_RETRY: Duration = Duration::from_secs(30);
 const COPY_RETRY_MAX: Duration = Duration::from_secs(600);
 
 /// A cable or a lease changes the address now and then.
-const LOOK_FOR_MOVES: Duration = Duration::from_secs(60);
+const LOOK_FOR_MOVES: Duration = Duration::from_secs(5);
+
+/// A member that runs has answered a call within this time after the links were opened.
+const FIRST_ANSWER: Duration = Duration::from_secs(1);
+/// It has then accepted or refused the call within this time.
+const GREETING_MAX: Duration = Duration::from_secs(5);
+const LOOK_FOR_GREETING: Duration = Duration::from_millis(50);
 
 impl Peering {
     /// Lets the core ask the referee, if the settings name one. Ends with its task.
-    pub(super) async fn ask_referee(&self, site_id: u128) -> Result<smol::Task<()>, Failure> {
+    pub(super) async fn ask_referee(
+        self: &Arc<Self>,
+        site_id: u128,
+    ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
         let own = (self.data.as_path(), &identity);
         let referee = Referee::of(&self.config, &self.central, own, site_id);
@@ -37,38 +49,72 @@ impl Peering {
         // While one question is under way the core asks the next one again.
         self.site
             .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
-        let site = self.site.clone();
+        let (peering, opened) = (self.clone(), Instant::now());
         Ok(smol::spawn(async move {
             let Some(referee) = referee else { return };
             while let Ok(question) = asked.recv().await {
-                site.hear_referee(referee.ask(question).await);
+                if question.is_some_and(|question| question.wish == Wish::Alone) {
+                    peering.wait_for_greetings(opened).await;
+                }
+                peering.site.hear_referee(match peering.exclusion() {
+                    Some(exclusion) => Err(exclusion.text().to_owned()),
+                    None => referee.ask(question).await,
+                });
             }
         }))
     }
 
-    /// Tells the others when it has another address. As long as one of the two keeps its own, they
-    /// find each other.
+    /// Gives a member that runs the time to refuse this gateway. The referee cannot tell a copy
+    /// from its original, and would let the copy go on alone beside the pair.
+    async fn wait_for_greetings(&self, opened: Instant) {
+        smol::Timer::at(opened + FIRST_ANSWER).await;
+        let until = Instant::now() + GREETING_MAX;
+        let awaits = || {
+            self.lanes
+                .get()
+                .is_some_and(|links| links.awaits_greeting())
+        };
+        while awaits() && Instant::now() < until {
+            smol::Timer::after(LOOK_FOR_GREETING).await;
+        }
+    }
+
+    /// Tells the others where this gateway is: by broadcast while one of them has no link, and in
+    /// the log when its address has changed.
     pub(super) async fn tell_moves(self: Arc<Self>) {
         loop {
             smol::Timer::after(LOOK_FOR_MOVES).await;
-            let (members, links) = (self.site.members(), self.lanes.get());
-            let known = members.list.get(&self.store_id).zip(links);
-            let Some((member, links)) = known else {
-                continue;
-            };
-            let addresses = addresses::own(&self.config, links.listen_addr());
-            let has_moved = addresses
-                .first()
-                .is_some_and(|at| !member.addresses.contains(at));
-            if has_moved {
-                log::info!("this gateway is at {} now", addresses.join(", "));
-                let member = Member {
-                    addresses,
-                    ..member.clone()
-                };
-                // While nobody leads it is told later.
-                let _ = self.site.let_join(self.store_id, member).await;
+            if let Some(links) = self.lanes.get() {
+                self.announce(&links);
+                self.record_move(links.listen_addr()).await;
             }
+        }
+    }
+
+    fn announce(&self, links: &Links) {
+        for port in links.missing_ports() {
+            for broadcast in addresses::broadcasts(&self.config, links.listen_addr()) {
+                links.announce(broadcast, port);
+            }
+        }
+    }
+
+    async fn record_move(&self, listen: SocketAddr) {
+        let members = self.site.members();
+        let has_leader = self.site.lead().gateway.is_some();
+        let Some(member) = members.list.get(&self.store_id).filter(|_| has_leader) else {
+            return;
+        };
+        let addresses = addresses::own(&self.config, listen);
+        let main = addresses.first();
+        if main.is_some_and(|at| !member.addresses.contains(at)) {
+            log::info!("this gateway is at {} now", addresses.join(", "));
+            let member = Member {
+                addresses,
+                ..member.clone()
+            };
+            // If the leader is lost meanwhile, the next look tries again.
+            let _ = self.site.let_join(self.store_id, member).await;
         }
     }
 
@@ -81,6 +127,9 @@ impl Peering {
                 true => Lack::Place,
                 false => self.site.lacks().await,
             };
+            if self.exclusion().is_some() {
+                return;
+            }
             let caught_up = match lack {
                 Lack::Place => self.join_anew(0).await.map_err(said),
                 Lack::Records { own_index } => self.join_anew(own_index).await.map_err(said),

@@ -4,6 +4,15 @@ use edge_site::Member;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+/// The request with which a copy of a member's data folder says that it runs. It is no [`Proven`],
+/// so version 0.2.0 ignores it.
+pub const COPY_NOTICE: &[u8] = b"copy of a member";
+
+/// The end of the refusal for a gateway that has the key of another member. Version 0.2.0 sends the
+/// same words, and shows them as they are. Later versions make a new key instead.
+pub const SAME_KEY: &str =
+    "it has the same key, as a copied card: remove the data folder of the copy";
+
 /// A message, and the proof that its sender knows the secret of the invitation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Proven {

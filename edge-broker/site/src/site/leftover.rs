@@ -94,6 +94,27 @@ impl Site {
     /// Called again after a power cut it goes on: the log counts the requests that came.
     /// Nothing else may use the folder.
     pub async fn take_spool(&self, dir: &Path, log: &StoreConfig) -> Result<u64, OpenError> {
+        self.take_spool_from(dir, log, None).await
+    }
+
+    /// The same for a copy of a store whose original went on. Both gave the same numbers to
+    /// different parcels, so the log cannot tell which it has. `parted` holds the id of that store
+    /// and the first parcel that is the copy's own.
+    pub async fn take_spool_of_copy(
+        &self,
+        dir: &Path,
+        log: &StoreConfig,
+        parted: (u64, u64),
+    ) -> Result<u64, OpenError> {
+        self.take_spool_from(dir, log, Some(parted)).await
+    }
+
+    async fn take_spool_from(
+        &self,
+        dir: &Path,
+        log: &StoreConfig,
+        parted: Option<(u64, u64)>,
+    ) -> Result<u64, OpenError> {
         let (dir, config) = (dir.to_owned(), Spool::<SledDisk>::config(log));
         let opened = smol::unblock(move || {
             let disk = SledDisk::open(&dir, &config).map_err(edge_log::OpenError::from)?;
@@ -109,7 +130,7 @@ impl Site {
             (spool, parcels) = read.await?;
             let Some(last) = parcels.last() else { break };
             after = last.number;
-            let missing = self.missing_requests(parcels).await?;
+            let missing = self.missing_requests(parcels, parted).await?;
             taken += self.take_requests(&missing).await?;
         }
         if let lost @ 1.. = spool.take_lost() {
@@ -121,14 +142,26 @@ impl Site {
     }
 
     /// The requests of these parcels that the log lacks, in their order.
-    async fn missing_requests(&self, parcels: Vec<Parcel>) -> Result<Vec<Spooled>, OpenError> {
+    async fn missing_requests(
+        &self,
+        parcels: Vec<Parcel>,
+        parted: Option<(u64, u64)>,
+    ) -> Result<Vec<Spooled>, OpenError> {
         let mut missing = Vec::new();
         for parcel in parcels {
-            if self.has_parcel(&parcel).await? {
+            let of_copy =
+                parted.is_some_and(|(id, first)| id == parcel.store_id && first <= parcel.number);
+            if !of_copy && self.has_parcel(&parcel).await? {
                 continue;
             }
             // The table of writers has a row for each boot of a store, and knows its last request.
-            let writer = format!("spool {} {}", parcel.store_id, parcel.number >> 40);
+            let store_id = if of_copy {
+                self.store_id()
+            } else {
+                parcel.store_id
+            };
+            let kind = if of_copy { "copy" } else { "spool" };
+            let writer = format!("{kind} {store_id} {}", parcel.number >> 40);
             let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
             let row = Writer::Device(writer.clone(), 0);
             let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));

@@ -1,0 +1,76 @@
+//! Networks that change under a site: new addresses, and a small MTU.
+
+use std::process::Command;
+
+use crate::gateways::{AGREED, all_may_fail, invite, join};
+use crate::plant::{Plant, members};
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::lan::Lan;
+use crate::support::{eventually, proved, scratch};
+
+#[test]
+fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {
+    let mut plant = Plant::new(2, "");
+    all_may_fail(plant.gateway(2), 2);
+    let leased = |place: u8| Lan::address(place + 50);
+    for place in [1, 2] {
+        plant.cut_power(place);
+    }
+    for place in [1, 2] {
+        plant.lan.drop_address(place, Lan::address(place));
+        plant.lan.take_address(place, leased(place));
+        plant.start(place);
+    }
+    let leases = [1, 2].map(|place| format!("{}:4883", leased(place)));
+    for place in [1, 2] {
+        eventually("the site knows the new addresses", AGREED, || {
+            let members = members(plant.gateway(place));
+            let is_known = |at: &String| members.iter().any(|one| one["addresses"][0] == **at);
+            leases.iter().all(is_known).then_some(())
+        });
+        all_may_fail(plant.gateway(place), 2);
+    }
+    proved(
+        "site",
+        "two gateways whose addresses both change over a power cut find each other",
+    );
+}
+
+/// Runs a command of the system at a place, and says whether it succeeded.
+fn succeeds(lan: &Lan, place: u8, command: &str) -> bool {
+    let wrapper = lan.at(place);
+    let mut run = Command::new(&wrapper[0]);
+    run.args(&wrapper[1..]).args(command.split(' '));
+    run.output().unwrap().status.success()
+}
+
+#[test]
+fn a_join_over_a_small_mtu_names_the_mtu_and_a_remedy_that_works() {
+    const REMEDY: &str = "ip link set eth0 mtu 1280";
+    let (lan, folder) = (Lan::new(2), scratch());
+    let [first, second]: [Gateway; 2] = [1, 2].map(|place| {
+        assert!(succeeds(&lan, place, "ip link set eth0 mtu 1200"));
+        let wrapper = lan.at(place);
+        let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
+        let data = folder.path().join(place.to_string());
+        Setup::on(&data).under(&wrapper).start()
+    });
+    let token = invite(&first, "gw1");
+    let error = || String::from_utf8(second.run(&["site", "join", &token]).stderr).unwrap();
+    let said = error();
+    assert!(
+        said.contains("MTU of 1200") && said.contains(REMEDY),
+        "{said}"
+    );
+    assert!(!said.contains("UDP port"), "{said}");
+
+    // A small MTU at the other end cannot be told from a firewall, so both are named.
+    assert!(succeeds(&lan, 2, REMEDY));
+    let said = error();
+    assert!(
+        said.contains("UDP port 4883") && said.contains("MTU"),
+        "{said}"
+    );
+    assert!(succeeds(&lan, 1, REMEDY));
+    join(&second, &token, "gw2", &[]);
+}

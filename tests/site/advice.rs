@@ -1,0 +1,82 @@
+//! The remedies of the alarms and errors of a site work as they are printed.
+
+use crate::gateways::{
+    AGREED, Network, all_may_fail, both_vote, follow_advice, has, invite, join, publish, raises,
+    sees_lead, site_status,
+};
+use crate::support::eventually;
+use crate::support::gateway::Gateway;
+
+/// The error of a command that has to fail.
+fn refusal(gateway: &Gateway, args: &[&str]) -> String {
+    let out = gateway.run(args);
+    assert!(!out.status.success(), "{args:?} is accepted");
+    String::from_utf8(out.stderr).unwrap()
+}
+
+#[test]
+fn a_gateway_with_a_referee_is_promoted_as_its_alarm_advises() {
+    let network = Network::new();
+    let referee = network.referee();
+    let settings = format!("referee = \"{}\"\n", referee.address);
+    let (first, second) = (network.start(1, &settings), network.start(2, &settings));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    all_may_fail(&second, 2);
+    second.kill9();
+    raises(&first, "site.single_copy");
+    publish(&first, "only at gw1");
+    has(&first, &["only at gw1"]);
+    first.kill9();
+
+    let second = network.start(2, &settings);
+    follow_advice(&second, &raises(&second, "site.referee"));
+    sees_lead(&second, "gw2");
+    publish(&second, "promoted");
+    has(&second, &["promoted"]);
+
+    let first = network.start(1, &settings);
+    has(&first, &["only at gw1", "promoted"]);
+    both_vote(&second);
+    first.kill9();
+    let alarm = eventually("a removal is advised", AGREED, || {
+        Some(raises(&second, "site.single_copy")).filter(|it| it.to_string().contains("remove"))
+    });
+    follow_advice(&second, &alarm);
+    assert_eq!(site_status(&second)["members"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_removed_gateway_is_told_and_cannot_be_promoted() {
+    let network = Network::new();
+    let [first, second, third] = [1, 2, 3].map(|number| network.start(number, ""));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    join(&third, &invite(&first, "gw1"), "gw3", &[]);
+    publish(&third, "inside");
+    first.ask(&["site", "remove", "gw3"]);
+    raises(&third, "site.removed");
+    publish(&third, "outside");
+
+    // It remembers, and needs no member to say it again.
+    third.stop();
+    let third = network.start(3, "");
+    assert_eq!(third.status()["verdict"]["degree"], "degraded");
+    let shown = third.ask(&["site", "status"]);
+    assert!(
+        shown.contains("was removed") && !shown.contains("promote"),
+        "{shown}"
+    );
+    for args in [
+        &["site", "promote", "--the-other-is-off"][..],
+        &["site", "invite"],
+    ] {
+        let refused = refusal(&third, args);
+        assert!(refused.contains("was removed"), "{refused}");
+    }
+
+    let token = invite(&first, "gw1");
+    let refused = refusal(&first, &["site", "join", &token]);
+    assert!(refused.contains("made the token"), "{refused}");
+    join(&third, &token, "gw3", &[]);
+    has(&first, &["inside", "outside"]);
+    assert!(!third.status().to_string().contains("site.removed"));
+}
