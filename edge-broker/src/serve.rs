@@ -285,6 +285,7 @@ impl Running {
         note.recall(&site).await;
         let central = cloud_sync::start(config.central.clone(), site.clone());
         let kafka = Arc::new(kafka::start(config, &site, &bridge, &users));
+        kafka.announce_by(&peering);
         facts.doors = admin.with_doors(&bridge.addresses(), devices.addresses(), &kafka);
         let app = App::new(
             site.clone(),

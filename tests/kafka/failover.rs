@@ -1,69 +1,280 @@
-//! A site of three gateways loses its leader, while Java clients work at one of the other two.
+//! Clients have all three gateways of a site as bootstrap servers, and lose the one that they use.
 //!
-//! The leader is the coordinator of groups and transactions. The clients know one address only.
+//! That gateway also leads the site, so it is the coordinator of groups and transactions. Each
+//! gateway has a network namespace, and the test runs in that of the clients.
 
-use crate::broker::{create_topic, lasting_address};
-use crate::clients::{JAVA_4, consume};
-use crate::gateways::{AGREED, Network, all_may_fail, invite, join, site_status};
-use crate::running::sorted;
-use crate::support::gateway::Gateway;
-use crate::support::{eventually, proved, scratch};
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use crate::broker::create_topic;
+use crate::clients::{JAVA_4, consume, kcat, node, python};
+use crate::gateways::{AGREED, all_may_fail, invite, join, site_status};
+use crate::running::{Running, facts, run, sorted};
+use crate::support::gateway::{Gateway, Setup};
+use crate::support::lan::{CLIENTS, Lan};
+use crate::support::{eventually, proved, scratch, tools};
 use crate::verifiable::{Copier, Traffic};
 
 const ORIGINALS: u64 = 1500;
+const PLACES: [u8; 3] = [1, 2, 3];
+const OPEN: &str = "[[kafka.listener]]\naddress = \":9092\"\nallow_anonymous = \"yes\"";
+/// The default listener, which only programs on the gateway itself reach.
+const LOCAL: &str = "[[kafka.listener]]\naddress = \"localhost:9092\"";
+/// A client has gone on when it has read this many records more.
+const MORE: usize = 20;
 
-/// Starts a gateway. It will start once more by itself when it joins.
-fn start(network: &Network, number: u8) -> Gateway {
-    let setup = network.setup(number, "");
-    setup.args(&["--kafka", &lasting_address()]).start()
+/// A site of three gateways.
+struct Site<'a> {
+    lan: &'a Lan,
+    gateways: Vec<Option<Gateway>>,
+    folder: tempfile::TempDir,
 }
 
-/// The number of the gateway that leads.
-fn leader(gateway: &Gateway) -> u8 {
-    let status = site_status(gateway);
-    let mut members = status["members"].as_array().unwrap().iter();
-    let name = &members.find(|one| one["leads"] == true).unwrap()["name"];
-    name.as_str().unwrap()["gw".len()..].parse().unwrap()
+/// Runs a test at the place of the clients. Each gateway has one of these Kafka listeners.
+fn at_a_site(listeners: [&str; 3], test: impl FnOnce(&mut Site) + Send) {
+    let lan = Lan::new(3);
+    lan.run_at(CLIENTS, || {
+        let mut site = Site {
+            lan: &lan,
+            gateways: vec![None, None, None],
+            folder: scratch(),
+        };
+        for (place, listener) in PLACES.into_iter().zip(listeners) {
+            site.start(place, listener);
+        }
+        for place in [2, 3] {
+            let token = invite(site.gateway(1), "gw1");
+            join(site.gateway(place), &token, &format!("gw{place}"), &[]);
+        }
+        for place in PLACES {
+            all_may_fail(site.gateway(place), 3);
+        }
+        test(&mut site);
+    });
 }
 
-/// Waits until a gateway serves the same records as the one at `address`.
-fn serves_the_same(gateway: &Gateway, address: &str) {
-    let own = gateway.kafka_address().to_string();
+fn address(place: u8) -> String {
+    format!("{}:9092", Lan::address(place))
+}
+
+fn bootstrap() -> String {
+    PLACES.map(address).join(",")
+}
+
+impl Site<'_> {
+    fn start(&mut self, place: u8, listener: &str) {
+        let wrapper = self.lan.at(place);
+        let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
+        let setup = Setup::on(&self.folder.path().join(format!("gw{place}")));
+        let setup = setup.config("[site]\nname = \"plant\"").config(listener);
+        self.gateways[usize::from(place) - 1] = Some(setup.under(&wrapper).start());
+    }
+
+    fn gateway(&self, place: u8) -> &Gateway {
+        self.gateways[usize::from(place) - 1].as_ref().unwrap()
+    }
+
+    fn leader(&self) -> u8 {
+        let status = site_status(self.gateway(1));
+        let mut members = status["members"].as_array().unwrap().iter();
+        let name = &members.find(|one| one["leads"] == true).unwrap()["name"];
+        name.as_str().unwrap()["gw".len()..].parse().unwrap()
+    }
+
+    fn kill(&mut self, place: u8) {
+        let gateway = self.gateways[usize::from(place) - 1].take();
+        gateway.unwrap().kill9();
+    }
+
+    /// As a kill, but its clients get no reset of their connections.
+    fn cut_power(&mut self, place: u8) {
+        let at = self.lan.at(place);
+        let unplug = ["ip", "link", "set", "eth0", "down"];
+        run(Command::new(&at[0]).args(&at[1..]).args(unplug));
+        self.kill(place);
+    }
+}
+
+/// Starts clients while they can reach only one gateway, so that they all use that one.
+fn started_at<T>(place: u8, start: impl FnOnce() -> T) -> T {
+    let route = |verb: &str| {
+        for other in PLACES.into_iter().filter(|other| *other != place) {
+            let other = Lan::address(other).to_string();
+            tools::output_of("ip", &["route", verb, "unreachable", &other]);
+        }
+    };
+    route("add");
+    let clients = start();
+    route("del");
+    clients
+}
+
+/// The addresses of the brokers that a gateway lists to a client that does not name its library.
+fn listed_at(place: u8) -> Vec<String> {
+    let nameless = "-L -X api.version.request=false -X broker.version.fallback=0.9.0";
+    let lines = run(&mut kcat(&address(place), nameless));
+    let brokers = lines.iter().filter(|line| line.starts_with("  broker "));
+    sorted(brokers.map(|line| line.split_whitespace().nth(3).unwrap().to_owned()))
+}
+
+fn wait_until_listed(at: u8, places: &[u8]) {
+    let expected: Vec<String> = places.iter().copied().map(address).collect();
+    eventually(&format!("gw{at} lists {expected:?}"), AGREED, || {
+        (listed_at(at) == expected).then_some(())
+    });
+}
+
+/// A script that produces numbers and reads them in a group, at a topic of its own.
+struct Script {
+    name: String,
+    running: Running,
+}
+
+impl Script {
+    fn start(site: &Site, client: &str, settings: &str) -> Script {
+        let topic = format!("{client}-{}", settings.len());
+        create_topic(site.gateway(1), &topic, 1);
+        let mut command = match client {
+            "KafkaJS" => node("kafkajs", "tests/kafka/js/failover.js"),
+            _ => python("failover.py"),
+        };
+        command.args((client != "KafkaJS").then_some(client));
+        command.args([bootstrap(), topic]);
+        let running = Running::start(command.args(settings.split_whitespace()));
+        let name = format!("{client} {settings}").trim().to_owned();
+        Script { name, running }
+    }
+
+    fn numbers(&self, word: &str) -> BTreeSet<String> {
+        facts(&self.running.printed(), word).into_iter().collect()
+    }
+
+    /// Waits until it has read more, and all that was acknowledged before.
+    fn goes_on(&mut self) {
+        let (acked, read) = (self.numbers("acked"), self.numbers("read").len());
+        self.running
+            .until(&format!("{} reads", self.name), |lines| {
+                let now: BTreeSet<String> = facts(lines, "read").into_iter().collect();
+                (now.len() >= read.max(acked.len()) + MORE && now.is_superset(&acked)).then_some(())
+            });
+    }
+}
+
+#[test]
+fn python_and_javascript_clients_go_on_when_their_gateway_is_killed() {
+    at_a_site([OPEN; 3], |site| {
+        PLACES.iter().for_each(|at| wait_until_listed(*at, &PLACES));
+        let leader = site.leader();
+        let mut scripts = started_at(leader, || {
+            let clients = ["kafka-python", "aiokafka", "KafkaJS"];
+            let mut scripts = clients.map(|client| Script::start(site, client, ""));
+            scripts.iter_mut().for_each(Script::goes_on);
+            scripts
+        });
+        let groups = run(python("failover.py").args(["groups", &bootstrap(), "-"]));
+        let each_once = ["KafkaJS-0", "aiokafka-0", "kafka-python-0"];
+        assert_eq!(facts(&groups, "group"), each_once);
+        site.kill(leader);
+        scripts.iter_mut().for_each(Script::goes_on);
+        let others: Vec<u8> = PLACES.into_iter().filter(|at| *at != leader).collect();
+        wait_until_listed(others[0], &others);
+    });
+    let what = "kafka-python, aiokafka and KafkaJS go on when their gateway is killed";
+    proved("kafka", what);
+}
+
+#[test]
+fn a_client_is_told_only_of_gateways_that_it_can_reach() {
+    at_a_site([OPEN, OPEN, LOCAL], |_| {
+        wait_until_listed(1, &[1, 2]);
+        wait_until_listed(2, &[1, 2]);
+        // A client that returns to its bootstrap servers sees what it sees at a single gateway.
+        let lines = run(&mut kcat(&address(1), "-L")).join("\n");
+        let alone = format!(" 1 brokers:\n  broker 1 at {}", address(1));
+        assert!(lines.contains(&alone), "{lines}");
+    });
+}
+
+/// Waits until a gateway serves the same records as the one at `reference`.
+fn serves_the_same(place: u8, reference: &str) {
     for topic in ["numbers", "copies"] {
-        let expected = sorted(consume(address, topic, "%p %o %s"));
+        let expected = sorted(consume(reference, topic, "%p %o %s"));
         eventually(&format!("the same {topic}"), AGREED, || {
-            (sorted(consume(&own, topic, "%p %o %s")) == expected).then_some(())
+            (sorted(consume(&address(place), topic, "%p %o %s")) == expected).then_some(())
         });
     }
 }
 
 #[test]
-fn clients_of_a_follower_go_on_when_the_leader_is_killed() {
-    let (network, dir) = (Network::new(), scratch());
-    let mut all: Vec<Gateway> = (1..=3).map(|number| start(&network, number)).collect();
-    for (number, other) in (2..).zip(&all[1..]) {
-        join(other, &invite(&all[0], "gw1"), &format!("gw{number}"), &[]);
-    }
-    all.iter().for_each(|gateway| all_may_fail(gateway, 3));
-    let number = leader(&all[0]);
-    let leading = all.remove(usize::from(number) - 1);
-    let address = all[0].kafka_address().to_string();
-    create_topic(&leading, "numbers", 3);
-    let mut traffic = Traffic::start(JAVA_4, &address, dir.path());
-    traffic.goes_on();
-    let mut copier = Copier::start(JAVA_4, &address, ORIGINALS);
-    copier.left();
-    assert_eq!(leader(&all[0]), number);
-    leading.kill9();
-    assert!(copier.left() > 10, "the copier was done before the kill");
-    copier.settle(&address);
-    traffic.goes_on();
-    let numbers = traffic.settle(&address);
-    serves_the_same(&all[1], &address);
-    serves_the_same(&start(&network, number), &address);
-    let what = format!(
-        "the leader of three is killed: at a follower {numbers} records are produced and read \
-         once, and {ORIGINALS} are copied once in transactions"
-    );
-    proved("kafka", &what);
+fn java_clients_go_on_when_their_gateway_is_killed() {
+    at_a_site([OPEN; 3], |site| {
+        let (leader, dir) = (site.leader(), scratch());
+        let (next, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        create_topic(site.gateway(leader), "numbers", 3);
+        let (mut traffic, mut copier) = started_at(leader, || {
+            let mut traffic = Traffic::start(JAVA_4, &bootstrap(), dir.path());
+            traffic.goes_on();
+            let mut copier = Copier::start(JAVA_4, &bootstrap(), ORIGINALS);
+            copier.left();
+            (traffic, copier)
+        });
+        site.kill(leader);
+        assert!(copier.left() > 10, "the copier was done before the kill");
+        copier.settle(&address(next));
+        traffic.goes_on();
+        let numbers = traffic.settle(&address(next));
+        site.start(leader, OPEN);
+        serves_the_same(last, &address(next));
+        serves_the_same(leader, &address(next));
+        let what = format!(
+            "Java clients lose their gateway, the leader of three: {numbers} records are produced \
+             and read once, and {ORIGINALS} are copied once in transactions"
+        );
+        proved("kafka", &what);
+    });
+}
+
+/// The clients that `docs/kafka-clients.md` has times for, each with the settings that it advises.
+const TIMEOUTS: [(&str, &str); 3] = [
+    (
+        "librdkafka",
+        "socket.timeout.ms=5000 socket.connection.setup.timeout.ms=5000",
+    ),
+    ("kafka-python", "request_timeout_ms=5000"),
+    ("aiokafka", "request_timeout_ms=5000"),
+];
+
+#[test]
+fn long_clients_go_on_when_their_gateway_loses_power() {
+    at_a_site([OPEN; 3], |site| {
+        PLACES.iter().for_each(|at| wait_until_listed(*at, &PLACES));
+        let leader = site.leader();
+        let mut scripts = started_at(leader, || {
+            let both =
+                |(client, settings)| ["", settings].map(|it| Script::start(site, client, it));
+            let mut scripts: Vec<Script> = TIMEOUTS.into_iter().flat_map(both).collect();
+            scripts.iter_mut().for_each(Script::goes_on);
+            scripts
+        });
+        site.cut_power(leader);
+        let cut = Instant::now();
+        std::thread::sleep(Duration::from_millis(500));
+        let acked = |script: Script| (script.numbers("acked").len(), script);
+        let mut waiting: Vec<_> = scripts.drain(..).map(acked).collect();
+        eventually("all clients go on", 3 * AGREED, || {
+            std::thread::sleep(Duration::from_millis(200));
+            let reads_new =
+                |(acked, it): &mut (usize, Script)| it.numbers("read").len() > *acked + 1;
+            for (_, mut script) in waiting.extract_if(.., reads_new) {
+                let (name, took_s) = (script.name.clone(), cut.elapsed().as_secs());
+                proved(
+                    "kafka-long",
+                    &format!("{took_s} s after a power cut: {name}"),
+                );
+                script.goes_on();
+            }
+            waiting.is_empty().then_some(())
+        });
+    });
 }

@@ -36,6 +36,10 @@ pub(super) struct Client {
     pub peer: SocketAddr,
     /// Host and port under which it reaches this gateway.
     pub advertised: (KafkaString, i32),
+    /// The local address of its connection.
+    pub came_to: SocketAddr,
+    /// Its library returns to the bootstrap servers when its broker is gone.
+    pub fails_over_itself: bool,
     /// The name that it gives itself.
     pub id: String,
     /// The name in its certificate.
@@ -59,13 +63,16 @@ impl Client {
     ) -> Client {
         door.connections.fetch_add(1, Ordering::Relaxed);
         let local = local.unwrap_or(listener.address);
-        let came_to = (local.ip().to_canonical().to_string(), local.port());
-        let (host, port) = parse_address(&listener.config.advertised).unwrap_or(came_to);
+        let came_to = SocketAddr::new(local.ip().to_canonical(), local.port());
+        let advertised = parse_address(&listener.config.advertised);
+        let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));
         Client {
             door: door.clone(),
             listener: listener.clone(),
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
             advertised: (host.into(), port.into()),
+            came_to,
+            fails_over_itself: false,
             id: String::new(),
             certificate: None,
             sasl: Sasl::Unasked,

@@ -103,7 +103,7 @@ fn local_address(stream: &Stream) -> Option<SocketAddr> {
     }
 }
 
-async fn stopped(door: &Door) {
+pub(super) async fn stopped(door: &Door) {
     // Nothing is ever sent: the channel is closed.
     let _ = door.stopped.recv().await;
 }

@@ -5,10 +5,11 @@
 //!              room, login    rights          ├─ fetch   ◀─ Site::read   ◀─ committed log
 //!                                             └─ groups, transactions ─▶ Site::call ─▶ the leader
 //! ```
-//! Each gateway shows itself as the only broker: it leads every partition and coordinates every
-//! group. The site does the rest, so no client hears of elections. The page for users is
-//! `docs/kafka-clients.md`.
+//! Each gateway shows itself as the broker that leads every partition and coordinates every group.
+//! The site does the rest, so no client hears of elections. Other gateways are listed only for
+//! failover (`brokers`). The page for users is `docs/kafka-clients.md`.
 
+mod brokers;
 mod client;
 mod connection;
 mod figures;
@@ -33,16 +34,19 @@ use edge_site::Site;
 use edge_site::coordinator::Call;
 use smol::channel::{Receiver, Sender};
 
+use self::brokers::Brokers;
 pub use self::figures::Figures;
 pub use self::listener::Listener;
 use self::room::Room;
-pub use self::settings::{KafkaListener, KafkaSettings};
+pub use self::settings::{KafkaListener, KafkaSettings, ListGateways};
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::forwarding::Forwarding;
+use crate::peers::Peering;
 use crate::users::Users;
 
-/// The id of the only broker, the same at every gateway: an address may move from one to another.
+/// The id of a gateway that is a client's only broker. It is the same at every gateway, because a
+/// virtual address may move from one to another.
 const NODE: i32 = 1;
 
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
@@ -66,6 +70,7 @@ struct Door {
     /// Partitions that clients are creating, counted as bytes are.
     creating: Room,
     guests: Guests,
+    brokers: Brokers,
     connections: AtomicUsize,
     /// Closed when the door stops.
     stopped: Receiver<()>,
@@ -99,6 +104,7 @@ pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) 
         kept: Room::kept(KEPT_BYTES_MAX, site),
         creating: Room::new(PARTITIONS_MAX),
         guests: Guests::default(),
+        brokers: Brokers::default(),
         connections: AtomicUsize::new(0),
         stopped,
         said: Mutex::new(SaidLately::new(config.log.repeat_s * 1000)),
@@ -116,6 +122,22 @@ pub fn start(config: &Config, site: &Site, bridge: &Arc<Bridge>, users: &Users) 
 }
 
 impl Kafka {
+    /// Exchanges the addresses of the listeners with the other gateways, until the door stops.
+    pub fn announce_by(&self, peering: &Peering) {
+        let door = Arc::downgrade(&self.door);
+        let send = peering.carry_listeners(Box::new(move |gateway, message| {
+            if let Some(door) = door.upgrade() {
+                door.brokers.hear(gateway, message);
+            }
+        }));
+        let (door, listeners) = (self.door.clone(), self.listeners.clone());
+        let announce = async move {
+            let run = door.brokers.run(&door.site, &listeners, send);
+            smol::future::or(run, listener::stopped(&door)).await;
+        };
+        smol::spawn(announce).detach();
+    }
+
     /// The metrics of the door.
     pub fn figures(&self) -> Figures {
         Figures::of(&self.door)

@@ -57,8 +57,30 @@ settings::settings! {
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
             "clients without SASL or a certificate may connect: loopback = from this machine | yes \
              = from everywhere | no = not at all";
+        #[serde(with = "settings::text")]
+        list_gateways: ListGateways = ListGateways::Auto, Choice(ListGateways::NAMES),
+            "other gateways of the site are listed as brokers to clients that need that for \
+             failover: auto = to clients in the gateways' own network, without TLS or advertised \
+             | yes = all clients of this listener can use all gateways | no";
     }
 }
+
+/// The clients of a listener that are told about the other gateways of the site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListGateways {
+    /// Those that can be assumed to reach them.
+    Auto,
+    /// All that need it.
+    Yes,
+    /// None; the other gateways do not list this listener either.
+    No,
+}
+
+settings::names!(ListGateways {
+    Auto = "auto",
+    Yes = "yes",
+    No = "no",
+});
 
 impl KafkaListener {
     /// Its keys about TLS.

@@ -9,6 +9,7 @@ use edge_site::Site;
 use edge_site::core::PeerMessage;
 use smol::Task;
 
+use super::Peering;
 use super::copying::Copies;
 
 /// The links, once there are any, with the task that answers those who copy the log.
@@ -17,9 +18,17 @@ pub struct Lanes {
     open: Mutex<Option<Open>>,
     /// Takes messages at QoS 0 that clients of other gateways sent.
     live: OnceLock<Box<HearLive>>,
+    /// Takes the announcements of other gateways' Kafka listeners.
+    listeners: OnceLock<Box<HearListeners>>,
 }
 
 type HearLive = dyn Fn(Bytes) + Send + Sync;
+
+type HearListeners = dyn Fn(u64, &[u8]) + Send + Sync;
+
+/// The first byte of an announcement on the control lane. A message of the core begins with the
+/// number of its variant, which is far lower.
+const LISTENERS: u8 = 0xff;
 
 type Open = (Arc<Links>, Task<()>);
 
@@ -62,6 +71,22 @@ impl Lanes {
     }
 }
 
+impl Peering {
+    /// Carries the announcements of Kafka listeners. `hear` takes those of other gateways, and the
+    /// result sends one to a gateway. One that is lost is soon repeated.
+    pub fn carry_listeners(&self, hear: Box<HearListeners>) -> impl Fn(u64, &[u8]) + use<> {
+        let lanes = self.lanes.clone();
+        // The gateway has one Kafka door.
+        let _ = lanes.listeners.set(hear);
+        move |to, announcement| {
+            if let Some(links) = lanes.get() {
+                let message = [&[LISTENERS][..], announcement].concat();
+                links.send(to, Lane::Control, message.into());
+            }
+        }
+    }
+}
+
 fn lane_of(message: &PeerMessage) -> Lane {
     match message {
         PeerMessage::Raft(_) => Lane::Raft,
@@ -88,6 +113,11 @@ pub fn hear(site: &Site, lanes: &Lanes, copies: &Copies, event: &Event) {
         Lane::Live => {
             let live = lanes.live.get();
             live.into_iter().for_each(|hear| hear(message.clone()));
+        }
+        Lane::Control if message.first() == Some(&LISTENERS) => {
+            if let Some(hear) = lanes.listeners.get() {
+                hear(*peer, &message[1..]);
+            }
         }
         Lane::Control | Lane::Raft | Lane::HandIn => match PeerMessage::decode(message) {
             Some(message) => site.hear(*peer, message),

@@ -9,7 +9,19 @@ use super::{APIS, Api, Client, Closed, api};
 
 pub(super) const API: Api = api!(ApiVersionsRequest, 0..=4, answer, "");
 
-async fn answer(_: &Client, version: i16, request: ApiVersionsRequest) -> ApiVersionsResponse {
+/// Parts of the names of the Java client, of franz-go, and of librdkafka and its wrappers. They can
+/// return to their bootstrap servers, so they need no list of the other gateways.
+const FAIL_OVER_THEMSELVES: [&str; 4] = ["apache-kafka-java", "kgo", "rdkafka", "confluent-kafka"];
+
+async fn answer(
+    client: &mut Client,
+    version: i16,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
+    let library = request.client_software_name.as_str();
+    client.fails_over_itself = FAIL_OVER_THEMSELVES
+        .iter()
+        .any(|name| library.contains(name));
     let names = [
         request.client_software_name,
         request.client_software_version,

@@ -37,7 +37,7 @@ async fn grow(
     let count = asked.count.max(0).cast_unsigned();
     check_partitions(count, topic.partitions + 1)?;
     let mut assignments = asked.assignments.iter().flatten();
-    assignments.try_for_each(|one| check_brokers(&one.broker_ids))?;
+    assignments.try_for_each(|one| check_brokers(client, &one.broker_ids))?;
     let _counted = count_in(client, count - topic.partitions)?;
     if !only_checks {
         client

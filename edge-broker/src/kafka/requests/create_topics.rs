@@ -13,6 +13,7 @@ use kafka_wire::protocol::{
 use super::describe_configs::{is_shown, source};
 use super::incremental_alter_configs::check_route;
 use super::{Api, Client, api, each_once, text};
+use crate::kafka::brokers::Cluster;
 use crate::kafka::rights::{Action, Resource};
 use crate::kafka::room::Taken;
 use crate::kafka::trouble::Trouble;
@@ -101,7 +102,7 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, Trouble> {
         return Err(Trouble::new(ErrorCode::INVALID_REPLICATION_FACTOR, words));
     }
     let mut brokers = asked.assignments.iter().map(|one| &one.broker_ids);
-    brokers.try_for_each(|brokers| check_brokers(brokers))?;
+    brokers.try_for_each(|brokers| check_brokers(client, brokers))?;
     let count = match (asked.assignments.len(), count) {
         (0, DEFAULT) => client.site().config().partitions_default,
         (0, count) => count.max(0).cast_unsigned(),
@@ -130,10 +131,10 @@ pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Taken, Troubl
 }
 
 /// Whether a partition can be on these brokers.
-pub(super) fn check_brokers(brokers: &[i32]) -> Result<(), Trouble> {
+pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), Trouble> {
     let words = format_args!("the site is one broker, and its id is {NODE}");
     match brokers {
-        [NODE] => Ok(()),
+        [id] if Cluster::of(client).has(*id) => Ok(()),
         _ => Err(Trouble::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, words)),
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeCluster: the id of the site, and this gateway as its only broker.
+//! DescribeCluster: the id of the site, and the brokers as Metadata has them.
 
 use edge_site::TopicId;
 use kafka_wire::protocol::describe_cluster_response::DescribeClusterBroker;
@@ -7,7 +7,7 @@ use kafka_wire::protocol::{
 };
 
 use super::{Api, Client, api};
-use crate::kafka::NODE;
+use crate::kafka::brokers::{Broker, Cluster};
 
 pub(super) const API: Api = api!(
     DescribeClusterRequest,
@@ -28,12 +28,18 @@ async fn answer(
         let code = ErrorCode::MISMATCHED_ENDPOINT_TYPE;
         return DescribeClusterResponse::default().with_error_code(code.0);
     }
-    let (host, port) = client.advertised.clone();
-    let broker = DescribeClusterBroker::default().with_broker_id(NODE);
+    let cluster = Cluster::of(client);
+    let brokers = cluster
+        .brokers
+        .into_iter()
+        .map(|Broker { id, host, port }| {
+            let broker = DescribeClusterBroker::default().with_broker_id(id);
+            broker.with_host(host).with_port(port)
+        });
     DescribeClusterResponse {
         cluster_id: cluster_id(client),
-        controller_id: NODE,
-        brokers: vec![broker.with_host(host).with_port(port)],
+        controller_id: cluster.own_id,
+        brokers: brokers.collect(),
         ..Default::default()
     }
 }

@@ -9,6 +9,7 @@ use kafka_wire::protocol::{
 
 use super::{Api, Client, api, each_once, text};
 use crate::kafka::NODE;
+use crate::kafka::brokers::Cluster;
 use crate::kafka::rights::Action;
 use crate::kafka::trouble::Trouble;
 
@@ -74,7 +75,13 @@ fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry
         }
         // Settings that were changed for all brokers while they ran: there are none.
         (BROKER, "") => Ok(Vec::new()),
-        (BROKER, id) if id.parse() == Ok(NODE) => Ok(of_broker(client)),
+        (BROKER, id)
+            if [NODE, Cluster::of(client).own_id]
+                .map(Ok)
+                .contains(&id.parse()) =>
+        {
+            Ok(of_broker(client))
+        }
         _ => {
             let words = format_args!("only topics and broker {NODE} have settings");
             Err(Trouble::new(ErrorCode::INVALID_REQUEST, words))
@@ -123,7 +130,7 @@ fn of_broker(client: &Client) -> Vec<Entry> {
     let name = Values::Choice(&[]);
     let rows: [(_, _, &dyn ToString); 15] = [
         ("auto.create.topics.enable", Values::Bool, &site.auto_create),
-        ("broker.id", int, &NODE),
+        ("broker.id", int, &Cluster::of(client).own_id),
         ("connections.max.idle.ms", long, &(door.idle_s_max * 1000)),
         ("default.replication.factor", int, &1),
         ("delete.topic.enable", Values::Bool, &true),

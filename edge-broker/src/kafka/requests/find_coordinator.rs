@@ -5,7 +5,7 @@ use kafka_wire::protocol::{
 };
 
 use super::{Api, Client, api};
-use crate::kafka::NODE;
+use crate::kafka::brokers::Cluster;
 use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(
@@ -20,7 +20,8 @@ async fn answer(
     version: i16,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let find = |key| find(client, request.key_type, key);
+    let own_id = Cluster::of(client).own_id;
+    let find = |key| find(client, own_id, request.key_type, key);
     if version >= 4 {
         let all = request.coordinator_keys.into_iter().map(find);
         return FindCoordinatorResponse::default().with_coordinators(all.collect());
@@ -35,7 +36,7 @@ async fn answer(
     }
 }
 
-fn find(client: &Client, key_type: i8, key: KafkaString) -> Coordinator {
+fn find(client: &Client, own_id: i32, key_type: i8, key: KafkaString) -> Coordinator {
     let allowed = match key_type {
         0 => client.check(Resource::Group(key.as_str())),
         1 => client.check(Resource::Transaction(key.as_str())),
@@ -44,7 +45,7 @@ fn find(client: &Client, key_type: i8, key: KafkaString) -> Coordinator {
     let found = Coordinator::default().with_key(key);
     let (host, port) = client.advertised.clone();
     match allowed {
-        Ok(()) => found.with_node_id(NODE).with_host(host).with_port(port),
+        Ok(()) => found.with_node_id(own_id).with_host(host).with_port(port),
         Err(code) => found.with_node_id(-1).with_port(-1).with_error_code(code.0),
     }
 }

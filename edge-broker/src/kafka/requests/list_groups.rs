@@ -5,6 +5,7 @@ use kafka_wire::protocol::list_groups_response::ListedGroup;
 use kafka_wire::protocol::{KafkaString, ListGroupsRequest, ListGroupsResponse};
 
 use super::{Api, Client, api, text};
+use crate::kafka::brokers::Cluster;
 use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(ListGroupsRequest, 0..=5, answer, "");
@@ -18,6 +19,9 @@ fn kind(group: &Listed) -> &'static str {
 }
 
 async fn answer(client: &mut Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
+    if !Cluster::of(client).lists_here() {
+        return ListGroupsResponse::default();
+    }
     client.reserve_for_list().await;
     let all: Vec<Listed> = match client.site().call(Call::ListGroups).await {
         Ok(all) => all,

@@ -8,6 +8,7 @@ use kafka_wire::protocol::{
 
 use super::describe_transactions::age_ms;
 use super::{Api, Client, api, text};
+use crate::kafka::brokers::Cluster;
 use crate::kafka::rights::Resource;
 
 pub(super) const API: Api = api!(ListTransactionsRequest, 0..=1, answer, "");
@@ -32,6 +33,9 @@ async fn answer(
         .cloned()
         .collect();
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
+    if !Cluster::of(client).lists_here() {
+        return response;
+    }
     let Ok(mut all) = client.site().ask(move |state| list(state, &request)).await else {
         return response.with_error_code(ErrorCode::COORDINATOR_NOT_AVAILABLE.0);
     };

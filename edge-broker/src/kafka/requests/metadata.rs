@@ -1,4 +1,4 @@
-//! Metadata: this gateway as the only broker, and the topics. A missing topic may be created.
+//! Metadata: the brokers, and the topics with this gateway as their leader. It may create a topic.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use kafka_wire::protocol::{
 
 use super::describe_cluster::cluster_id;
 use super::{Api, Client, api, code, each_once, text};
-use crate::kafka::NODE;
+use crate::kafka::brokers::{Broker, Cluster};
 use crate::kafka::rights::{Action, Resource};
 use crate::kafka::trouble::Trouble;
 
@@ -20,7 +20,7 @@ pub(super) const API: Api = api!(
     MetadataRequest,
     0..=12,
     answer,
-    "one broker and one replica, whatever the site has; authorized operations are not told"
+    "the gateway that is asked is the leader and only replica; authorized operations are not told"
 );
 
 /// One request waits so long for topics that it creates. The client asks again for the rest.
@@ -29,20 +29,29 @@ const CREATE_MAX: Duration = Duration::from_secs(2);
 async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
     let may_create = request.allow_auto_topic_creation && client.site().config().auto_create;
     let until = may_create.then(|| Instant::now() + CREATE_MAX);
+    let cluster = Cluster::of(client);
+    let leader = cluster.own_id;
     let topics = match request.topics {
-        Some(named) if version > 0 || !named.is_empty() => named_ones(client, named, until).await,
+        Some(named) if version > 0 || !named.is_empty() => {
+            named_ones(client, named, until, leader).await
+        }
         _ => client
             .topics()
             .iter()
-            .map(|one| described(client, one))
+            .map(|one| described(client, one, leader))
             .collect(),
     };
-    let (host, port) = client.advertised.clone();
-    let broker = MetadataResponseBroker::default().with_node_id(NODE);
+    let brokers = cluster
+        .brokers
+        .into_iter()
+        .map(|Broker { id, host, port }| {
+            let broker = MetadataResponseBroker::default().with_node_id(id);
+            broker.with_host(host).with_port(port)
+        });
     MetadataResponse {
-        brokers: vec![broker.with_host(host).with_port(port)],
+        brokers: brokers.collect(),
         cluster_id: Some(cluster_id(client)),
-        controller_id: NODE,
+        controller_id: leader,
         topics,
         ..Default::default()
     }
@@ -52,6 +61,7 @@ async fn named_ones(
     client: &Client,
     named: Vec<MetadataRequestTopic>,
     until: Option<Instant>,
+    leader: i32,
 ) -> Vec<MetadataResponseTopic> {
     let id = |one: &MetadataRequestTopic| Some(one.topic_id).filter(|id| *id != Default::default());
     let name = |one: &MetadataRequestTopic| one.name.as_ref().map(KafkaString::to_string);
@@ -62,7 +72,7 @@ async fn named_ones(
             _ => client.topic_by_id(one.topic_id.into(), Action::Describe),
         };
         topics.push(match &found {
-            Ok(topic) => described(client, topic),
+            Ok(topic) => described(client, topic, leader),
             Err(_) => MetadataResponseTopic {
                 error_code: code(&found),
                 name: one.name,
@@ -102,15 +112,15 @@ async fn find(
         })
 }
 
-fn described(client: &Client, topic: &Topic) -> MetadataResponseTopic {
+fn described(client: &Client, topic: &Topic, leader: i32) -> MetadataResponseTopic {
     // Batches name the term in which they were written as their leader epoch.
     let leader_epoch = client.site().lead().term as i32;
     let partitions = (0..topic.partitions).map(|index| MetadataResponsePartition {
         partition_index: index.cast_signed(),
-        leader_id: NODE,
+        leader_id: leader,
         leader_epoch,
-        replica_nodes: vec![NODE],
-        isr_nodes: vec![NODE],
+        replica_nodes: vec![leader],
+        isr_nodes: vec![leader],
         ..Default::default()
     });
     MetadataResponseTopic {
