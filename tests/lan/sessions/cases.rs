@@ -171,6 +171,16 @@ fn sensors(plant: &mut Plant, place: u8) -> [Device; 2] {
     })
 }
 
+/// Waits until a gateway retains the will of each device.
+fn wait_for_wills(plant: &Plant, place: u8, sensors: &[Device]) {
+    eventually("the wills are sent", AGREED, || {
+        sleep(Duration::from_millis(300));
+        let status = retained(plant, place, "status/+", sensors.len());
+        let offline = status.values().filter(|one| one.starts_with("offline"));
+        (offline.count() == sensors.len()).then_some(())
+    });
+}
+
 /// Waits until every gateway retains that the device is online.
 fn ends_online(plant: &Plant, sensor: &Device) {
     let until = Instant::now() + AGREED / 3;
@@ -211,12 +221,26 @@ fn a_device_whose_will_was_sent_while_it_was_connected_announces_itself_again() 
     let sensors = sensors(&mut plant, b);
     flush(&mut plant);
     plant.cut_off(b);
-    eventually("the leader sends the wills", AGREED, || {
-        sleep(Duration::from_millis(300));
-        let status = retained(&plant, a, "status/+", sensors.len());
-        let offline = status.values().filter(|one| one.starts_with("offline"));
-        (offline.count() == sensors.len()).then_some(())
-    });
+    wait_for_wills(&plant, a, &sensors);
+    plant.rejoin(b);
+    flush(&mut plant);
+    sensors.iter().for_each(|one| ends_online(&plant, one));
+}
+
+/// The will is the later retained message, although it belongs to the earlier connection.
+#[test]
+fn a_late_will_does_not_outlast_the_status_of_a_device_at_a_gateway_that_is_cut_off() {
+    let mut plant = Plant::new(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let sensors = sensors(&mut plant, a);
+    flush(&mut plant);
+    plant.cut_off(b);
+    // A must not notice at once that the devices close their sockets.
+    plant.lan.part(a, CLIENTS);
+    sensors.iter().for_each(|one| one.order(Order::GoTo(b)));
+    sensors.iter().for_each(Device::wait_until_idle);
+    plant.lan.join(a, CLIENTS);
+    wait_for_wills(&plant, a, &sensors);
     plant.rejoin(b);
     flush(&mut plant);
     sensors.iter().for_each(|one| ends_online(&plant, one));
