@@ -74,6 +74,8 @@ fn run_length(requests: &[Spooled]) -> usize {
 /// One request with the records and changes of several, which is stored whole or not at all.
 fn merged(run: &[Spooled]) -> AppendRequest {
     let mut all = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    // The spool must not acknowledge it: if the leader refuses one part, the others go again.
+    all.in_log = true;
     for Spooled { request, .. } in run {
         let before = all.items.len();
         all.items.extend(&request.items);
@@ -155,13 +157,10 @@ impl Site {
                 continue;
             }
             // The table of writers has a row for each boot of a store, and knows its last request.
-            let store_id = if of_copy {
-                self.store_id()
-            } else {
-                parcel.store_id
+            let writer = match of_copy {
+                true => format!("copy {} {}", self.store_id(), parcel.number >> 40),
+                false => format!("spool {} {}", parcel.store_id, parcel.number >> 40),
             };
-            let kind = if of_copy { "copy" } else { "spool" };
-            let writer = format!("{kind} {store_id} {}", parcel.number >> 40);
             let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
             let row = Writer::Device(writer.clone(), 0);
             let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
@@ -216,6 +215,8 @@ impl Site {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
                 Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
                 Err(refused) if refused.is_retriable() => drop(smol::Timer::after(AGAIN).await),
+                // It is of a connection that has been replaced since.
+                Err(Refused::Fenced) => return Ok(0),
                 Err(refused) => {
                     log::error!("{count} messages of before this gateway joined: {refused}");
                     self.shed(LossCause::TopicDeleted, None, count).await;
