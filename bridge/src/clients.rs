@@ -86,9 +86,9 @@ impl Ear {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Whether the log has confirmed the connection's claim since it began.
-    pub(crate) fn is_confirmed(&self) -> bool {
-        self.1.load(Ordering::Acquire)
+    /// Whether the log has confirmed the connection's claim since the last call.
+    pub(crate) fn take_confirmed(&self) -> bool {
+        self.1.load(Ordering::Relaxed) && self.1.swap(false, Ordering::Acquire)
     }
 
     /// The word, once there is one. Only the task that asked last is woken.

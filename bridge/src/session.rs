@@ -171,6 +171,12 @@ impl Session {
         }
     }
 
+    /// The topic of its will, if that is retained.
+    pub(crate) fn retained_will_topic(&self) -> Option<&[u8]> {
+        let publish = &self.will.as_ref()?.publish;
+        publish.retain.then_some(&publish.topic[..])
+    }
+
     /// The will; once. Its right is checked when it is sent.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         self.will_bytes = 0;

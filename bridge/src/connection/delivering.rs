@@ -80,23 +80,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Err(close_for(signal))
     }
 
-    /// Messages at QoS 2 go out once the log has confirmed the connection's claim.
-    fn look_at_claim(&mut self) {
-        let is_confirmed = || {
-            self.registered
-                .as_ref()
-                .is_some_and(|one| one.ear.is_confirmed())
-        };
-        if self.conversation.session().outbox.is_on_hold() && is_confirmed() {
+    /// Messages at QoS 2 go out once the log has confirmed the connection's claim. But if another
+    /// gateway has published the client's will meanwhile, the client has to announce itself again.
+    fn look_at_claim(&mut self) -> Result<(), Close> {
+        let registered = self.registered.as_ref();
+        if !registered.is_some_and(|one| one.ear.take_confirmed()) {
+            return Ok(());
+        }
+        let session = self.conversation.session();
+        let will_topic = session.retained_will_topic();
+        if will_topic.is_some_and(|topic| self.hub.retained.is_of_another_gateway(topic)) {
+            self.conversation.take_will();
+            return Err(close_for(Signal::Outdated));
+        }
+        if session.outbox.is_on_hold() {
             self.conversation.handle_confirmed();
         }
+        Ok(())
     }
 
     pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
         self.poll_ear(cx)?;
         self.conversation.renew_rights()?;
         self.withhold_held_back();
-        self.look_at_claim();
+        self.look_at_claim()?;
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);

@@ -48,8 +48,18 @@ impl Retained {
         let known_ms = known.map_or(0, |(.., stamp)| stamp.site_ms);
         Some(Stamp {
             site_ms: self.site_ms().max(known_ms + 1),
-            gateway: (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1,
+            gateway: self.own_mark(),
         })
+    }
+
+    fn own_mark(&self) -> u16 {
+        (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1
+    }
+
+    /// Whether the retained message of a topic has the stamp of another gateway.
+    pub(crate) fn is_of_another_gateway(&self, topic: &[u8]) -> bool {
+        let stamp = self.index().newest(topic).map(|(.., stamp)| stamp);
+        stamp.is_some_and(|stamp| stamp.site_ms != 0 && stamp.gateway != self.own_mark())
     }
 
     /// Learns the time of the site, and whether it has stamps.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use edge_site::state::ClientChange;
 
 use super::claim::has_leader;
-use super::{close, reload};
+use super::{await_dispatcher, close, reload};
 use crate::clients::Signal;
 use crate::hub::Hub;
 use crate::sessions::{Basis, Logged, View};
@@ -83,7 +83,11 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     match view.logged.filter(|_| is_here && view.is_confirmed()) {
         Some(logged) => {
             sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
-            hub.clients.confirm(client_id);
+            if view.claim.is_some() {
+                // The connection looks at the retained messages.
+                await_dispatcher(&hub).await;
+                hub.clients.confirm(client_id);
+            }
         }
         None => replace(&hub, client_id, &view).await,
     }
