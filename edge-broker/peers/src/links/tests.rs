@@ -197,16 +197,20 @@ fn a_member_that_is_removed_is_cut_off() {
 
 /// One who holds a key and says what it likes.
 struct Stranger {
+    port: Arc<Port>,
     connection: Connection,
 }
 
 impl Stranger {
     async fn calls(gateway: &Gateway, identity: &Identity) -> Stranger {
-        let port = Port::open_to_dial(identity).unwrap();
+        Stranger::calls_from(Arc::new(Port::open_to_dial(identity).unwrap()), gateway).await
+    }
+
+    async fn calls_from(port: Arc<Port>, gateway: &Gateway) -> Stranger {
         let at = gateway.links.listen_addr().to_string();
         let key = Some(gateway.identity.key());
         let (connection, _) = port.dial(&at, LINK, key).await.unwrap();
-        Stranger { connection }
+        Stranger { port, connection }
     }
 
     /// A member with store 9, which greets as it should.
@@ -278,11 +282,11 @@ fn a_peer_that_lost_its_link_replaces_it() {
     block_on(async {
         let (gateway, identity) = (Gateway::new(1), identity());
         let dead = Stranger::joins(&gateway, &identity).await;
-        let early = Stranger::calls(&gateway, &identity).await;
+        let early = Stranger::calls_from(dead.port.clone(), &gateway).await;
         early.greets(SITE, 9).await;
         assert!(early.hears_why().await.contains("another link"));
         Timer::after(Duration::from_millis(2100)).await;
-        let alive = Stranger::calls(&gateway, &identity).await;
+        let alive = Stranger::calls_from(dead.port.clone(), &gateway).await;
         alive.greets(SITE, 9).await;
         assert_eq!(gateway.hears().await, Event::Down { peer: 9 });
         assert_eq!(gateway.hears().await, Event::Up { peer: 9 });
