@@ -60,13 +60,15 @@ impl Spooled {
     }
 }
 
-/// How many of the first requests go as one; at least one. Batches of Kafka clients go alone.
+/// How many of the first requests go as one; at least one. Batches of Kafka clients go alone, and
+/// so do changes of a session, which the leader may refuse.
 fn run_length(requests: &[Spooled]) -> usize {
     let mut bytes = 0;
     let fits = |one: &&Spooled| {
         bytes += one.request.bytes();
         let is_alike = one.request.batches.is_empty() && one.writer == requests[0].writer;
-        is_alike && bytes <= MERGED_BYTES_MAX
+        let mut changes = one.request.changes.iter();
+        is_alike && changes.all(|change| change.item.is_some()) && bytes <= MERGED_BYTES_MAX
     };
     requests.iter().take_while(fits).count().max(1)
 }
