@@ -29,7 +29,8 @@ const CLIENTS: usize = 3;
 const STEP_MS: u64 = 40;
 
 enum Packet {
-    /// Whether the session is present.
+    /// Whether the log has confirmed that the session is new. Without a leader, a gateway that
+    /// has just started may not know of one.
     ConnAck(bool),
     /// The client's status, at QoS 1.
     Online,

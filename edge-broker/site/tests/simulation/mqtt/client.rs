@@ -82,8 +82,8 @@ impl Client {
 
     fn handle(&mut self, packet: Packet, site: &mut Site) -> Vec<Packet> {
         match packet {
-            Packet::ConnAck(is_present) => {
-                assert!(is_present || self.sent == 0, "{self:?} lost its session");
+            Packet::ConnAck(is_new) => {
+                assert!(!is_new || self.sent == 0, "{self:?} lost its session");
                 self.waits_until_ms = None;
                 return [Packet::Online]
                     .into_iter()

@@ -49,6 +49,8 @@ struct Session {
 struct Connection {
     link: Shared,
     phase: Phase,
+    /// Its last claim was for a new session.
+    is_new: bool,
     /// Answers that wait for their requests.
     owed: VecDeque<(u64, Owed)>,
     in_flight: Option<LogPosition>,
@@ -222,6 +224,7 @@ impl Seat {
         self.connection = Some(Connection {
             link,
             phase: Phase::New,
+            is_new: false,
             owed: VecDeque::new(),
             in_flight: None,
         });
@@ -363,7 +366,8 @@ impl Seat {
                 Phase::Claiming(gateway.say(client, changes), seen, now_ms + patience_ms)
             }
         };
-        self.connection.as_mut().unwrap().phase = next;
+        let connection = self.connection.as_mut().unwrap();
+        (connection.phase, connection.is_new) = (next, start == SessionStart::New);
     }
 
     fn await_claim(
@@ -394,7 +398,7 @@ impl Seat {
             self.connection.as_mut().unwrap(),
             self.copy.as_mut().unwrap(),
         );
-        connection.send(Packet::ConnAck(view.logged.is_some()));
+        connection.send(Packet::ConnAck(connection.is_new && claim.is_none()));
         connection.phase = Phase::OnHold;
         match claim {
             None => connection.confirm(copy),
