@@ -183,7 +183,12 @@ impl Sessions {
             });
             let words = theirs.map(|(client, one)| {
                 let place = one.place.unwrap_or(mark);
-                let changes = adoption(gone, place, one.expiry_s, is_group(client));
+                let mut changes = adoption(gone, place, one.expiry_s, is_group(client));
+                if state.has_epochs() {
+                    // These words may wait in the spool while the client comes and goes.
+                    let seen = state.applied_index;
+                    changes.insert(0, ClientChange::Unclaimed { seen });
+                }
                 (client.to_owned(), changes)
             });
             words.collect()

@@ -86,7 +86,7 @@ impl<T> SiteCore<T> {
         let clients = self.excerpt(client, frame);
         changes.first().is_some_and(|change| match change {
             // One append adopts many sessions, each of which may have moved on.
-            ClientChange::Adopted { .. } => false,
+            ClientChange::Adopted { .. } | ClientChange::Unclaimed { .. } => false,
             change if is_qos_2_step(change) => !clients.is_held_by(by, client),
             change => !clients.admits(by, client, change),
         })

@@ -138,6 +138,11 @@ pub enum ClientChange {
         /// The record is stored all the same while the client is connected nowhere.
         unless_away: bool,
     },
+    /// Changes nothing. The changes behind it are void if the session was claimed since.
+    Unclaimed {
+        /// The last frame that the gateway had applied when it decided about them.
+        seen: u64,
+    },
 }
 
 impl ClientChange {
@@ -146,6 +151,7 @@ impl ClientChange {
         match self {
             ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
             ClientChange::Claimed { .. } | ClientChange::Requested { .. } => Level::SEVENTH,
+            ClientChange::Unclaimed { .. } => Level::SEVENTH,
             change if change.moves() => Level::FOURTH,
             _ => Level::THIRD,
         }

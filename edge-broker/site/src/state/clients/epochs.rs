@@ -153,6 +153,7 @@ impl Clients {
                 is_expected && is_current(seen)
             }
             ClientChange::Requested { seen, .. } => is_current(seen),
+            ClientChange::Unclaimed { seen } => self.epoch_of(client).claimed <= seen,
             ClientChange::Adopted { from } => session.is_some_and(|one| one.gateway == from),
             _ => true,
         }
@@ -175,7 +176,7 @@ impl Clients {
                 ClientChange::Claimed {
                     expiry_s, start, ..
                 } => self.claim(by, client, (expiry_s, start), index),
-                ClientChange::Fence { .. } => Vec::new(),
+                ClientChange::Fence { .. } | ClientChange::Unclaimed { .. } => Vec::new(),
                 change if self.is_merged(by, client, &change) => self.merge(client, change, index),
                 change => self.step(by, client, change, index),
             });

@@ -335,8 +335,10 @@ impl Seat {
                 }
             }
         } else if gateway.up().core.leads() && gateway.site.rng.u8(..150) == 0 {
-            let from = self.view(gateway, client).foreign().map(|one| one.gateway);
-            let adopt = |from| gateway.say(client, vec![ClientChange::Adopted { from }]);
+            let view = self.view(gateway, client);
+            let unclaimed = ClientChange::Unclaimed { seen: view.seen };
+            let adopt = |from| gateway.say(client, vec![unclaimed, ClientChange::Adopted { from }]);
+            let from = view.foreign().map(|one| one.gateway);
             self.adoption = from.map(adopt);
         }
     }
