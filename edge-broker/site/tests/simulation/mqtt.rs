@@ -17,10 +17,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use edge_site::state::State;
 use edge_site::{LogPosition, TopicPartition, Unpacked};
 
 use self::client::Client;
 use self::door::Door;
+use crate::node::Up;
 use crate::pair::disturb;
 use crate::site::Site;
 use crate::{Seen, run_seeds};
@@ -51,8 +53,9 @@ struct Link {
     is_closed_by_door: bool,
 }
 
-/// The committed records, whichever gateway showed them first.
+/// The committed records, from whichever gateway has them first.
 struct Log {
+    state: State,
     /// The partition of the messages at QoS 2, and that of the statuses.
     partitions: [TopicPartition; 2],
     records: [BTreeMap<i64, (LogPosition, String)>; 2],
@@ -67,7 +70,7 @@ struct World {
 
 #[test]
 fn mqtt_clients_see_every_message_once_wherever_they_connect() {
-    run_seeds("MQTT sessions", &[], 2000, scenario);
+    run_seeds("MQTT sessions", &[83, 1524], 2000, scenario);
 }
 
 fn must(seen: &Seen) -> Vec<(&'static str, u64)> {
@@ -105,10 +108,10 @@ impl World {
         assert!(site.until(60_000, |site| (0..gateways).all(|at| is_ready(site, at))));
         let partition = |name| site.core(0).topics().get(name).unwrap().partition(0);
         let log = Log {
+            state: State::default(),
             partitions: ["mqtt", "alarms"].map(partition),
             records: Default::default(),
         };
-        site.nodes.iter_mut().for_each(|node| node.has_door = true);
         World {
             site,
             log,
@@ -119,12 +122,8 @@ impl World {
 
     fn step(&mut self) {
         self.site.step(STEP_MS);
-        for node in &mut self.site.nodes {
-            for frame in node.frames.drain(..) {
-                for (first, batch) in frame.batches_from(LogPosition::start_of(0), |_| true) {
-                    self.log.add(first, &Unpacked::new(batch, 0));
-                }
-            }
+        for up in self.site.nodes.iter().flat_map(|node| &node.up) {
+            self.log.follow(up);
         }
         for (number, door) in self.doors.iter_mut().enumerate() {
             door.step(&mut self.site, number, &self.log);
@@ -191,11 +190,36 @@ impl World {
 }
 
 impl Log {
-    fn add(&mut self, first: LogPosition, batch: &Unpacked) {
-        let at = usize::from(first.partition == self.partitions[1]);
+    /// Reads what a gateway has applied. It shows no frames for what it replays at its start.
+    fn follow(&mut self, up: &Up) {
+        let from = self.state.applied_index + 1;
+        let to = up.core.state().applied_index + 1;
+        if from >= to {
+            return;
+        }
+        for entry in up
+            .store
+            .reader()
+            .entries(from, to, 1 << 30)
+            .unwrap_or_default()
+        {
+            let applied = self.state.apply(entry.index, entry.term, &entry.data);
+            for (partition, batch) in applied.unwrap().batches {
+                self.add(entry.index, partition, &Unpacked::new(&batch, 0));
+            }
+        }
+    }
+
+    fn add(&mut self, frame: u64, partition: TopicPartition, batch: &Unpacked) {
+        let at = usize::from(partition == self.partitions[1]);
         for (offset, record) in batch.records() {
             let value = String::from_utf8_lossy(record.unwrap().value.unwrap()).into_owned();
-            self.records[at].insert(offset, (LogPosition { offset, ..first }, value));
+            let position = LogPosition {
+                frame,
+                partition,
+                offset,
+            };
+            self.records[at].insert(offset, (position, value));
         }
     }
 }

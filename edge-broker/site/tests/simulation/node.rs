@@ -43,9 +43,7 @@ pub struct Node {
     /// Questions for the referee since the last step.
     pub questions: Vec<Option<Question>>,
     pub up: Option<Up>,
-    /// It has an MQTT door, which takes the frames and the moves of sessions.
-    pub has_door: bool,
-    pub frames: Vec<edge_site::CommittedFrame>,
+    /// Moves of sessions that its MQTT door has not taken yet.
     pub moves: Vec<(String, edge_site::state::SessionMove)>,
     /// So often it was started.
     pub starts: u64,
@@ -136,8 +134,6 @@ impl Node {
             write_ms: None,
             questions: Vec::new(),
             up: None,
-            has_door: false,
-            frames: Vec::new(),
             moves: Vec::new(),
             starts: 0,
             clocks: Clocks::new(number, rng.i64(0..1_000_000)),
@@ -482,10 +478,7 @@ impl Node {
                     seen.handed_in += u64::from(stored && !up.core.leads());
                     work.spent(ticket, outcome);
                 }
-                Output::Committed(frame) => {
-                    checker.committed(&frame);
-                    self.frames.extend(self.has_door.then_some(frame));
-                }
+                Output::Committed(frame) => checker.committed(&frame),
                 Output::Sessions(moves) => self.moves.extend(moves),
                 Output::SaveCheckpoint(checkpoint) => up.checkpoint = Some(checkpoint),
                 Output::Starts(starts) => {
