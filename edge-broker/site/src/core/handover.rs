@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 
 use raft::StateRole;
 
-use super::{AWAY_MS, Output, PeerMessage, SiteCore};
+use super::{AWAY_MS, Output, PeerMessage, PendingControl, SiteCore};
 use crate::append::Now;
-use crate::control::Level;
+use crate::control::{Control, Level};
 
 /// The notice is repeated this often, because it may get lost.
 const REPEAT_MS: u64 = 100;
@@ -67,7 +67,18 @@ impl<T> SiteCore<T> {
     /// This gateway is going to stop. It works as before, but takes nothing over from the others.
     pub fn handle_stop_announced(&mut self, now: Now) {
         self.handover.announced_at_ms.get_or_insert(now.mono_ms);
+        self.withdraw_line();
         self.send_notice(now);
+    }
+
+    /// Without a referee, a gateway that stops does not propose to take the line. The other one may
+    /// stop before that is committed, and then neither would hold it.
+    fn withdraw_line(&mut self) {
+        let own = Some(self.store_id);
+        let takes_line = |pending: &PendingControl<T>| matches!(pending.control, Control::Line { line, held: true } if line.alone == own);
+        if !self.is_alone() && self.controls.iter().all(takes_line) {
+            self.controls.clear();
+        }
     }
 
     /// Begins the handover, or takes its next step.
