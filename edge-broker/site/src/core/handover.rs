@@ -75,7 +75,10 @@ impl<T> SiteCore<T> {
     /// stop before that is committed, and then neither would hold it.
     fn withdraw_line(&mut self) {
         let own = Some(self.store_id);
-        let takes_line = |pending: &PendingControl<T>| matches!(pending.control, Control::Line { line, held: true } if line.alone == own);
+        let takes_line = |pending: &PendingControl<T>| match pending.control {
+            Control::Line { line, held } => held && line.alone == own,
+            _ => false,
+        };
         if !self.is_alone() && self.controls.iter().all(takes_line) {
             self.controls.clear();
         }

@@ -67,6 +67,7 @@ enum Phase {
     Confirmed,
 }
 
+#[derive(Clone, Copy)]
 enum Owed {
     PubAck,
     PubRec(u16),
