@@ -37,7 +37,10 @@ def with_kafka_python():
 
     options = dict(settings, bootstrap_servers=addresses.split(","))
     producer = kafka.KafkaProducer(**options)
-    send = lambda value: producer.send(topic, value).get()
+
+    def send(value):
+        return producer.send(topic, value).get()
+
     threading.Thread(target=produce, args=[send], daemon=True).start()
     consumer = kafka.KafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **options)
     while True:
@@ -55,8 +58,11 @@ async def with_aiokafka():
     options = dict(settings, bootstrap_servers=addresses.split(","), client_id="press")
     loop = asyncio.get_running_loop()
     async with aiokafka.AIOKafkaProducer(**options) as producer:
-        sent = lambda value: producer.send_and_wait(topic, value)
-        send = lambda value: asyncio.run_coroutine_threadsafe(sent(value), loop).result()
+
+        def send(value):
+            sent = producer.send_and_wait(topic, value)
+            return asyncio.run_coroutine_threadsafe(sent, loop).result()
+
         threading.Thread(target=produce, args=[send], daemon=True).start()
         async with aiokafka.AIOKafkaConsumer(
             topic, group_id=topic, auto_offset_reset="earliest", **options
