@@ -29,18 +29,18 @@ fn copy_name(index: u64) -> String {
     format!("{}b", name(index))
 }
 
-fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
-    let mut to = Vec::with_capacity(HEAD_BYTES + checkpoint.data.len() + 4);
-    to.put_slice(&MAGIC);
-    to.put_u64_le(checkpoint.index);
-    to.put_u64_le(checkpoint.term);
-    to.put_u64_le(checkpoint.data.len() as u64);
-    to.put_slice(&checkpoint.data);
-    to.put_u32_le(crc32c::crc32c(&to));
-    to
+/// The data is written from where it is: with many sessions it has tens of megabytes.
+fn write<D: Disk>(disk: &D, name: &str, checkpoint: &Checkpoint) -> Result<(), DiskError> {
+    let mut head = Vec::with_capacity(HEAD_BYTES);
+    head.put_slice(&MAGIC);
+    head.put_u64_le(checkpoint.index);
+    head.put_u64_le(checkpoint.term);
+    head.put_u64_le(checkpoint.data.len() as u64);
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&head), &checkpoint.data);
+    disk.replace_file_with(name, &[&head, &checkpoint.data, &crc.to_le_bytes()])
 }
 
-/// The data stays where it was read: with many sessions it has tens of megabytes.
+/// The data stays where it was read.
 fn decode(bytes: &Bytes) -> Option<Checkpoint> {
     let (body, mut crc) = bytes.split_at_checked(bytes.len().checked_sub(4)?)?;
     if crc.get_u32_le() != crc32c::crc32c(body) {
@@ -124,7 +124,7 @@ fn names<D: Disk>(disk: &D) -> Result<Vec<String>, DiskError> {
 
 /// Writes a checkpoint and lets old ones go.
 pub fn save<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
-    disk.replace_file(&name(checkpoint.index), &encode(checkpoint))?;
+    write(disk, &name(checkpoint.index), checkpoint)?;
     remove_old(disk)
 }
 
@@ -132,14 +132,12 @@ pub fn save<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError>
 /// second one that is there already may never have been synced.
 pub fn copy<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
     let first = name(checkpoint.index);
-    // The file is compared and freed before the bytes to write take their memory.
     let found = disk.read_file(&first, usize::MAX).ok().flatten();
     let is_whole = found.and_then(|bytes| decode(&bytes.into())).as_ref() == Some(checkpoint);
-    let bytes = encode(checkpoint);
     if !is_whole {
-        disk.replace_file(&first, &bytes)?;
+        write(disk, &first, checkpoint)?;
     }
-    disk.replace_file(&copy_name(checkpoint.index), &bytes)?;
+    write(disk, &copy_name(checkpoint.index), checkpoint)?;
     remove_old(disk)
 }
 

@@ -40,6 +40,10 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn read_file(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError>;
     /// Writes a plain file whole: after a crash it has the old content or the new.
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
+    /// The same for content that is in several parts, which need not be copied into one.
+    fn replace_file_with(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
+        self.replace_file(name, &parts.concat())
+    }
     /// Removes a plain file; fine if there is none.
     fn remove_file(&self, name: &str) -> Result<(), DiskError>;
     /// Names of what is in a folder, with the folder's.

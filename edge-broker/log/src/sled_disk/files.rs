@@ -69,11 +69,11 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError>
 }
 
 /// Write, fsync, rename, fsync of the folder.
-pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
+pub fn replace(path: &Path, parts: &[&[u8]]) -> Result<(), DiskError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(TEMPORARY);
     let temporary = Path::new(&temporary);
-    let written = write_new(temporary, bytes).and_then(|()| fs::rename(temporary, path));
+    let written = write_new(temporary, parts).and_then(|()| fs::rename(temporary, path));
     if let Err(error) = written {
         let _ = fs::remove_file(temporary);
         return Err(disk_error("write", path, &error));
@@ -83,15 +83,15 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
 
 /// Creates a file in a folder that is synced later.
 pub fn create(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
-    write_new(path, bytes).map_err(io_error("create", path))
+    write_new(path, &[bytes]).map_err(io_error("create", path))
 }
 
 /// Only the gateway's own user reads it: there are secrets among these files.
-fn write_new(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+fn write_new(path: &Path, parts: &[&[u8]]) -> std::io::Result<()> {
     let mut options = fs::OpenOptions::new();
     options.create(true).truncate(true).write(true).mode(0o600);
     let mut file = options.open(path)?;
-    file.write_all(bytes)?;
+    parts.iter().try_for_each(|part| file.write_all(part))?;
     file.sync_all()
 }
 

@@ -256,8 +256,12 @@ impl Disk for SledDisk {
     }
 
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.replace_file_with(name, &[bytes])
+    }
+
+    fn replace_file_with(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
         self.identity.forget(name);
-        files::replace(&self.dir.join(name), bytes)
+        files::replace(&self.dir.join(name), parts)
     }
 
     fn remove_file(&self, name: &str) -> Result<(), DiskError> {

@@ -144,7 +144,7 @@ fn mend_conf(path: &Path) -> Result<(), DiskError> {
     let read = DiskError::unless_denied(files::read(&conf, usize::MAX))?;
     match read {
         Ok(Some(bytes)) if bytes == CONF => Ok(()),
-        _ => replace(&conf, CONF),
+        _ => replace(&conf, &[CONF]),
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use serde::de::DeserializeOwned;
+use serde::ser::{Serialize, SerializeTuple, Serializer};
 
 use super::State;
 use crate::control::Level;
@@ -33,49 +35,51 @@ fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     take(rest)
 }
 
+/// Serialises a state as its parts, one behind the other.
+struct Parts<'s>(&'s State);
+
+impl Serialize for Parts<'_> {
+    /// The parts of a level come only with it: an older program may have to read the others.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Postcard writes no length for a tuple.
+        let (state, mut out) = (self.0, serializer.serialize_tuple(0)?);
+        let State { clients, ages, .. } = state;
+        out.serialize_element(&(VERSION, state, &state.clocks, &state.link, ages))?;
+        out.serialize_element(&state.holes)?;
+        if state.level >= Level::SECOND {
+            out.serialize_element(&(state.level, &state.writers, &state.sessions))?;
+        }
+        if state.level >= Level::THIRD {
+            out.serialize_element(clients)?;
+        }
+        if state.level >= Level::FOURTH {
+            let gateways = (clients.gateways(), state.sessions.gateways());
+            out.serialize_element(&(&state.members, &ages.others, gateways))?;
+        }
+        if state.level >= Level::FIFTH {
+            out.serialize_element(&state.members.reached)?;
+        }
+        if state.level >= Level::SIXTH {
+            let given: Vec<_> = state.topics.values().map(|one| &one.config.given).collect();
+            out.serialize_element(&(given, &state.coordinated, &state.transactions))?;
+        }
+        if state.level >= Level::SEVENTH {
+            out.serialize_element(&(&state.ledger.recent, &state.coordinated.owners))?;
+            out.serialize_element(&(clients.owners(), &clients.epochs))?;
+        }
+        out.end()
+    }
+}
+
 impl State {
     /// The checkpoint's bytes.
     pub fn encode(&self) -> Bytes {
-        let out = postcard::to_extend(self, vec![VERSION]).unwrap_or_default();
-        let out = postcard::to_extend(&self.clocks, out).unwrap_or_default();
-        let out = postcard::to_extend(&self.link, out).unwrap_or_default();
-        let out = postcard::to_extend(&self.ages, out).unwrap_or_default();
-        let out = postcard::to_extend(&self.holes, out).unwrap_or_default();
-        let out = self.encode_levels(out);
+        // They are counted first, because a buffer that grows needs up to three times their size.
+        let bytes = postcard::serialize_with_flavor(&Parts(self), Size::default());
+        let out = Vec::with_capacity(bytes.unwrap_or(0));
+        let out = postcard::to_extend(&Parts(self), out).unwrap_or_default();
         assert!(!out.is_empty(), "the state can be encoded");
         Bytes::from(out)
-    }
-
-    /// Appends the parts of a level only with it: an older program may have to read the others.
-    fn encode_levels(&self, mut out: Vec<u8>) -> Vec<u8> {
-        if self.level >= Level::SECOND {
-            out = postcard::to_extend(&(self.level, &self.writers), out).unwrap_or_default();
-            out = postcard::to_extend(&self.sessions, out).unwrap_or_default();
-        }
-        if self.level >= Level::THIRD {
-            out = postcard::to_extend(&self.clients, out).unwrap_or_default();
-        }
-        if self.level >= Level::FOURTH {
-            out = postcard::to_extend(&self.members, out).unwrap_or_default();
-            out = postcard::to_extend(&self.ages.others, out).unwrap_or_default();
-            let gateways = (self.clients.gateways(), self.sessions.gateways());
-            out = postcard::to_extend(&gateways, out).unwrap_or_default();
-        }
-        if self.level >= Level::FIFTH {
-            out = postcard::to_extend(&self.members.reached, out).unwrap_or_default();
-        }
-        if self.level >= Level::SIXTH {
-            let given: Vec<_> = self.topics.values().map(|one| &one.config.given).collect();
-            let parts = (given, &self.coordinated, &self.transactions);
-            out = postcard::to_extend(&parts, out).unwrap_or_default();
-        }
-        if self.level >= Level::SEVENTH {
-            out = postcard::to_extend(&self.ledger.recent, out).unwrap_or_default();
-            out = postcard::to_extend(&self.coordinated.owners, out).unwrap_or_default();
-            out = postcard::to_extend(self.clients.owners(), out).unwrap_or_default();
-            out = postcard::to_extend(&self.clients.epochs, out).unwrap_or_default();
-        }
-        out
     }
 
     /// Reads a checkpoint's bytes: whole and of a version known here, or not at all. A part that
