@@ -66,9 +66,10 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
 fn central_gets_the_records_that_the_disk_of_the_leader_lost() {
     let (scratch, network) = (scratch(), Network::new());
     let settings = format!("referee = \"none\"\n{SMALL}[central]\ndrain_jitter_s = 0\n");
-    for gateway in network.filled::<2>(&format!("{settings}bootstrap = [\"127.0.0.1:1\"]")) {
-        gateway.stop();
-    }
+    let [first, second] = network.filled(&format!("{settings}bootstrap = [\"127.0.0.1:1\"]"));
+    // The gateway that stops last is the one that can lead alone.
+    second.stop();
+    first.stop();
     network.lose_slices(1, 2..5);
     let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
     let setup = |number| network.setup(number, &settings).central(&kafka.address());
