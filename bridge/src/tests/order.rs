@@ -233,20 +233,35 @@ fn quick_door(seed: u64) -> Door {
     Door::on(site, Door::config())
 }
 
-/// Publishes numbered messages to all topics at any quality, some of them together; gives back the
-/// last number of each topic.
-fn talk(mut client: Client, number: usize, seed: u64) -> [u32; TOPICS] {
-    let mut random = fastrand::Rng::with_seed(seed);
-    let (mut last, mut unread) = ([0; TOPICS], 0);
+/// The topic and the QoS of each message of a publisher.
+fn plan(seed: u64, number: usize) -> Vec<(usize, u8)> {
+    let mut random = fastrand::Rng::with_seed(seed * 10 + number as u64);
+    let draw = |_| (random.usize(..TOPICS), random.u8(..2));
+    (0..MESSAGES).map(draw).collect()
+}
+
+/// The number of the last message of each topic and publisher.
+fn last_numbers(seed: u64) -> [[u32; PUBLISHERS]; TOPICS] {
+    let mut last = [[0; PUBLISHERS]; TOPICS];
+    let plans = (0..PUBLISHERS).map(|number| plan(seed, number));
+    for (number, plan) in plans.enumerate() {
+        for (n, (topic, _)) in (1..).zip(plan) {
+            last[topic][number] = n;
+        }
+    }
+    last
+}
+
+/// Publishes the numbered messages of its plan, some of them together.
+fn talk(mut client: Client, number: usize, seed: u64) {
+    let (mut random, mut unread) = (fastrand::Rng::with_seed(seed + number as u64), 0);
     let filler = "x".repeat(2000);
     let mut together = Vec::new();
-    for n in 1..=MESSAGES {
-        let (topic, qos) = (random.usize(..TOPICS), random.u8(..2));
+    for (n, (topic, qos)) in (1..).zip(plan(seed, number)) {
         let payload = format!("{number} {n} {filler}");
         let topic_name = format!("t/{topic}");
         let bytes = payload.as_bytes();
         together.extend(publish(4, 0x30 | qos << 1, &topic_name, n as u16, bytes));
-        last[topic] = n;
         unread += qos;
         if random.u8(..3) == 0 || n == MESSAGES {
             client.send(&std::mem::take(&mut together));
@@ -256,18 +271,18 @@ fn talk(mut client: Client, number: usize, seed: u64) -> [u32; TOPICS] {
             }
         }
     }
-    last
 }
 
-/// Reads until the end; the last number of each topic and publisher. None may be older than the
-/// one before it, and none may come twice.
-fn listen(mut client: Client, name: &str, pause: Option<Duration>) -> [[u32; PUBLISHERS]; TOPICS] {
-    let mut last = [[0; PUBLISHERS]; TOPICS];
+/// Reads until it has the last message of each topic and publisher. None may be older than the one
+/// before it, and none may come twice.
+fn listen(mut client: Client, name: &str, pause: Option<Duration>, seed: u64) {
+    let (mut last, wanted) = ([[0; PUBLISHERS]; TOPICS], last_numbers(seed));
     for count in 1_u32.. {
+        if last == wanted {
+            return assert_eq!(client.message_within(50), None, "{name}");
+        }
         let (_, topic, payload) = client.message();
-        let Some(topic) = topic.strip_prefix("t/") else {
-            break;
-        };
+        let topic = topic.strip_prefix("t/").unwrap();
         let mut words = payload.split(' ').map(|word| word.parse::<u32>());
         let mut number = || words.next().unwrap().unwrap();
         let (topic, publisher, n) = (topic.parse::<usize>().unwrap(), number(), number());
@@ -278,7 +293,6 @@ fn listen(mut client: Client, name: &str, pause: Option<Duration>) -> [[u32; PUB
             thread::sleep(pause);
         }
     }
-    last
 }
 
 #[test]
@@ -293,7 +307,7 @@ fn every_subscriber_ends_on_the_last_message_of_each_topic_and_gets_none_twice()
             client.packet();
             client.subscribe("#", qos);
             let pause = Some(Duration::from_millis(pause_ms)).filter(|pause| !pause.is_zero());
-            thread::spawn(move || listen(client, name, pause))
+            thread::spawn(move || listen(client, name, pause, seed))
         };
         // The slow ones fall behind, read the log and come back.
         let subscribers = [
@@ -305,16 +319,10 @@ fn every_subscriber_ends_on_the_last_message_of_each_topic_and_gets_none_twice()
         let subscribers = subscribers.map(subscribe);
         let publishers = [0, 1, 2].map(|number| {
             let client = door.client(&format!("talker{number}"));
-            thread::spawn(move || talk(client, number, seed * 10 + number as u64))
+            thread::spawn(move || talk(client, number, seed))
         });
-        let said = publishers.map(|publisher| publisher.join().unwrap());
-        door.client("last").publish("end", "");
-        for subscriber in subscribers {
-            let heard = subscriber.join().unwrap();
-            for (publisher, last) in said.iter().enumerate() {
-                let heard = heard.map(|by_publisher| by_publisher[publisher]);
-                assert_eq!(heard, *last, "seed {seed}, publisher {publisher}");
-            }
+        for client in publishers.into_iter().chain(subscribers) {
+            client.join().unwrap();
         }
     }
 }
