@@ -44,6 +44,7 @@ mod pair;
 mod peers;
 mod pending;
 mod persist;
+mod provisional;
 mod raft_loop;
 mod reached;
 mod referee;
@@ -147,6 +148,7 @@ pub struct SiteCore<T> {
     controls: VecDeque<PendingControl<T>>,
     /// Topics on their way, and whether they go to central.
     creating: BTreeMap<String, (TopicId, bool)>,
+    provisional: provisional::Provisional,
     deleting: Vec<TopicId>,
     /// Partitions and settings of the topics that this leader changed: the next change adds to
     /// them.
@@ -183,13 +185,24 @@ pub struct SiteCore<T> {
     ids: topic::Ids,
     elections: Elections,
     touched: Vec<TopicPartition>,
+    /// Index and parcel of this gateway's frames among the outputs.
+    own_parcels: Vec<(u64, u64)>,
     out: VecDeque<Output<T>>,
 }
 
 impl<T> SiteCore<T> {
     /// The next thing to do.
     pub fn poll_output(&mut self) -> Option<Output<T>> {
+        if self.out.is_empty() {
+            self.own_parcels.clear();
+        }
         self.out.pop_front()
+    }
+
+    /// The parcel in the frame that was just polled, if it is of this gateway; else 0.
+    pub(crate) fn own_parcel_of(&self, index: u64) -> u64 {
+        let at = self.own_parcels.binary_search_by_key(&index, |one| one.0);
+        at.map_or(0, |at| self.own_parcels[at].1)
     }
 
     /// No more appends; what waits is committed at once, the other gateways take over, and then a
@@ -228,6 +241,7 @@ impl<T> SiteCore<T> {
         self.tick_raft(now);
         self.look_for_leader();
         self.look_at_spool(now);
+        self.bind_topics(now);
         self.ask_leader(now);
         self.look_at_calls(now);
         self.coordinate(now);

@@ -9,7 +9,7 @@ use kafka_wire::RecordBatch;
 use crate::append::CommittedFrame;
 use crate::bell::Listener;
 use crate::error::FrameReadError;
-use crate::recent::Found;
+use crate::recent::{Found, WithParcel};
 use crate::shared::Shared;
 
 /// How much is read from the log at once, where a reader does not say.
@@ -24,7 +24,8 @@ pub struct FrameReader {
     committed: Listener,
     next_index: u64,
     read_bytes: usize,
-    read_ahead: VecDeque<Arc<CommittedFrame>>,
+    read_ahead: VecDeque<WithParcel>,
+    own_parcel: u64,
 }
 
 impl FrameReader {
@@ -37,6 +38,7 @@ impl FrameReader {
             next_index,
             read_bytes: READ_BYTES,
             read_ahead: VecDeque::new(),
+            own_parcel: 0,
         }
     }
 
@@ -48,7 +50,7 @@ impl FrameReader {
 
     /// Bytes that were read ahead.
     pub fn held_bytes(&self) -> usize {
-        let batches = self.read_ahead.iter().flat_map(|frame| &frame.batches);
+        let batches = self.read_ahead.iter().flat_map(|one| &one.0.batches);
         batches.map(|(_, batch)| batch.bytes().len()).sum()
     }
 
@@ -83,7 +85,7 @@ impl FrameReader {
 
     /// The next one if it is committed already and in memory.
     pub fn try_next(&mut self) -> Option<Arc<CommittedFrame>> {
-        let frame = match self.read_ahead.pop_front() {
+        let (frame, own_parcel) = match self.read_ahead.pop_front() {
             Some(frame) => frame,
             None => match self.shared.recent().find(self.next_index) {
                 Found::Here(frame) => frame,
@@ -95,13 +97,20 @@ impl FrameReader {
             },
         };
         self.next_index = self.next_index.max(frame.index + 1);
+        self.own_parcel = own_parcel;
         Some(frame)
+    }
+
+    /// The number of the parcel in the last frame that was returned, if this gateway took its
+    /// records in; else 0. The same parcel may have been read from the spool before.
+    pub fn own_parcel(&self) -> u64 {
+        self.own_parcel
     }
 
     /// The index that `next` looks for first.
     pub fn next_index(&self) -> u64 {
         let read_ahead = self.read_ahead.front();
-        read_ahead.map_or(self.next_index, |frame| frame.index)
+        read_ahead.map_or(self.next_index, |(frame, _)| frame.index)
     }
 
     async fn read_log(&mut self, to: u64) -> Result<(), FrameReadError> {
@@ -110,8 +119,9 @@ impl FrameReader {
         let read = smol::unblock(move || reader.frames_left(from, to, bytes_max)).await;
         let left = read.map_err(|error| FrameReadError::Storage(error.to_string()))?;
         self.next_index = left.next_index;
+        let (entries, own) = (left.entries.iter(), self.shared.open.store_id);
         self.read_ahead
-            .extend(left.entries.iter().filter_map(frame_of).map(Arc::new));
+            .extend(entries.filter_map(|entry| frame_of(entry, own)));
         match left.taken {
             partitions if partitions.is_empty() => Ok(()),
             partitions => Err(FrameReadError::Gone { partitions }),
@@ -120,7 +130,7 @@ impl FrameReader {
 }
 
 /// The frame in an entry of the log; `None` if it holds no batches or applied as nothing.
-fn frame_of(entry: &Entry) -> Option<CommittedFrame> {
+fn frame_of(entry: &Entry, own: u64) -> Option<WithParcel> {
     let frame = Frame::decode(entry.data.clone()).ok()?;
     let header = frame.header();
     if header.proposer_term != entry.term {
@@ -132,16 +142,16 @@ fn frame_of(entry: &Entry) -> Option<CommittedFrame> {
             .map(|batch| (partition, batch)),
         Item::Control(_) => None,
     });
-    let batches: Vec<_> = batches.collect();
-    let (index, term, site_time_ms) = (entry.index, entry.term, header.site_time_ms);
-    (!batches.is_empty()).then_some(CommittedFrame {
-        index,
-        term,
+    let frame = CommittedFrame {
+        index: entry.index,
+        term: entry.term,
         gateway: header.store_id,
-        site_time_ms,
+        site_time_ms: header.site_time_ms,
         last_append: 0,
-        batches,
-    })
+        batches: batches.collect(),
+    };
+    let own_parcel = (header.store_id == own).then_some(header.first_intake);
+    (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_parcel.unwrap_or(0)))
 }
 
 #[cfg(test)]

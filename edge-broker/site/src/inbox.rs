@@ -55,6 +55,12 @@ pub(crate) type Begun = (Copier, Box<dyn Filling>);
 /// An event for the site thread, besides appends.
 pub(crate) enum Event {
     Topic(Spender<TopicOutcome>, SiteOp),
+    /// A provisional topic is wanted, with this name and these settings.
+    Provisional(
+        Spender<Result<Arc<Topic>, TopicError>>,
+        String,
+        std::collections::BTreeMap<String, String>,
+    ),
     Call(Spender<Outcome>, Call),
     Persisted(u64, Result<Durable, PersistError>, u64),
     CheckpointSaved(u64, Result<(), PersistError>),

@@ -158,6 +158,13 @@ impl Items {
         })
     }
 
+    /// Gives each record the partition that `place` finds for its present one and its parts.
+    pub(crate) fn move_to(&mut self, place: impl Fn(TopicPartition, &[u8]) -> TopicPartition) {
+        for item in &mut self.records {
+            item.partition = place(item.partition, &self.parts[item.from..item.to]);
+        }
+    }
+
     /// Keeps those for which `stays` holds; it is asked for each, in order.
     pub(crate) fn retain(&mut self, mut stays: impl FnMut() -> bool) {
         self.records.retain(|_| stays());

@@ -77,10 +77,12 @@ pub use link::{LinkMonth, LinkUse};
 pub use memory::{
     Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
 };
-pub use site::{CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site};
+pub use site::{
+    CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site, SpoolWatch, SpooledParcel,
+};
 pub use state::{Aborted, Member, Members, Role};
 pub use status::{
-    Alarm, Lead, Marks, MemberStatus, OpenReport, QueueStatus, SiteStatus, StorageStatus,
+    Alarm, Lead, Marks, MemberStatus, OpenReport, QueueStatus, SiteStatus, SpoolEnd, StorageStatus,
     SyncStatus, TopicStatus, WearStatus, node_id,
 };
 pub use ticket::Ticket;

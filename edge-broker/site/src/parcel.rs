@@ -8,6 +8,8 @@
 //! tells the offsets, and what the leader left out. On the way to the leader and in the spool a
 //! parcel has the form of a frame without batches.
 
+mod provisional;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use edge_log::{FRAME_LEVEL, Frame, FrameBuilder, FrameHeader, Item, TopicPartiti
 use kafka_wire::RecordBatch;
 use serde::{Deserialize, Serialize, Serializer};
 
+pub(crate) use self::provisional::{FALLBACK, Settings};
 use crate::age::Moment;
 use crate::append::{AckLevel, AppendRequest, Change};
 use crate::control::Control;

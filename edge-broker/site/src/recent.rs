@@ -11,9 +11,12 @@ use crate::append::CommittedFrame;
 /// Memory that a frame or batch costs beside its bytes.
 const OVERHEAD_BYTES: usize = 128;
 
+/// A frame, and the number of its parcel if that is of this gateway, else 0.
+pub(crate) type WithParcel = (Arc<CommittedFrame>, u64);
+
 /// Frames by index and batches by partition.
 pub(crate) struct Recent {
-    frames: VecDeque<Arc<CommittedFrame>>,
+    frames: VecDeque<WithParcel>,
     batches: HashMap<TopicPartition, VecDeque<RecordBatch>>,
     bytes: usize,
     bytes_max: usize,
@@ -35,7 +38,7 @@ impl Recent {
         }
     }
 
-    pub fn push(&mut self, frame: CommittedFrame) {
+    pub fn push(&mut self, frame: CommittedFrame, own_parcel: u64) {
         self.bytes += bytes_of(&frame);
         for (tp, batch) in &frame.batches {
             self.batches
@@ -44,14 +47,14 @@ impl Recent {
                 .push_back(batch.clone());
         }
         self.committed = self.committed.max(frame.index);
-        self.frames.push_back(Arc::new(frame));
+        self.frames.push_back((Arc::new(frame), own_parcel));
         while self.bytes > self.bytes_max && self.frames.len() > 1 {
             self.pop();
         }
     }
 
     fn pop(&mut self) {
-        let Some(frame) = self.frames.pop_front() else {
+        let Some((frame, _)) = self.frames.pop_front() else {
             return;
         };
         self.bytes -= bytes_of(&frame);
@@ -82,7 +85,7 @@ impl Recent {
                 to: self.complete_from,
             };
         }
-        let at = self.frames.partition_point(|frame| frame.index < index);
+        let at = self.frames.partition_point(|one| one.0.index < index);
         match self.frames.get(at) {
             Some(frame) => Found::Here(frame.clone()),
             None => Found::Nothing {
@@ -118,7 +121,7 @@ impl Recent {
 
 /// The place of a frame.
 pub(crate) enum Found {
-    Here(Arc<CommittedFrame>),
+    Here(WithParcel),
     OnDisk { to: u64 },
     Nothing { committed: u64 },
 }

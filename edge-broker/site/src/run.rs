@@ -14,6 +14,7 @@ use crate::append::Now;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
 use crate::inbox::{Begun, Drained, Event, Waiter};
 use crate::link::LinkMonth;
+use crate::parcel::FALLBACK;
 use crate::referee::Question;
 use crate::shared::Shared;
 use crate::state::{Aborted, Member, Members};
@@ -79,6 +80,9 @@ impl SiteLoop {
             let now = read_clocks();
             self.handle(now, drained);
             self.carry_out();
+            for (name, error) in self.core.take_refused_topics() {
+                log::warn!("topic {name} cannot be created, messages go to {FALLBACK}: {error}");
+            }
             if let Some(wanted) = self.core.poll_keys_wanted(now) {
                 self.read_keys(wanted);
             }
@@ -145,6 +149,10 @@ impl SiteLoop {
     fn handle_event(&mut self, now: Now, event: Event) {
         match event {
             Event::Topic(spender, op) => self.core.handle_topic(now, Waiter::Topic(spender), op),
+            Event::Provisional(spender, name, settings) => {
+                let topic = self.core.provisional_topic(&name, &settings);
+                spender.spend(topic).into_iter().for_each(Waker::wake);
+            }
             Event::Call(spender, call) => self.core.handle_call(now, Waiter::Call(spender), call),
             Event::Persisted(number, outcome, us) => {
                 self.persist_us.add(us);
@@ -199,6 +207,8 @@ impl SiteLoop {
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
         self.core.handle_disk_report(now, usage);
+        let is_gone = |one: &Waiter| matches!(one, Waiter::Append(one) if one.is_abandoned());
+        self.core.forget_senders(is_gone);
         self.publish_fill();
         self.shared.turned.ring_now();
         if let Some(left) = self.core.take_wear_note(now) {
@@ -263,7 +273,8 @@ impl SiteLoop {
                     released = (released.0 + bytes, released.1 + count);
                 }
                 Output::Committed(frame) => {
-                    self.shared.recent().push(frame);
+                    let own_parcel = self.core.own_parcel_of(frame.index);
+                    self.shared.recent().push(frame, own_parcel);
                     committed = true;
                 }
                 Output::Touched(partitions) => readable.extend(self.publish_marks(&partitions)),
@@ -297,6 +308,7 @@ impl SiteLoop {
             }
         }
         self.shared.show_lead(self.core.lead());
+        self.shared.show_spool_end(self.core.spool_end());
         let mut wakers: Vec<Waker> = spent.into_iter().filter_map(spend).collect();
         wakers.extend(self.shared.watchers.ring(&readable));
         let memory = &self.shared.memory;

@@ -21,7 +21,7 @@ use crate::memory::Memory;
 use crate::recent::Recent;
 use crate::site::{AskReferee, Speak};
 use crate::state::{Aborted, Members, SessionMove};
-use crate::status::{Lead, Marks, OpenReport, SiteStatus};
+use crate::status::{Lead, Marks, OpenReport, SiteStatus, SpoolEnd};
 use crate::storage::Jobs;
 use crate::topics::TopicTable;
 use crate::watchers::Watchers;
@@ -131,6 +131,8 @@ pub(crate) struct Shared {
     pub members_bell: Bell,
     pub lead: Mutex<Lead>,
     pub lead_bell: Bell,
+    pub spool_end: Mutex<SpoolEnd>,
+    pub spool_bell: Bell,
     /// The last move of each session that this gateway had or has.
     pub moves: Mutex<BTreeMap<String, SessionMove>>,
     pub moves_bell: Bell,
@@ -193,6 +195,16 @@ impl Shared {
         if std::mem::replace(&mut *shown, lead) != lead {
             drop(shown);
             self.lead_bell.ring_now();
+        }
+    }
+
+    /// Shows how far the spool goes, if that is news.
+    pub fn show_spool_end(&self, end: SpoolEnd) {
+        let shown = self.spool_end.lock();
+        let mut shown = shown.unwrap_or_else(PoisonError::into_inner);
+        if std::mem::replace(&mut *shown, end) != end {
+            drop(shown);
+            self.spool_bell.ring_now();
         }
     }
 

@@ -6,8 +6,10 @@
 mod clients;
 mod leftover;
 mod peers;
+mod provisional;
 mod reaching;
 mod removals;
+mod spooled;
 mod start;
 mod unbroken;
 
@@ -25,6 +27,7 @@ use smol::future::FutureExt;
 pub(crate) use self::peers::{AskReferee, Speak};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::reaching::Goal;
+pub use self::spooled::{SpoolWatch, SpooledParcel};
 use self::start::{boot_id, check, replay, report_of, spawn, text_of};
 use crate::append::{AckLevel, AppendRequest};
 use crate::bell::{Bell, Listener};
@@ -131,6 +134,8 @@ impl Site {
             members_bell: Bell::default(),
             lead: Mutex::default(),
             lead_bell: Bell::default(),
+            spool_end: Mutex::default(),
+            spool_bell: Bell::default(),
             moves: Mutex::default(),
             moves_bell: Bell::default(),
             heard: Mutex::default(),

@@ -27,6 +27,8 @@ pub struct Spool<D: Disk> {
     next: u64,
     /// Parcels that the disk lost, and that nobody was told of.
     lost: u64,
+    /// The last parcel that `read_on` gave, and the index behind it.
+    read_to: Option<(u64, u64)>,
 }
 
 impl<D: Disk> Spool<D> {
@@ -52,6 +54,7 @@ impl<D: Disk> Spool<D> {
         Ok(Spool {
             lost: count_lost(&store, checkpoint + 1, &recovery.lost),
             store,
+            read_to: None,
             first: (checkpoint + 1).max(recovery.first_index),
             next: recovery.last_index.max(checkpoint) + 1,
         })
@@ -70,9 +73,7 @@ impl<D: Disk> Spool<D> {
     /// Adds parcels, with one sync for all. Returns the number of the last one. After an error none
     /// of them counts.
     pub fn add(&mut self, parcels: Vec<Bytes>) -> Result<u64, PersistError> {
-        let last = parcels
-            .last()
-            .and_then(|data| FrameHeader::decode(data).ok());
+        let last = parcels.last().and_then(number_of);
         let entries = (self.next..).zip(parcels).map(|(index, data)| Entry {
             index,
             term: TERM,
@@ -82,13 +83,33 @@ impl<D: Disk> Spool<D> {
         let entries: Vec<Entry> = entries.collect();
         self.store.persist(&entries, None, false)?;
         self.next += entries.len() as u64;
-        Ok(last.map_or(0, |header| header.first_intake))
+        Ok(last.unwrap_or(0))
     }
 
     /// Some parcels behind the one of this number, in order. After an error it may work later:
     /// upkeep salvages what is damaged.
     pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
         self.read_from(self.index_behind(after)?, READ_BYTES)
+    }
+
+    /// The same for about so many bytes. It needs no search where the last call ended.
+    pub(crate) fn read_on(
+        &mut self,
+        after: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let mut index = match self.read_to {
+            Some((number, index)) if number == after => index.max(self.first),
+            _ => self.index_behind(after)?,
+        };
+        let mut parcels = Vec::new();
+        while parcels.is_empty() && index < self.next {
+            let entries = self.entries_from(index, bytes_max)?;
+            index = entries.last().map_or(self.next, |last| last.index + 1);
+            parcels = parcels_in(entries);
+        }
+        self.read_to = parcels.last().and_then(number_of).map(|last| (last, index));
+        Ok(parcels)
     }
 
     /// The log has all parcels up to this one.
@@ -137,20 +158,28 @@ impl<D: Disk> Spool<D> {
 
     /// The number of the first parcel from an index on.
     fn number_from(&self, index: u64) -> Result<Option<u64>, ReadError> {
-        let parcels = self.read_from(index, 1)?;
-        let header = parcels
-            .first()
-            .and_then(|data| FrameHeader::decode(data).ok());
-        Ok(header.map(|header| header.first_intake))
+        Ok(self.read_from(index, 1)?.first().and_then(number_of))
     }
 
     /// Parcels from an index on, at least one if there is one. Lost entries are passed over.
     fn read_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Bytes>, ReadError> {
-        let reader = self.store.reader();
-        let entries = reader.entries(index.max(reader.first_index()), self.next, bytes_max)?;
-        let parcels = entries.into_iter().map(|entry| entry.data);
-        Ok(parcels.filter(|data| !data.is_empty()).collect())
+        self.entries_from(index, bytes_max).map(parcels_in)
     }
+
+    fn entries_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+        let reader = self.store.reader();
+        reader.entries(index.max(reader.first_index()), self.next, bytes_max)
+    }
+}
+
+/// Lost entries have no data.
+fn parcels_in(entries: Vec<Entry>) -> Vec<Bytes> {
+    let parcels = entries.into_iter().map(|entry| entry.data);
+    parcels.filter(|data| !data.is_empty()).collect()
+}
+
+fn number_of(parcel: &Bytes) -> Option<u64> {
+    Some(FrameHeader::decode(parcel).ok()?.first_intake)
 }
 
 /// Lost entries from an index on. Some within the ranges may have been salvaged.

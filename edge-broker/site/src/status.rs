@@ -242,6 +242,16 @@ pub struct SiteStatus {
     pub open: OpenReport,
 }
 
+/// How far this gateway's spool goes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SpoolEnd {
+    /// The number of its last parcel; 0 = it has never had one.
+    pub parcel: u64,
+    /// All appends up to this one are in the spool or in the log, or were refused.
+    pub append: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::node_id;

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use edge_log::{
-    Checkpoint, CompactTo, Disk, OpenError, PersistError, Store, StoreConfig, TopicPartition,
+    Checkpoint, CompactTo, Disk, OpenError, PersistError, ReadError, Store, StoreConfig,
+    TopicPartition,
 };
 use smol::channel::Sender;
 
@@ -46,6 +47,8 @@ pub(crate) enum Job {
     Spool(Vec<Bytes>),
     /// Parcels are wanted from it, behind the one of this number.
     ReadSpool(u64),
+    /// The same for a reader outside the core, and about how many bytes.
+    ReadSpoolFor(u64, usize, Sender<Result<Vec<Bytes>, ReadError>>),
     /// The log has those up to this number.
     ForgetSpool(u64),
     /// The rest of the wear budget, in bytes.
@@ -248,6 +251,10 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             let read = spool.as_ref().map(|spool| spool.read(after));
             let parcels = read.unwrap_or(Ok(Vec::new()));
             shared.inbox.post(Event::SpoolRead(after, parcels));
+        }
+        Job::ReadSpoolFor(after, bytes_max, reader) => {
+            let read = spool.as_mut().map(|spool| spool.read_on(after, bytes_max));
+            let _ = reader.try_send(read.unwrap_or(Ok(Vec::new())));
         }
         Job::ForgetSpool(number) => {
             spool.iter_mut().for_each(|spool| spool.forget(number));

@@ -42,6 +42,12 @@ pub(crate) fn promise<R>(lost: fn() -> R) -> (Spender<R>, Promise<R>) {
 }
 
 impl<R> Spender<R> {
+    /// Whether the waiting half was dropped.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        let slot = self.slot.as_ref();
+        slot.is_none_or(|slot| Arc::strong_count(slot) == 1)
+    }
+
     /// Spends it. Whoever waits is for the caller to wake, after its own locks are gone.
     pub(crate) fn spend(mut self, outcome: R) -> Option<Waker> {
         let slot = self.slot.take()?;

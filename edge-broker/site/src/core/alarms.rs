@@ -4,6 +4,12 @@ use super::{AWAY_MS, SiteCore};
 use crate::append::Now;
 use crate::status::node_id;
 
+/// `docs/replication.md` has the same list.
+const SPOOLING: &str = "this gateway cannot reach the site's log, so it serves its own clients \
+    from its spool, and new messages are on this disk only. These wait for the site: QoS 2, Kafka \
+    producers and groups, routes with ack = \"site\" or \"central\", changes of users and topics, \
+    and shared subscriptions that another gateway serves";
+
 impl<T> SiteCore<T> {
     /// Raises and ends them.
     pub(super) fn member_alarms(&mut self, now: Now) {
@@ -16,9 +22,9 @@ impl<T> SiteCore<T> {
             None => self.clear("site.single_copy"),
         }
         let spools = self.spools() || self.cut_off_ms() >= AWAY_MS;
-        let text = "the site's log takes nothing from here: messages wait on this disk only";
-        let fix = "bring the other gateways or their links back; then all is handed in";
-        self.say_or_clear(now, "site.spooling", spools.then(|| (text.to_owned(), fix)));
+        let fix = "bring the other gateways or their links back; then the spool enters the log";
+        let spooling = spools.then(|| (SPOOLING.to_owned(), fix));
+        self.say_or_clear(now, "site.spooling", spooling);
         let trouble = self.referee_trouble(now);
         self.say_or_clear(now, "site.referee", trouble);
     }

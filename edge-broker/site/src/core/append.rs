@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use edge_log::TopicPartition;
+use edge_log::{TopicId, TopicPartition};
 
 use super::intake::{Next, Sender};
 use super::room::NO_ROOM;
@@ -117,11 +117,12 @@ impl<T> SiteCore<T> {
         Some(ready.min(since + self.config.site.commit_interval_ms_max))
     }
 
-    /// The leader has nothing to write before its spool is read.
+    /// The leader has nothing to write before its spool is read, or a topic for it is created.
     fn waits_for_spool(&self) -> bool {
         let reads = self.spooling.reads && matches!(self.intake.next(), Next::Spooled(_));
         let others = self.handed.waiting().1.or(self.coordinating.since_ms);
-        self.leads && reads && others.is_none()
+        let binds = self.controls.is_empty() && self.is_next_unbound();
+        self.leads && (reads || binds) && others.is_none()
     }
 
     /// Something is under way: what arrives meanwhile joins the next frame for nothing.
@@ -160,7 +161,7 @@ impl<T> SiteCore<T> {
             // Neighbours mostly go to one topic: it is looked up once.
             let topic = match last {
                 Some((known, topic)) if known == tp.topic => topic,
-                _ => self.table.by_id(tp.topic).map(|topic| &**topic),
+                _ => self.topic_for_records(tp.topic),
             };
             last = Some((tp.topic, topic));
             let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
@@ -176,6 +177,11 @@ impl<T> SiteCore<T> {
             Some(first) if refused.len() == all => Err(first.why.clone()),
             _ => Ok(refused),
         }
+    }
+
+    fn topic_for_records(&self, id: TopicId) -> Option<&Topic> {
+        let topic = self.table.by_id(id).or_else(|| self.provisional.by_id(id));
+        topic.map(|topic| &**topic)
     }
 
     fn why_not(&self, request: &AppendRequest, bytes: usize) -> Option<Refused> {

@@ -35,7 +35,8 @@ pub(super) enum Asker<T> {
 
 /// An operation that somebody here wants.
 pub(super) struct Ask<T> {
-    ticket: T,
+    /// None = the core itself wants the real topic for a provisional one.
+    ticket: Option<T>,
     op: SiteOp,
     since_ms: u64,
     /// The leader and term that have it, and since when.
@@ -73,6 +74,10 @@ impl<T> Asking<T> {
 impl<T> SiteCore<T> {
     /// Does something with topics; answered by [`Output::TopicDone`].
     pub fn handle_topic(&mut self, now: Now, ticket: T, op: SiteOp) {
+        self.ask(now, Some(ticket), op);
+    }
+
+    pub(super) fn ask(&mut self, now: Now, ticket: Option<T>, op: SiteOp) {
         let ask = Ask {
             ticket,
             op: op.clone(),
@@ -105,9 +110,9 @@ impl<T> SiteCore<T> {
         }
         let leader = self.leader();
         let late = |ask: &mut Ask<T>| now.mono_ms >= ask.since_ms + ASK_MS_MAX;
-        for (_, ask) in self.asking.open.extract_if(.., |_, ask| late(ask)) {
-            let (ticket, outcome) = (ask.ticket, Err(Refused::NoLeader.into()));
-            self.out.push_back(Output::TopicDone { ticket, outcome });
+        let late = self.asking.open.extract_if(.., |_, ask| late(ask));
+        for (_, ask) in late.collect::<Vec<_>>() {
+            self.finish(ask, Err(Refused::NoLeader.into()));
         }
         let Some((to, term)) = leader else { return };
         for (&id, ask) in &mut self.asking.open {
@@ -146,8 +151,7 @@ impl<T> SiteCore<T> {
             }
             Err(error) => {
                 if let Some(ask) = self.asking.open.remove(&id) {
-                    let (ticket, outcome) = (ask.ticket, Err(error));
-                    self.out.push_back(Output::TopicDone { ticket, outcome });
+                    self.finish(ask, Err(error));
                 }
             }
         }
@@ -166,8 +170,16 @@ impl<T> SiteCore<T> {
         for ask in done {
             let id = ask.answered.and_then(|(id, _)| id);
             let topic = id.and_then(|id| self.table.by_id(id).cloned());
-            let (ticket, outcome) = (ask.ticket, Ok(topic));
+            self.finish(ask, Ok(topic));
+        }
+    }
+
+    fn finish(&mut self, ask: Ask<T>, outcome: Result<Option<Arc<Topic>>, TopicError>) {
+        if let Some(ticket) = ask.ticket {
             self.out.push_back(Output::TopicDone { ticket, outcome });
+        } else if let SiteOp::Ensure { name, .. } = &ask.op {
+            let provisional = &mut self.provisional;
+            provisional.handle_outcome(name, ask.since_ms, outcome.err());
         }
     }
 
@@ -184,8 +196,7 @@ impl<T> SiteCore<T> {
                     }
                     (outcome, _) => outcome,
                 };
-                let ticket = ask.ticket;
-                self.out.push_back(Output::TopicDone { ticket, outcome });
+                self.finish(ask, outcome);
             }
             Asker::There(gateway, id) => {
                 let outcome = outcome.map(|topic| topic.map(|topic| topic.id));

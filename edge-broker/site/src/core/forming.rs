@@ -80,6 +80,9 @@ impl<T> SiteCore<T> {
 
     /// The next parcel of this gateway: a new one, or one that an earlier leader lost.
     fn propose_own(&mut self, now: Now) -> bool {
+        if self.is_next_unbound() {
+            return self.propose_controls(now);
+        }
         let parcel = match self.intake.next() {
             Next::Parcel(_, own) => own.parcel.clone(),
             Next::Spooled(after) => {
@@ -102,6 +105,12 @@ impl<T> SiteCore<T> {
         self.intake.note_sent(parcel.number);
         self.settle_without_frame(now);
         true
+    }
+
+    /// Control entries go without a parcel while that waits for the topic which they create.
+    fn propose_controls(&mut self, now: Now) -> bool {
+        let nothing = self.empty_parcel(0, now.mono_ms);
+        matches!(self.propose(now, &nothing), Proposed::Frame)
     }
 
     fn propose_handed(&mut self, now: Now, parcel: Parcel) -> bool {
@@ -144,6 +153,7 @@ impl<T> SiteCore<T> {
             senders.push(waiting.sender);
         }
         self.pending.refresh();
+        self.provisional.describe(&mut parcel);
         self.intake.push(Own {
             parcel: Arc::new(parcel),
             senders,

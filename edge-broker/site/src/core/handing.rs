@@ -38,7 +38,7 @@ impl<T> SiteCore<T> {
             self.intake.send_again();
             self.handed_in_at_ms = now.mono_ms;
         }
-        while self.intake.has_next() && self.intake.may_send() {
+        while self.intake.has_next() && self.intake.may_send() && !self.is_next_unbound() {
             let (after, own) = match self.intake.next() {
                 Next::Parcel(after, own) => (after, own),
                 Next::Spooled(after) => return self.read_spool(after),

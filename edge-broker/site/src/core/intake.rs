@@ -220,6 +220,10 @@ impl<T> Intake<T> {
         Some((own, left_out))
     }
 
+    pub(super) fn last_spooled(&self) -> u64 {
+        self.spooled
+    }
+
     /// Parcels that are not in the spool, in order.
     pub(super) fn unspooled(&self) -> impl Iterator<Item = &Own<T>> {
         self.parcels.range(self.spooled + 1..).map(|(_, own)| own)
@@ -236,8 +240,16 @@ impl<T> Intake<T> {
         let from = std::mem::replace(&mut self.spooled, number) + 1;
         let new = self.parcels.range_mut(from..=number.max(from));
         new.map(|(_, own)| own).for_each(answer);
-        let is_done = |own: &Own<T>| own.senders.iter().all(|sender| sender.ticket.is_none());
-        let unsent = from.max(self.sent + 1)..=number;
+        self.evict(from, |_| false)
+    }
+
+    /// Takes the parcels from this number on out of memory that are in the spool, that the leader
+    /// has not got, and whose senders have their answers or are gone.
+    #[must_use]
+    pub(super) fn evict(&mut self, from: u64, is_gone: impl Fn(&T) -> bool) -> Vec<Own<T>> {
+        let is_answered = |sender: &Sender<T>| sender.ticket.as_ref().is_none_or(&is_gone);
+        let is_done = |own: &Own<T>| own.senders.iter().all(is_answered);
+        let unsent = from.max(self.sent + 1)..=self.spooled;
         let done = |number: &u64, own: &mut Own<T>| unsent.contains(number) && is_done(own);
         let gone: Vec<_> = self
             .parcels

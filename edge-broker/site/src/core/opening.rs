@@ -55,6 +55,19 @@ pub(super) struct Opened {
     pub(super) frames: u64,
 }
 
+impl Opened {
+    fn new(recovery: Recovery, proven: u64, next: u64) -> Opened {
+        Opened {
+            proven,
+            replay_to: 0,
+            recovery,
+            next,
+            tail: Vec::new(),
+            frames: 0,
+        }
+    }
+}
+
 impl<T> SiteCore<T> {
     /// Begins with what the store found; then `replay`, then `start`.
     pub fn open(config: CoreConfig, recovery: Recovery, now: Now) -> SiteCore<T> {
@@ -96,6 +109,7 @@ impl<T> SiteCore<T> {
             gathering: Gathering::default(),
             controls: VecDeque::new(),
             creating: BTreeMap::new(),
+            provisional: Default::default(),
             deleting: Vec::new(),
             altered: BTreeMap::new(),
             notes: Notes::default(),
@@ -131,15 +145,9 @@ impl<T> SiteCore<T> {
             ids: topic::Ids::new(config.seed),
             elections: Elections::default(),
             touched: Vec::new(),
+            own_parcels: Vec::new(),
             out: VecDeque::new(),
-            opened: Some(Opened {
-                proven,
-                replay_to: 0,
-                recovery,
-                next,
-                tail: Vec::new(),
-                frames: 0,
-            }),
+            opened: Some(Opened::new(recovery, proven, next)),
             state,
             config,
         };

@@ -270,6 +270,9 @@ impl<T> SiteCore<T> {
     /// Readers get the records of a frame.
     fn show(&mut self, entry: &eraftpb::Entry, applied: Applied, last_append: u64) {
         if !applied.batches.is_empty() {
+            if applied.gateway == self.store_id {
+                self.own_parcels.push((entry.index, applied.parcel));
+            }
             self.out.push_back(Output::Committed(CommittedFrame {
                 index: entry.index,
                 term: entry.term,

@@ -18,6 +18,7 @@ use crate::control::Control;
 use crate::ledger::LossCause;
 use crate::parcel::Parcel;
 use crate::state::ApplyError;
+use crate::status::SpoolEnd;
 
 /// A spool that takes nothing is tried again after so long.
 const RETRY_MS: u64 = 1000;
@@ -42,6 +43,8 @@ pub(super) struct Spooling {
     retry_at_ms: u64,
     forget_at_ms: u64,
     forgotten: u64,
+    /// The last append that was written to the spool.
+    last_append: u64,
 }
 
 impl<T> SiteCore<T> {
@@ -85,6 +88,14 @@ impl<T> SiteCore<T> {
     /// Whether messages wait on this disk for a log that stands still.
     pub fn spools(&self) -> bool {
         self.spooling.stands_still && !self.intake.is_empty()
+    }
+
+    /// How far the spool goes.
+    pub(crate) fn spool_end(&self) -> SpoolEnd {
+        SpoolEnd {
+            parcel: self.intake.last_spooled(),
+            append: self.spooling.last_append,
+        }
     }
 
     /// For how long this gateway has known no leader that could commit.
@@ -133,6 +144,10 @@ impl<T> SiteCore<T> {
                 self.spooling.unwritable = None;
                 // The log may have been faster than the spool.
                 self.spooling.stands_still = !self.intake.is_seen(number);
+                let written = self.intake.unspooled();
+                let written = written.take_while(|own| own.parcel.number <= number);
+                let appends = written.map(|own| own.last_append);
+                self.spooling.last_append = appends.fold(self.spooling.last_append, u64::max);
                 let out = &mut self.out;
                 for own in self.intake.note_spooled(number, |own| answer(own, out)) {
                     self.release(&own);
@@ -144,6 +159,16 @@ impl<T> SiteCore<T> {
             }
         }
         self.advance(now);
+    }
+
+    /// Frees the queue of spooled requests whose senders have given up on the log. They are still
+    /// handed in, but would keep out the requests that the spool can acknowledge.
+    pub(crate) fn forget_senders(&mut self, is_gone: impl Fn(&T) -> bool) {
+        if self.leader().is_none() || self.cut_off_ms() >= AWAY_MS {
+            for own in self.intake.evict(0, is_gone) {
+                self.release(&own);
+            }
+        }
     }
 
     /// Asks for the parcels behind one.
@@ -162,6 +187,7 @@ impl<T> SiteCore<T> {
             Ok(parcels) => {
                 (self.spooling.reads, self.spooling.unreadable) = (false, None);
                 self.intake.note_read(after, parcels);
+                self.provisional.may_be_unbound = true;
             }
             Err(why) => {
                 self.spooling.read_at_ms = Some(now.mono_ms + RETRY_MS);

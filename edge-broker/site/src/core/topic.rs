@@ -106,9 +106,7 @@ impl<T> SiteCore<T> {
         }
         match op {
             SiteOp::Ensure { name, settings } => {
-                if !self.config.site.auto_create && !is_internal(&name) {
-                    return Err(TopicError::Unknown(name));
-                }
+                self.check_auto_create(&name)?;
                 self.create(name, None, &settings)
             }
             SiteOp::Create {
@@ -139,51 +137,64 @@ impl<T> SiteCore<T> {
         }
     }
 
+    pub(super) fn check_auto_create(&self, name: &str) -> Result<(), TopicError> {
+        match self.config.site.auto_create || is_internal(name) {
+            true => Ok(()),
+            false => Err(TopicError::Unknown(name.to_owned())),
+        }
+    }
+
     fn create(
         &mut self,
         name: String,
         partitions: Option<u32>,
         settings: &BTreeMap<String, String>,
     ) -> Result<Planned, TopicError> {
-        check_topic_name(&name)?;
         if self.table.get(&name).is_some() || self.creating.contains_key(&name) {
             return Err(TopicError::Exists(name));
         }
-        let site = &self.config.site;
-        let internal = is_internal(&name);
-        let ordinary = self
-            .table
-            .iter()
-            .filter(|topic| !topic.is_internal())
-            .count();
-        let coming = self
-            .creating
-            .keys()
-            .filter(|name| !is_internal(name))
-            .count();
-        if !internal && ordinary + coming >= site.topics_count_max {
-            return Err(TopicError::TooMany {
-                count_max: site.topics_count_max,
-            });
+        let topic = self.plan_topic(&name, partitions, settings)?;
+        let coming = (topic.id, topic.config.forward);
+        self.creating.insert(name.clone(), coming);
+        Ok(Planned::Control(Control::TopicCreated {
+            id: topic.id,
+            name,
+            partitions: topic.partitions,
+            config: topic.config,
+        }))
+    }
+
+    /// A new topic as it would be created, or the reason why it cannot be.
+    pub(super) fn plan_topic(
+        &mut self,
+        name: &str,
+        partitions: Option<u32>,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<Topic, TopicError> {
+        check_topic_name(name)?;
+        let (site, internal) = (&self.config.site, is_internal(name));
+        let ordinary = self.table.iter().filter(|topic| !topic.is_internal());
+        let coming = self.creating.keys().filter(|name| !is_internal(name));
+        let count_max = site.topics_count_max;
+        if !internal && ordinary.count() + coming.count() >= count_max {
+            return Err(TopicError::TooMany { count_max });
         }
         let default = if internal { 1 } else { site.partitions_default };
         let partitions = partitions.unwrap_or(default);
         check_partitions(partitions, 1)?;
         let mut config = match internal {
-            true => internal_config(&name, &site.topic_defaults),
+            true => internal_config(name, &site.topic_defaults),
             false => site.topic_defaults.clone(),
         };
         config.set_all(settings)?;
         self.check_level_of(&config)?;
-        self.check_collision(&name, &config)?;
-        let id = self.ids.draw();
-        self.creating.insert(name.clone(), (id, config.forward));
-        Ok(Planned::Control(Control::TopicCreated {
-            id,
-            name,
+        self.check_collision(name, &config)?;
+        Ok(Topic {
+            id: self.ids.draw(),
+            name: name.into(),
             partitions,
             config,
-        }))
+        })
     }
 
     /// Refuses a topic that central could not have beside another one, there or on its way. What

@@ -71,3 +71,28 @@ fn a_parcel_that_is_cut_short_or_changed_never_panics() {
         let _ = Parcel::decode(changed.into());
     }
 }
+
+#[test]
+fn records_of_a_provisional_topic_move_to_the_partitions_of_their_keys() {
+    let topic = |id: u128, partitions| crate::Topic {
+        id: TopicId::from_u128(id),
+        name: "line-7".into(),
+        partitions,
+        config: crate::TopicConfig::default(),
+    };
+    let settings = Settings::from([("retention.ms".to_owned(), "5".to_owned())]);
+    let (mut parcel, provisional, real) = (parcel(), topic(2, 4), topic(9, 50));
+    parcel.add_provisional(&provisional, &settings);
+    let mut parcel = Parcel::decode(parcel.encode()).unwrap();
+    let described = (provisional.id, "line-7".to_owned(), settings);
+    assert_eq!(parcel.provisional_topics(), [described]);
+
+    let moved = real.partition(kafka_wire::partition_for_key(b"key", 50));
+    parcel.bind(&[(provisional.id, real.into())].into());
+    let request = &parcel.requests[0];
+    let partitions: Vec<_> = request.partitions().copied().collect();
+    assert_eq!(partitions, [tp(1), moved, tp(1)]);
+    let numbered = Change::numbered((1, moved), ("press1", 3), 1);
+    assert_eq!(request.changes[0].entry, numbered.entry);
+    assert!(!parcel.is_unbound());
+}

@@ -35,10 +35,10 @@ fn frame(index: u64, base: i64) -> CommittedFrame {
 #[test]
 fn readers_that_keep_up_find_everything_here() {
     let mut recent = Recent::new(1 << 20, 4);
-    recent.push(frame(5, 0));
-    recent.push(frame(7, 10));
+    recent.push(frame(5, 0), 0);
+    recent.push(frame(7, 10), 0);
     assert!(matches!(recent.find(4), Found::OnDisk { to: 5 }));
-    assert!(matches!(recent.find(6), Found::Here(f) if f.index == 7));
+    assert!(matches!(recent.find(6), Found::Here((f, _)) if f.index == 7));
     assert!(matches!(recent.find(8), Found::Nothing { committed: 7 }));
     assert_eq!(recent.read(TP, 3, 1 << 20).unwrap().len(), 2);
     assert_eq!(recent.read(TP, 12, 0).unwrap()[0].base_offset(), 10);
@@ -48,8 +48,8 @@ fn readers_that_keep_up_find_everything_here() {
 #[test]
 fn what_no_longer_fits_is_on_disk() {
     let mut recent = Recent::new(1, 0);
-    recent.push(frame(1, 0));
-    recent.push(frame(2, 10));
+    recent.push(frame(1, 0), 0);
+    recent.push(frame(2, 10), 0);
     assert!(matches!(recent.find(1), Found::OnDisk { to: 2 }));
     assert!(recent.read(TP, 9, 1).is_none());
     assert_eq!(recent.read(TP, 10, 1).unwrap().len(), 1);

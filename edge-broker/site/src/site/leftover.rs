@@ -152,12 +152,13 @@ impl Site {
         parted: Option<(u64, u64)>,
     ) -> Result<Vec<Spooled>, OpenError> {
         let mut missing = Vec::new();
-        for parcel in parcels {
+        for mut parcel in parcels {
             let of_copy =
                 parted.is_some_and(|(id, first)| id == parcel.store_id && first <= parcel.number);
             if !of_copy && self.has_parcel(&parcel).await? {
                 continue;
             }
+            self.bind(&mut parcel).await.map_err(|why| stopped(&why))?;
             // The table of writers has a row for each boot of a store, and knows its last request.
             let writer = match of_copy {
                 true => format!("copy {} {}", self.store_id(), parcel.number >> 40),

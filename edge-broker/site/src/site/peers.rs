@@ -85,7 +85,14 @@ impl Site {
         *lock(&self.shared().lead)
     }
 
-    /// Tells when that changed.
+    /// Whether this gateway leads, or knows a leader that it has heard within the last second.
+    pub fn has_leader(&self) -> bool {
+        let lead = self.lead();
+        let lives = |leader: u64| lead.is_here || self.silent_for(leader) < Duration::from_secs(1);
+        lead.gateway.is_some_and(lives)
+    }
+
+    /// Tells when the leader changed.
     pub fn watch_lead(&self) -> LeadWatch {
         LeadWatch {
             site: self.clone(),
