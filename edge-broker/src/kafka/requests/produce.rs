@@ -45,6 +45,9 @@ const PART_BYTES: usize = 512;
 /// A request has at least this time, whatever it says: a card may take seconds for a sync.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
+/// A request that waits for a leader looks this often.
+const LEADER_LOOK: Duration = Duration::from_millis(20);
+
 /// The value of `acks` for no answer at all, and for all replicas.
 const NO_ACKS: i16 = 0;
 const ALL_ACKS: i16 = -1;
@@ -77,7 +80,10 @@ async fn serve(
     client.request.set(bytes + count * PART_BYTES);
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let until = Instant::now() + timeout.max(TIMEOUT_MIN);
-    let parts = send_all(client, version, &mut request).await;
+    let parts = match request.acks == NO_ACKS || await_leader(client.site(), until).await {
+        true => send_all(client, version, &mut request).await,
+        false => time_out_all(&request),
+    };
     let (site, acks) = (client.site().clone(), request.acks);
     Ok(client.later(async move {
         let response = settle_all(&site, parts, until).await;
@@ -90,6 +96,28 @@ async fn serve(
             )?),
         }
     }))
+}
+
+/// Whether the site has a leader by this time. Without one, the retries of a producer would fill
+/// the queue and the spool that MQTT clients depend on.
+async fn await_leader(site: &Site, until: Instant) -> bool {
+    while !site.has_leader() && site.members().list.len() > 1 {
+        if Instant::now() >= until {
+            return false;
+        }
+        smol::Timer::after(LEADER_LOOK).await;
+    }
+    true
+}
+
+fn time_out_all(request: &ProduceRequest) -> Parts {
+    let topics = request.topic_data.iter().map(|data| {
+        let timed_out = |index| (index, Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+        let parts = data.partition_data.iter().map(|part| timed_out(part.index));
+        let topic = TopicProduceResponse::default().with_name(data.name.to_string().into());
+        (topic, parts.collect())
+    });
+    topics.collect()
 }
 
 async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -> Parts {
