@@ -3,7 +3,7 @@
 //! The copy in memory knows more than the log: the exact place of its client, and the messages in
 //! flight. But it is right only while no other gateway has had the session in between.
 
-use edge_site::state::{Epoch, SessionStart};
+use edge_site::state::{Epoch, SessionStart, State};
 
 /// The state of the log that a copy of a session rests on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,22 @@ pub(crate) struct Logged {
     /// Its client has all messages before this frame.
     pub(crate) place: u64,
     pub(crate) epoch: Epoch,
+}
+
+impl Logged {
+    /// The session of a client, as the gateway with the store id `own` sees it.
+    pub(crate) fn of(state: &State, client: &str, own: u64) -> Option<Logged> {
+        let session = state.clients.get(client)?;
+        let mark = state.clients.mark_of(session.gateway);
+        Some(Logged {
+            gateway: session.gateway,
+            is_ours: session.gateway == own,
+            expiry_s: session.expiry_s,
+            is_away: session.away_since.is_some(),
+            place: session.place.unwrap_or(mark),
+            epoch: state.clients.epoch_of(client),
+        })
+    }
 }
 
 /// All that a gateway knows about one client at one moment.

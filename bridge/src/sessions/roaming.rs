@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use edge_site::state::{ClientChange, ClientSession, State};
-use edge_site::{AckLevel, AppendRequest, Change, Refused};
+use edge_site::state::{ClientChange, ClientSession};
+use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
 use super::{Basis, Logged, Sessions, Taken, View, text};
@@ -51,7 +51,7 @@ impl Sessions {
             seen: state.applied_index,
             site_ms: state.site_time_ms,
             has_epochs: state.has_epochs(),
-            logged: logged(state, &client, own),
+            logged: Logged::of(state, &client, own),
             ..View::default()
         });
         // Nobody answers if the site stops already.
@@ -99,7 +99,14 @@ impl Sessions {
         let words = words.into_iter();
         let changes = words.map(|(client, changes)| Change::client_in_order(&client, changes));
         request.changes = changes.collect();
-        self.site.append(request).await?.await.map(drop)
+        self.site.append(request).await
+    }
+
+    /// The frame in which a client's session was last claimed or adopted; 0 = not known.
+    pub(crate) async fn claimed_in(&self, client_id: &Bytes) -> u64 {
+        let client = text(client_id);
+        let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
+        epoch.await.unwrap_or_default().claimed
     }
 
     /// Asks another gateway for a session, and waits until it is given. Dropped midway, it may be
@@ -209,19 +216,6 @@ impl Sessions {
             _ => Some(will),
         }
     }
-}
-
-fn logged(state: &State, client: &str, own: u64) -> Option<Logged> {
-    let session = state.clients.get(client)?;
-    let mark = state.clients.mark_of(session.gateway);
-    Some(Logged {
-        gateway: session.gateway,
-        is_ours: session.gateway == own,
-        expiry_s: session.expiry_s,
-        is_away: session.away_since.is_some(),
-        place: session.place.unwrap_or(mark),
-        epoch: state.clients.epoch_of(client),
-    })
 }
 
 /// The words that move one session. A group waits for the first gateway with a client of it; one

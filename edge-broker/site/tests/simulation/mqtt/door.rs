@@ -182,21 +182,11 @@ impl Seat {
 
     fn view(&self, gateway: &Gateway, client: usize) -> View {
         let (state, name) = (gateway.state(), client.to_string());
-        let logged = state.clients.get(&name).map(|session| Logged {
-            gateway: session.gateway,
-            is_ours: session.gateway == gateway.id(),
-            expiry_s: session.expiry_s,
-            is_away: session.away_since.is_some(),
-            place: session
-                .place
-                .unwrap_or(state.clients.mark_of(session.gateway)),
-            epoch: state.clients.epoch_of(&name),
-        });
         View {
             seen: state.applied_index,
             site_ms: 0,
             has_epochs: true,
-            logged,
+            logged: Logged::of(state, &name, gateway.id()),
             basis: self.copy.as_ref().map(|copy| copy.basis),
             claim: self.claim(),
         }
