@@ -390,7 +390,7 @@ impl Sessions {
     pub(crate) fn note_places(&self) {
         let before = self.mark.load(Ordering::Relaxed);
         // Asked first: what the dispatcher is done with by now is in the mailboxes.
-        let mut mark = self.subscriptions.dispatching();
+        let mut mark = self.subscriptions.next_frame();
         // A dispatcher that has not begun since the start is behind the mark.
         if mark < before || !self.claims.are_settled() {
             return;

@@ -114,7 +114,7 @@ impl Sessions {
     /// Before a stop: every session for which something waits gets a place of its own. With a
     /// shared mark, messages that were delivered or dropped in the last second would wait again.
     pub(crate) fn note_last_places(&self) {
-        let before = self.subscriptions.dispatching().saturating_sub(1);
+        let before = self.subscriptions.next_frame().saturating_sub(1);
         self.mark.fetch_max(before, Ordering::Relaxed);
         self.note_places();
     }
