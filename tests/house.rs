@@ -43,7 +43,7 @@ const ARROWS: [(&str, &[&str]); 10] = [
 
 /// The modules of `bridge` in their order: each names only those before it, so there is no circle.
 /// Think hard before changing it: a module that seems to need a later one usually lacks an owner.
-const BRIDGE_ORDER: [&str; 37] = [
+const BRIDGE_ORDER: [&str; 38] = [
     "codec",
     "error",
     "lock",
@@ -60,6 +60,7 @@ const BRIDGE_ORDER: [&str; 37] = [
     "conversation",
     "login",
     "clients",
+    "spool",
     "retained",
     "topics",
     "subscriptions",

@@ -19,6 +19,8 @@ mod faults;
 #[allow(dead_code)]
 #[path = "site/gateways.rs"]
 mod gateways;
+#[path = "lan/islands.rs"]
+mod islands;
 #[path = "lan/ledger.rs"]
 mod ledger;
 #[path = "lan/links.rs"]

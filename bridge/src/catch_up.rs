@@ -10,6 +10,8 @@
 //! QoS 0 comes from the mailbox and not from the log. A record cannot say who had its message live
 //! already, and a mark for that would go to central with it.
 
+mod spool;
+
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -21,6 +23,7 @@ use edge_site::{
     CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicPartition,
 };
 
+pub(crate) use self::spool::{SpoolReader, open_from};
 use crate::hub::Hub;
 use crate::mailbox::{Mailbox, Standing};
 use crate::message::Delivery;
@@ -111,6 +114,9 @@ impl CatchUp {
             if let Some(delivery) = self.take_found() {
                 return Poll::Ready(Caught::Delivery(delivery));
             }
+            if mailbox.lock().has_spooled_in_flight() {
+                return Poll::Pending;
+            }
             if let Some(caught) = self.look_up(hub, mailbox, cursor) {
                 return Poll::Ready(caught);
             }
@@ -156,17 +162,18 @@ impl CatchUp {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
         };
+        let parcel = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
         for (first, batch) in frame.batches_from(self.from, is_open) {
             let opened = hub.topics.open(&table, frame, first, batch);
+            let opened = opened.of_parcel(parcel);
             let is_deleted = table.by_id(first.partition.topic).is_none();
-            let found = opened.messages(false);
-            for (position, record) in found.filter(|(_, record)| may_want(&record.topic)) {
+            for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
                 if self.found_bytes >= bytes_max {
-                    self.from = position;
+                    self.from = at;
                     return self.read_from(hub, frame.index);
                 }
-                let subscriptions = &hub.subscriptions;
-                match subscriptions.delivery_for(mailbox.id, position, &record) {
+                match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
+                    Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
                     Some(delivery) => self.add_found(delivery),
                     None => {}

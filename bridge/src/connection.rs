@@ -4,7 +4,7 @@
 //!   socket ─read─▶ frames ─▶ conversation ─▶ gathering ─▶ Site::append ─▶ tickets
 //!   socket ◀─write─ transmit ◀─ acks in order ◀───────────────────────────────┘
 //!                      ▲
-//!                      └─ mailbox (live, committed), catch-up, retained
+//!                      └─ mailbox (live, committed), catch-up, spool, retained
 //! ```
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
@@ -20,6 +20,7 @@ mod leaving;
 mod pacing;
 mod reaching;
 mod retained;
+mod spooled;
 mod timing;
 mod waiting;
 mod words;
@@ -41,7 +42,7 @@ use self::pacing::Paces;
 use self::reaching::Reaching;
 use self::retained::RetainedStream;
 use self::waiting::{AwaitedRoom, Waiting};
-use crate::catch_up::CatchUp;
+use crate::catch_up::{CatchUp, SpoolReader};
 use crate::clients::{About, Registered};
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes};
@@ -86,6 +87,7 @@ pub(crate) struct Connection<S> {
     under_way_bytes: usize,
     reaching: VecDeque<Reaching>,
     catch_up: Option<Box<CatchUp>>,
+    spool: Option<Box<SpoolReader>>,
     retained: RetainedStream,
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
@@ -151,6 +153,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             under_way_bytes: 0,
             reaching: VecDeque::new(),
             catch_up: None,
+            spool: None,
             retained: RetainedStream::default(),
             live_in_a_row: 0,
             paces,
@@ -217,6 +220,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         progress |= self.poll_mail(cx)?;
         if self.may_fetch(cx) {
             progress |= self.poll_catch_up(cx);
+            progress |= self.poll_spool(cx);
             progress |= self.poll_retained(cx);
         }
         let parsed = self.parse(now_ms)?;

@@ -5,8 +5,10 @@
 //! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
 //! while there is a subscription, the headers of all of them are looked at.
 //!
-//! While nobody leads the site there are no new frames: messages at QoS 1 are acknowledged from the
-//! spool, and come to subscribers when somebody leads again. QoS 0 goes on.
+//! While nobody leads the site there are no new frames. Messages at QoS 1 are then acknowledged
+//! from the spool, and dispatched from there (`spool`).
+
+mod spool;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -24,7 +26,11 @@ use crate::mailbox::{PUT_BYTES_MAX, Source};
 use crate::message::{MqttRecord, messages_of};
 use crate::subscriptions::Receiver;
 use crate::topics::Opened;
-use door::filters_overlap;
+use door::{Signal, filters_overlap};
+use smol::future::or;
+
+/// A disk that cannot be read is tried again after this time.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// Records, and mailboxes they were put into, before the connections have their turn.
 const DELIVERED_AT_ONCE: usize = 4096;
@@ -32,33 +38,26 @@ const DELIVERED_AT_ONCE: usize = 4096;
 /// Records that are only looked at, for the price of one that is delivered.
 const LOOKS_PER_DELIVERY: usize = 8;
 
-/// Delivers these frames, and runs until the site stops.
-pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader) {
+/// Delivers these frames and the spool, and runs until the site stops. `caught_up` is given when
+/// the spool that an earlier process left is dispatched.
+pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<Signal>) {
     let committed = frames.next_index().saturating_sub(1);
     hub.subscriptions.set_dispatching(committed);
     hub.subscriptions.set_dispatched(committed);
     hub.turns.frame_delivered(committed, 0);
     hub.live.frame_delivered(committed, 0);
-    let mut dispatcher = Dispatcher::default();
-    loop {
-        match frames.next().await {
-            Ok(frame) => {
-                hub.retained.follow(&frame);
-                dispatcher.dispatch(&hub, &frame).await;
-                hub.subscriptions.set_dispatched(frame.index);
-                // First: what `turns` lets go names this frame to other gateways.
-                hub.live.frame_delivered(frame.index, frame.last_append);
-                hub.turns.frame_delivered(frame.index, frame.last_append);
-                // Frames can follow each other without a pause; connections have to run, too.
-                smol::future::yield_now().await;
-            }
-            Err(FrameReadError::Gone { partitions }) => count_gap(&hub, &partitions),
-            Err(FrameReadError::Storage(what)) => {
-                log::warn!("committed messages cannot be read for delivery, trying again: {what}");
-                smol::Timer::after(Duration::from_secs(1)).await;
-            }
-            Err(FrameReadError::Stopping) => return,
-        }
+    let (mut dispatcher, mut spool) = (Dispatcher::default(), hub.site.watch_spool());
+    let mut goes_on = dispatcher.follow_spool(&hub, &mut frames, &spool).await;
+    caught_up.give();
+    while goes_on {
+        let grown = async {
+            spool.grown().await;
+            None
+        };
+        goes_on = match or(grown, async { Some(frames.next().await) }).await {
+            Some(read) => dispatcher.handle(&hub, read, frames.own_parcel()).await,
+            None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
+        };
     }
 }
 
@@ -89,7 +88,36 @@ struct Topic {
 }
 
 impl Dispatcher {
-    async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame) {
+    /// Delivers a frame that holds this parcel of this gateway. False = the site stops.
+    async fn handle(
+        &mut self,
+        hub: &Hub,
+        read: Result<Arc<CommittedFrame>, FrameReadError>,
+        parcel: u64,
+    ) -> bool {
+        match read {
+            Ok(frame) => {
+                hub.retained.follow(&frame, parcel);
+                self.dispatch(hub, &frame, parcel).await;
+                hub.spool.note_logged(parcel);
+                hub.subscriptions.set_dispatched(frame.index);
+                // First: what `turns` lets go names this frame to other gateways.
+                hub.live.frame_delivered(frame.index, frame.last_append);
+                hub.turns.frame_delivered(frame.index, frame.last_append);
+                // Frames can follow each other without a pause; connections have to run, too.
+                smol::future::yield_now().await;
+            }
+            Err(FrameReadError::Gone { partitions }) => count_gap(hub, &partitions),
+            Err(FrameReadError::Storage(what)) => {
+                log::warn!("committed messages cannot be read for delivery, trying again: {what}");
+                smol::Timer::after(RETRY).await;
+            }
+            Err(FrameReadError::Stopping) => return false,
+        }
+        true
+    }
+
+    async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, parcel: u64) {
         hub.subscriptions.set_dispatching(frame.index);
         self.ask_again_on_change(hub);
         let start = LogPosition::start_of(frame.index);
@@ -102,7 +130,7 @@ impl Dispatcher {
                 continue;
             }
             let opened = hub.topics.open(&table, frame, first, batch);
-            deliver_batch(hub, &opened, is_foreign, &mut burst).await;
+            deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;
             burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
             if burst.is_over() {
                 burst = Burst::default();
@@ -193,6 +221,7 @@ struct Run<'r> {
     only_for: Option<&'r [u8]>,
     /// They are at QoS 0, of another gateway: nobody reads the log for them.
     was_live: bool,
+    parcel: u64,
     receivers: Vec<Receiver>,
     records: Vec<(LogPosition, MqttRecord<'r>)>,
     /// Memory that they take in each mailbox.
@@ -206,6 +235,7 @@ impl<'r> Run<'r> {
             client_id: first.client_id,
             only_for: first.only_for,
             was_live: first.was_live,
+            parcel: first.parcel,
             receivers: hub.subscriptions.receivers_of_record(frame, first, None),
             ..Run::default()
         }
@@ -213,7 +243,7 @@ impl<'r> Run<'r> {
 
     fn takes(&self, record: &MqttRecord) -> bool {
         let same_way = record.topic == self.topic && record.client_id == self.client_id;
-        let same_kind = record.was_live == self.was_live;
+        let same_kind = record.was_live == self.was_live && record.parcel == self.parcel;
         same_way && same_kind && record.only_for == self.only_for
     }
 

@@ -302,7 +302,7 @@ impl Group {
         };
         let mut given = member.delivery(delivery);
         // An acknowledged message is leased at QoS 0, too, until it is written to the socket.
-        if given.qos > QoS::AtMostOnce || delivery.position.is_some() {
+        if given.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some() {
             member.given += 1;
             members.next += 1;
             let frame = delivery.position.map_or(0, |at: LogPosition| at.frame);
@@ -324,7 +324,7 @@ impl Group {
         let mut here = members.here.iter_mut();
         let is_unreadable = here.len() > 0 && !here.any(|one| one.may(topic));
         match is_unreadable {
-            // At QoS 0 nothing waits for a client that is away.
+            // At QoS 0 nothing waits for a client that is away. The log repeats the spool.
             true if delivery.position.is_none() => true,
             true if !members.unreadable.is_full() => {
                 members.unreadable.push(delivery.clone());
@@ -341,8 +341,12 @@ impl Group {
     fn lease(self: &Arc<Self>, number: u64, delivery: Delivery) -> Arc<Lease> {
         let group: Weak<Group> = Arc::downgrade(self);
         Arc::new(Lease::new(move |is_done| {
+            // A lease from the spool ends first, because the distributor looks at it.
+            let from_spool = delivery.lease.iter().filter(|_| is_done);
+            from_spool.for_each(|lease| lease.done());
+            let returned = Some(delivery).filter(|_| !is_done);
             if let Some(group) = group.upgrade() {
-                group.end_lease(number, (!is_done).then(|| delivery.clone()));
+                group.end_lease(number, returned);
             }
         }))
     }

@@ -9,6 +9,7 @@
 //! subscriptions   subscriptions by filter, and the mailboxes of their sessions
 //! retained        the last message of each topic
 //! topics          ways of messages into the log, and counts of lost ones
+//! spool           messages that wait for the log, for subscribers at this gateway
 //! expiry          the age of messages that are worth something for a time only
 //! sys             figures as messages, under $SYS
 //! notes           counters, and lines that the log had lately
@@ -29,6 +30,7 @@ use crate::notes::Notes;
 use crate::retained::Retained;
 use crate::routes::Routes;
 use crate::sessions::Sessions;
+use crate::spool::Spool;
 use crate::stats::BridgeStats;
 use crate::subscriptions::Subscriptions;
 use crate::sys::Sys;
@@ -46,6 +48,7 @@ pub(crate) struct Hub {
     pub(crate) clients: Arc<Clients>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) retained: Arc<Retained>,
+    pub(crate) spool: Arc<Spool>,
     pub(crate) sessions: Sessions,
     pub(crate) wills: Wills,
     pub(crate) live: Arc<Live>,
@@ -59,9 +62,11 @@ impl Hub {
         let topics = Arc::new(Topics::new(site.clone(), routes, notes.clone()));
         let connections_max = config.mqtt.connections_max;
         let clients = Clients::new(site.clone(), notes.clone(), connections_max);
-        let subscriptions = Arc::new(Subscriptions::new(topics.clone(), site.memory().kept()));
+        let spool = Arc::new(Spool::new(site.clone()));
+        let subscriptions = Subscriptions::new(topics.clone(), spool.clone(), site.memory().kept());
+        let subscriptions = Arc::new(subscriptions);
         let index_bytes_max = config.mqtt.retained_index_bytes_max;
-        let retained = Retained::new(site.clone(), notes.clone(), index_bytes_max);
+        let retained = Retained::new(site.clone(), notes.clone(), spool.clone(), index_bytes_max);
         let retained = Arc::new(retained);
         let sessions = Sessions::new(
             site.clone(),
@@ -94,6 +99,7 @@ impl Hub {
             clients: Arc::new(clients),
             subscriptions,
             retained,
+            spool,
             sessions,
             wills,
             live,

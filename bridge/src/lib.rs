@@ -43,6 +43,7 @@ mod routes;
 mod session;
 mod sessions;
 mod sharing;
+mod spool;
 mod stats;
 mod subscriptions;
 mod sys;
@@ -105,6 +106,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// itself.
 const LOOK_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long clients wait at the start until the spool is dispatched. A subscription that is made
+/// before that gets the rest of the spool like new messages.
+const SPOOL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Opens the listeners and starts serving on smol's global executor.
 ///
 /// Routes are checked, their topics are created where they can be, and the retained messages
@@ -151,6 +156,23 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     })
 }
 
+/// Finds sessions, wills and retained messages, and starts the dispatcher behind the last frame.
+async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
+    // Frames from here on are the dispatcher's, also those that come while the index is loaded.
+    let frames = hub.site.frames(None);
+    let committed = frames.next_index().saturating_sub(1);
+    hub.spool.note_logged(hub.spool.committed().await);
+    let asked = hub.sessions.load(committed).await;
+    hub.wills.load(false).await;
+    let has_spool = Arc::new(door::Signal::default());
+    let dispatcher = dispatcher::run(hub.clone(), frames, has_spool.clone());
+    let dispatcher = hub.site.spawn("dispatcher", dispatcher);
+    hub.retained.load(committed, asked).await;
+    within(LOOK_BACK_TIMEOUT, hub.sessions.look_back(committed)).await;
+    within(SPOOL_TIMEOUT, has_spool.given()).await;
+    (dispatcher, committed)
+}
+
 impl BridgeConfig {
     /// Mistakes in routes and listeners, each with its key and the values that are allowed.
     pub fn problems(&self) -> Vec<StartError> {
@@ -184,6 +206,9 @@ async fn create_topics(hub: &Arc<Hub>) {
     let is_shared = hub.site.members().list.len() > 1;
     let hub = hub.clone();
     let created = async move {
+        if is_shared {
+            smol::spawn(roaming::create_topics(hub.clone())).detach();
+        }
         for name in hub.topics.routes.fixed_topics() {
             let mut prepared = hub.topics.prepare_topic(name).await;
             while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {

@@ -19,9 +19,11 @@
 //!
 //! The mailbox of a session that is kept stays when its client goes. From then on it only *notes*
 //! the frames that have messages for it (`backlog`), and the next connection reads those.
+//! Parcels of the spool are always noted (`spooled`).
 
 mod backpressure;
 mod figures;
+mod spooled;
 mod unread;
 
 use std::collections::{HashSet, VecDeque};
@@ -35,6 +37,7 @@ use edge_site::{Gauge, LogPosition};
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::Relief;
 use self::figures::Figures;
+pub(crate) use self::spooled::{InFlight, SpoolCursor};
 use crate::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
@@ -108,6 +111,8 @@ pub(crate) struct Contents {
     pub(crate) standing: Standing,
     /// The frames that wait while it is [`Standing::Noted`].
     pub(crate) backlog: Backlog,
+    /// None until the spool has something for it.
+    spool: Option<Box<SpoolCursor>>,
     /// The oldest frame with something that left the queue and that the client does not have. Only
     /// kept sessions say it.
     pub(crate) cursor: Option<u64>,
@@ -135,6 +140,8 @@ pub(crate) struct Contents {
 struct Waiting {
     /// The frame of the log that has to be delivered before it; 0 = it is next.
     behind: u64,
+    /// The same for a parcel of the spool.
+    behind_parcel: u64,
     delivery: Delivery,
 }
 
@@ -162,6 +169,7 @@ impl Mailbox {
                 from: LogPosition::start_of(0),
             },
             backlog: Backlog::default(),
+            spool: None,
             cursor: None,
             backlog_bytes: 0,
             is_away: false,
@@ -236,11 +244,11 @@ impl Mailbox {
             return false;
         };
         if source == Source::Group {
-            contents.add(Waiting { behind, delivery });
+            contents.add(behind, delivery);
             return true;
         }
         if self.has_room_for(&delivery, contents) {
-            contents.add(Waiting { behind, delivery });
+            contents.add(behind, delivery);
         } else if let Source::Log(from) = source {
             contents.standing = Standing::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
@@ -249,7 +257,7 @@ impl Mailbox {
             }
             shed.extend(contents.make_room_for(&delivery));
             match self.has_room_for(&delivery, contents) {
-                true => contents.add(Waiting { behind, delivery }),
+                true => contents.add(behind, delivery),
                 false => shed.push(delivery),
             }
         }
@@ -380,7 +388,9 @@ impl Mailbox {
 
     /// Its client is connected again.
     pub(crate) fn attach(&self) {
-        self.lock().is_away = false;
+        let mut contents = self.lock();
+        contents.is_away = false;
+        contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
     }
 
     /// The place from which on its connection has to read the log; none = it gets all live.
@@ -514,7 +524,8 @@ impl Contents {
             Standing::Noted => delivered.unwrap_or(self.before_backlog()),
         };
         let first = self.queue.front()?;
-        (first.behind <= delivered).then_some(first.delivery.qos)
+        let is_next = first.behind <= delivered && !self.waits_for_spool(first);
+        is_next.then_some(first.delivery.qos)
     }
 
     /// The last frame before the backlog.
@@ -525,7 +536,8 @@ impl Contents {
 
     /// Tells the account how much memory the backlog takes.
     pub(crate) fn count_backlog(&mut self) {
-        let bytes = self.backlog.held_bytes();
+        let spool = self.spool.as_deref().map_or(0, SpoolCursor::held_bytes);
+        let bytes = self.backlog.held_bytes() + spool;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);
         self.all_bytes.sub(before);
@@ -541,15 +553,25 @@ impl Contents {
         Some(delivery)
     }
 
+    /// Whether the client has had this one from the spool.
+    pub(crate) fn is_repeat(&self, delivery: &Delivery) -> bool {
+        let message = &delivery.message;
+        delivery.position.is_some() && self.has_had(message.parcel, &message.publish.topic)
+    }
+
     fn is_crowded(&self) -> bool {
         self.qos_0_bytes + self.logged_qos_0_bytes > CROWDED_BYTES
     }
 
-    fn add(&mut self, waiting: Waiting) {
-        let bytes = waiting.delivery.bytes();
-        *self.bytes_of(&waiting.delivery) += bytes;
+    fn add(&mut self, behind: u64, delivery: Delivery) {
+        let bytes = delivery.bytes();
+        *self.bytes_of(&delivery) += bytes;
         self.all_bytes.add(bytes);
-        self.queue.push_back(waiting);
+        self.queue.push_back(Waiting {
+            behind,
+            behind_parcel: self.last_spooled(),
+            delivery,
+        });
     }
 
     fn release(&mut self, delivery: &Delivery) {

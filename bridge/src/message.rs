@@ -31,6 +31,8 @@ pub(crate) struct Message {
     pub(crate) client_id: Bytes,
     /// The wall clock when it came in; 0 = not known.
     pub(crate) stored_ms: i64,
+    /// As in [`MqttRecord::parcel`].
+    pub(crate) parcel: u64,
 }
 
 impl Message {
@@ -55,23 +57,23 @@ pub(crate) struct Delivery {
     pub(crate) position: Option<LogPosition>,
     /// Seconds until it is worth nothing, if it expires.
     pub(crate) expiry_s: Option<u32>,
-    /// It is the client's for its group, and goes to another one without an acknowledgement.
+    /// It is of a group or of the spool, and goes back there without an acknowledgement.
     pub(crate) lease: Option<Arc<Lease>>,
 }
 
-/// The right of a client to a message of its group. Dropped before the client has the message, it
-/// goes back.
+/// A message that its group or the spool has lent to a client. Dropped before the client has the
+/// message, it goes back.
 pub(crate) struct Lease {
     is_done: AtomicBool,
-    end: Box<dyn Fn(bool) + Send + Sync>,
+    end: Option<Box<dyn FnOnce(bool) + Send + Sync>>,
 }
 
 impl Lease {
     /// `end` is told whether the client has the message.
-    pub(crate) fn new(end: impl Fn(bool) + Send + Sync + 'static) -> Lease {
+    pub(crate) fn new(end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
         Lease {
             is_done: AtomicBool::new(false),
-            end: Box::new(end),
+            end: Some(Box::new(end)),
         }
     }
 
@@ -83,7 +85,9 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        (self.end)(self.is_done.load(Ordering::Relaxed));
+        if let Some(end) = self.end.take() {
+            end(self.is_done.load(Ordering::Relaxed));
+        }
     }
 }
 
@@ -331,6 +335,9 @@ pub(crate) struct MqttRecord<'r> {
     pub(crate) client_id: &'r [u8],
     /// It was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
+    pub(crate) is_exactly_once: bool,
+    /// The parcel of this gateway that has it, if subscribers may get it from the spool; else 0.
+    pub(crate) parcel: u64,
     /// The clients that get it, if not all do.
     pub(crate) only_for: Option<&'r [u8]>,
     is_retained: bool,
@@ -350,6 +357,8 @@ impl<'r> MqttRecord<'r> {
             topic: Cow::Borrowed(topic.filter(|_| key == TOPIC)?),
             client_id: &[],
             was_live: false,
+            is_exactly_once: false,
+            parcel: 0,
             only_for: None,
             is_retained: false,
             is_produced: false,
@@ -363,7 +372,9 @@ impl<'r> MqttRecord<'r> {
                 return None;
             }
             found.bytes += key.len() + text.len();
-            found.was_live |= is_behind_sender && (key, value) == (QOS, Some(b"0"));
+            if is_behind_sender && key == QOS {
+                (found.was_live, found.is_exactly_once) = (text == b"0", text == b"2");
+            }
             is_behind_sender = !is_sender_known && key == CLIENT_ID;
             if is_behind_sender {
                 (found.client_id, is_sender_known) = (text, true);
@@ -407,7 +418,7 @@ impl<'r> MqttRecord<'r> {
     fn copied(&self, copies: &mut Copies) -> Option<Message> {
         match self.is_produced {
             true => Some(produced::copied(&self.record, &self.topic, copies)),
-            false => copied(&self.record, copies),
+            false => copied(&self.record, self.parcel, copies),
         }
     }
 
@@ -432,13 +443,14 @@ pub(crate) fn messages_of(
     messages.filter_map(move |(at, found)| Some((*at, found.copied(&mut copies)?)))
 }
 
-fn copied(record: &RecordView, copies: &mut Copies) -> Option<Message> {
+fn copied(record: &RecordView, parcel: u64, copies: &mut Copies) -> Option<Message> {
     let mut headers = record.headers();
     let mut properties = PublishProperties::default();
     let mut message = Message {
         publish: Publish::default(),
         client_id: Bytes::new(),
         stored_ms: record.timestamp_ms,
+        parcel,
     };
     message.publish.qos = QoS::AtLeastOnce;
     for (name, value) in headers.by_ref() {
@@ -485,6 +497,7 @@ pub(crate) fn unpinned(publish: &Publish, client_id: &Bytes, stored_ms: i64) -> 
         publish: publish.unpinned(),
         client_id: client_id.clone(),
         stored_ms,
+        parcel: 0,
     }
 }
 

@@ -131,7 +131,7 @@ impl Gathered {
             ..Publish::default()
         };
         let rights = rights.filter(|_| message.key.is_some());
-        let way = way_of(hub, &publish.topic, &self.client_id, message.key).await?;
+        let way = self.way_of(hub, &publish.topic, message.key).await?;
         if rights.is_some_and(|rights| replaces_foreign(hub, rights, &way)) {
             self.not_permitted.push(message.number);
             return Ok(());
@@ -148,6 +148,31 @@ impl Gathered {
         self.partitions.push(way.partition);
         Ok(())
     }
+
+    async fn way_of(
+        &self,
+        hub: &Hub,
+        topic: &Bytes,
+        key: Option<Bytes>,
+    ) -> Result<Way, TopicError> {
+        let is_deep = level_count(topic) > hub.config.mqtt.topic_levels_max;
+        let is_refused = hub.config.mqtt.refuse_control_characters && !is_accepted(topic);
+        if check_name(topic).is_err() || is_deep || is_refused {
+            let name = String::from_utf8_lossy(topic);
+            return Err(TopicError::InvalidName(name.into_owned()));
+        }
+        let needs_log = self.request.in_log;
+        let way = hub.topics.make_way(topic, &self.client_id, needs_log);
+        let way = way.await?;
+        Ok(match key {
+            None => way,
+            Some(key) => Way {
+                partition: (way.topic).partition(partition_for_key(&key, way.topic.partitions)),
+                key,
+                ..way
+            },
+        })
+    }
 }
 
 /// Whether a key that the device chose is that of an MQTT topic that it may not publish to, in a
@@ -158,29 +183,6 @@ fn replaces_foreign(hub: &Hub, rights: &Rights, way: &Way) -> bool {
         let ways = hub.topics.routes.back_from(&way.topic.name);
         ways.denied_key(Some(&way.key), true, &may_write).is_some()
     }
-}
-
-async fn way_of(
-    hub: &Hub,
-    topic: &Bytes,
-    client_id: &Bytes,
-    key: Option<Bytes>,
-) -> Result<Way, TopicError> {
-    let is_deep = level_count(topic) > hub.config.mqtt.topic_levels_max;
-    let is_refused = hub.config.mqtt.refuse_control_characters && !is_accepted(topic);
-    if check_name(topic).is_err() || is_deep || is_refused {
-        let name = String::from_utf8_lossy(topic);
-        return Err(TopicError::InvalidName(name.into_owned()));
-    }
-    let way = hub.topics.make_way(topic, client_id).await?;
-    Ok(match key {
-        None => way,
-        Some(key) => Way {
-            partition: (way.topic).partition(partition_for_key(&key, way.topic.partitions)),
-            key,
-            ..way
-        },
-    })
 }
 
 /// Ends when they are stored, with the level that they have reached.

@@ -153,7 +153,10 @@ pub(crate) async fn hand_in(
         QoS::AtMostOnce => new_in_line(),
         _ => hub.turns.line_up(&publish.topic).await,
     };
-    let way = hub.topics.make_way(&publish.topic, client_id).await?;
+    let way = hub
+        .topics
+        .make_way(&publish.topic, client_id, false)
+        .await?;
     let now_ms = wall_ms();
     let mut record = AsRecord::new(publish, client_id, &way.key, &way.topic.config);
     if let Audience::Only(clients) = audience {

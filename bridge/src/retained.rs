@@ -21,6 +21,7 @@ mod loading;
 mod record;
 mod room;
 mod site;
+mod spooled;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -41,11 +42,13 @@ use crate::lock::lock;
 use crate::message::{Message, MqttRecord, STAMP};
 use crate::notes::Notes;
 use crate::order::AppendNumber;
+use crate::spool::Spool;
 
 /// Retained messages, as all connections share them.
 pub(crate) struct Retained {
     site: Site,
     notes: Arc<Notes>,
+    spool: Arc<Spool>,
     index_bytes_max: usize,
     index: Mutex<RetainedIndex>,
     /// The memory of the index in the gateway's budget.
@@ -63,7 +66,12 @@ pub(crate) struct Retained {
 
 impl Retained {
     /// Knows none yet; their topics may take so much memory.
-    pub(crate) fn new(site: Site, notes: Arc<Notes>, index_bytes_max: usize) -> Retained {
+    pub(crate) fn new(
+        site: Site,
+        notes: Arc<Notes>,
+        spool: Arc<Spool>,
+        index_bytes_max: usize,
+    ) -> Retained {
         Retained {
             held: Mutex::new(Held::of(site.memory().kept())),
             refused_bytes: AtomicUsize::new(0),
@@ -72,6 +80,7 @@ impl Retained {
             has_stamps: AtomicBool::new(false),
             site,
             notes,
+            spool,
             index_bytes_max,
             index: Mutex::default(),
             next_frame: Mutex::new(smol::channel::bounded(1)),
@@ -104,7 +113,8 @@ impl Retained {
     }
 
     /// Takes a committed frame into the index; called in log order, before it is delivered.
-    pub(crate) fn follow(&self, frame: &CommittedFrame) {
+    /// It holds this parcel of this gateway, or none (0).
+    pub(crate) fn follow(&self, frame: &CommittedFrame, parcel: u64) {
         self.note_site_time(frame.site_time_ms, false);
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
@@ -115,6 +125,7 @@ impl Retained {
             index.follow(log);
         }
         found.iter().for_each(|one| index.apply(one, frame.index));
+        index.log_spooled(parcel, &found);
         index.pass(frame.index, frame.last_append);
         if !found.is_empty() {
             self.charge(&index);
@@ -180,7 +191,8 @@ fn found_in(batch: &RecordBatch) -> Vec<Found> {
             stamp: stamp.unwrap_or_default(),
             offset: record.offset,
             is_message: record.value.is_some(),
-            was_live: message.is_some_and(|message| message.was_live),
+            was_live: message.as_ref().is_some_and(|message| message.was_live),
+            is_exactly_once: message.is_some_and(|message| message.is_exactly_once),
             stored_ms: record.timestamp_ms,
             expiry_s,
             payload_bytes: record.value.map_or(0, <[u8]>::len) as u32,

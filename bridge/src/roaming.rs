@@ -144,9 +144,7 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     while !hub.sessions.are_shared() {
         members.changed().await;
     }
-    // No topic can be made while nobody leads. After an error its first message makes it.
-    let _ = hub.retained.create_topic().await;
-    let _ = hub.site.ensure_topic(wills::TOPIC).await;
+    create_topics(hub.clone()).await;
     for client_id in hub.clients.ids() {
         if !hub.sessions.knows(&client_id) {
             let client = String::from_utf8_lossy(&client_id);
@@ -159,18 +157,24 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     }
 }
 
+/// Creates the topics for retained messages and wills ahead of time, because that takes a leader.
+/// After an error, the first message creates its topic.
+pub(crate) async fn create_topics(hub: Arc<Hub>) {
+    let _ = hub.retained.create_topic().await;
+    let _ = hub.site.ensure_topic(wills::TOPIC).await;
+}
+
 /// Gateways whose clients are taken care of here, each with the change of members since which.
 pub(crate) type Absent = BTreeSet<(u64, u64)>;
 
 /// Once a second: finds gateways that are gone, if this one leads.
 pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
-    if !claim::has_leader(hub) || members.list.is_empty() || !hub.site.lead().is_here {
+    if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
         return known.clear();
     }
-    let patience = Duration::from_secs(hub.config.mqtt.will_after_s);
     let others = members.list.keys().copied().filter(|id| *id != own);
-    let silent = others.filter(|id| hub.site.silent_for(*id) >= patience);
+    let silent = others.filter(|id| is_silent(hub, *id));
     // 0: sessions of gateways that left the site.
     let absent = silent.chain([0]).map(|id| (id, members.changed_index));
     let absent: Absent = absent.collect();

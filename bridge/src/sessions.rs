@@ -12,7 +12,9 @@
 mod adopting;
 mod basis;
 mod claims;
+mod cursors;
 mod holding;
+mod leader;
 mod listing;
 mod owners;
 mod restoring;
@@ -70,6 +72,7 @@ pub(crate) struct Sessions {
     mark: AtomicU64,
     /// Counts of dropped messages for which the log has to be read.
     unread: unread::Unread,
+    cursors: cursors::Cursors,
 }
 
 /// A kept session.
@@ -163,6 +166,7 @@ impl Sessions {
             },
             known: Mutex::default(),
             groups: Groups::default(),
+            cursors: Mutex::default(),
             awaited: Mutex::default(),
             next_id: AtomicU64::new(1),
             mark: AtomicU64::new(0),
@@ -259,7 +263,8 @@ impl Sessions {
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         mailbox.close();
         self.leave_groups(mailbox.id, session.filters());
-        self.subscriptions.leave(mailbox.id, session.filters());
+        let filters = self.subscriptions.leave(mailbox.id, session.filters());
+        self.keep_cursor(mailbox, &filters);
         lock(&self.known).remove(&session.client_id);
     }
 
@@ -381,6 +386,7 @@ impl Sessions {
             let will = self.end_away(&client_id, LossCause::SessionExpired, why);
             wills.extend(will.map(|will| (client_id, will)));
         }
+        self.forget_old_cursors();
         self.note_places();
         wills
     }

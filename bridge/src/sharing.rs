@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use edge_site::{Held, LossCause};
 
-use crate::catch_up::{CatchUp, Caught};
+use crate::catch_up::{CatchUp, Caught, SpoolReader};
 use crate::conversation::Conversation;
 use crate::groups::Group;
 use crate::hub::Hub;
@@ -70,8 +70,8 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
 
 /// Distributes as long as a client is here, and no other gateway does.
 async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
-    let mut catch_up = None;
-    let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, cx));
+    let (mut catch_up, mut spool) = (None, None);
+    let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, &mut spool, cx));
     smol::future::or(distribution, review_unreadable(hub, group)).await;
     let found = catch_up.as_ref().map(CatchUp::frames).unwrap_or_default();
     let frames = found.into_iter().chain(group.take_frames());
@@ -140,6 +140,7 @@ fn poll(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
     catch_up: &mut Option<CatchUp>,
+    spool: &mut Option<Box<SpoolReader>>,
     cx: &mut Context,
 ) -> Poll<()> {
     group.mailbox.lock().cursor = group.cursor();
@@ -153,13 +154,13 @@ fn poll(
             }
             return Poll::Pending;
         }
-        if take_mail(hub, group, catch_up, cx) {
-            continue;
-        }
-        if catch_up.is_none() {
-            return Poll::Pending;
-        }
-        if !read_on(hub, group, catch_up, cx) {
+        let is_in_parcel = spool.as_ref().is_some_and(|one| one.is_delivering());
+        let progress = !is_in_parcel && take_mail(hub, group, catch_up, cx)
+            || match catch_up {
+                Some(_) => read_on(hub, group, catch_up, cx),
+                None => read_spool(hub, group, spool, cx),
+            };
+        if !progress {
             return Poll::Pending;
         }
     }
@@ -184,12 +185,15 @@ fn take_mail(
         // Under the lock: what left the queue is with a member, for those who ask for its place.
         let frame = mail.position.map(|position| position.frame);
         contents.cursor = contents.cursor.or(frame);
+        let is_repeat = contents.is_repeat(&mail);
         drop(contents);
-        group.give(&mail);
+        if !is_repeat {
+            group.give(&mail);
+        }
         return true;
     }
     contents.cursor = group.cursor();
-    if catch_up.is_some() {
+    if catch_up.is_some() || contents.has_spooled_in_flight() {
         return false;
     }
     let from = mailbox.reads_from(&mut contents);
@@ -220,6 +224,26 @@ fn read_on(
                 log::warn!("{}: the log cannot be read: {what}", name(&group.filter));
             }
         }
+    }
+    true
+}
+
+/// Takes one step in the spool; false = there is none to take now.
+fn read_spool(
+    hub: &Hub,
+    group: &Arc<Group>,
+    spool: &mut Option<Box<SpoolReader>>,
+    cx: &mut Context,
+) -> bool {
+    let is_in_parcel = spool.as_ref().is_some_and(|one| one.is_delivering());
+    if !is_in_parcel && group.mailbox.lock().first_spooled().is_none() {
+        *spool = None;
+        return false;
+    }
+    let reader = spool.get_or_insert_default();
+    match reader.pop() {
+        Some(mail) => _ = group.give(&mail),
+        None => return (reader.poll_step(hub, &group.mailbox, |_| true, cx)).is_ready(),
     }
     true
 }

@@ -22,12 +22,14 @@ use crate::mailbox::{Mailbox, Put, Relief, Source};
 use crate::message::{Delivery, Message, MqttRecord};
 use crate::retained::{Moment, Retained};
 use crate::session::Subscription;
+use crate::spool::Spool;
 use crate::topics::Topics;
 use door::Trie;
 
 /// All subscriptions.
 pub(crate) struct Subscriptions {
     topics: Arc<Topics>,
+    spool: Arc<Spool>,
     tree: RwLock<Tree>,
     /// Counts changes, so that what is derived from the subscriptions can be kept.
     version: AtomicU64,
@@ -62,10 +64,12 @@ struct Subscriber {
     /// It was made then. The dispatcher may be behind that moment, a session that catches up is
     /// further behind: messages that are older are not for it.
     since: Moment,
+    /// The same for the parcels of this gateway, which may enter the log much later.
+    since_parcel: u64,
 }
 
 impl Subscriptions {
-    pub(crate) fn new(topics: Arc<Topics>, kept: &Arc<Gauge>) -> Subscriptions {
+    pub(crate) fn new(topics: Arc<Topics>, spool: Arc<Spool>, kept: &Arc<Gauge>) -> Subscriptions {
         let tree = Tree {
             subscribers: Trie::default(),
             mailboxes: HashMap::new(),
@@ -73,6 +77,7 @@ impl Subscriptions {
         };
         Subscriptions {
             topics,
+            spool,
             tree: RwLock::new(tree),
             version: AtomicU64::new(0),
             dispatching: AtomicU64::new(0),
@@ -114,16 +119,17 @@ impl Subscriptions {
         // Before the moment: a frame behind it is not looked at with what was wanted earlier.
         self.version.fetch_add(1, Ordering::Release);
         // Under the lock: a message at QoS 0 that is delivered later finds the subscription.
-        let moment = retained.now();
-        self.insert(&mut tree, mailbox, subscription, moment);
-        moment
+        let now = retained.now_with_parcel();
+        self.insert(&mut tree, mailbox, subscription, now);
+        now.0
     }
 
     /// Adds the subscription of a session that was there before this start: messages of frames
     /// behind `since` are for it.
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
-        self.insert(&mut tree, mailbox, subscription, Moment::after(since));
+        self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
+        mailbox.look_back_in_spool(self.spool.logged() + 1, self.spool.dispatched());
     }
 
     fn insert(
@@ -131,17 +137,18 @@ impl Subscriptions {
         tree: &mut Tree,
         mailbox: &Arc<Mailbox>,
         subscription: &Subscription,
-        moment: Moment,
+        now: (Moment, u64),
     ) {
         let filter = &subscription.filter;
         let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
-        let since = replaced.map_or(moment, |replaced| replaced.since);
+        let (since, since_parcel) = replaced.map_or(now, |one| (one.since, one.since_parcel));
         let subscriber = Subscriber {
             qos: filter.qos,
             no_local: filter.no_local,
             retain_as_published: filter.retain_as_published,
             subscription_id: subscription.subscription_id,
             since,
+            since_parcel,
         };
         let known = tree.mailboxes.entry(mailbox.id);
         known.or_insert_with(|| mailbox.clone());
@@ -151,23 +158,37 @@ impl Subscriptions {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Removes subscriptions of a session.
-    pub(crate) fn remove<'a>(&self, session: u64, filters: impl Iterator<Item = &'a Bytes>) {
+    /// Removes subscriptions of a session. Returns each with the parcel behind which it began.
+    pub(crate) fn remove<'a>(
+        &self,
+        session: u64,
+        filters: impl Iterator<Item = &'a Bytes>,
+    ) -> Vec<(&'a Bytes, u64)> {
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
-        let removed = filters.filter_map(|filter| tree.subscribers.remove(filter, session));
+        let remove = |filter: &'a Bytes| {
+            let removed = tree.subscribers.remove(filter, session)?;
+            Some((filter, removed.since_parcel))
+        };
+        let removed: Vec<_> = filters.filter_map(remove).collect();
         // Without a change the dispatcher need not find out anew which topics are wanted.
-        if removed.count() > 0 {
+        if !removed.is_empty() {
             tree.charge();
             self.version.fetch_add(1, Ordering::Release);
         }
+        removed
     }
 
-    /// Removes a session with its subscriptions.
-    pub(crate) fn leave<'a>(&self, session: u64, filters: impl Iterator<Item = &'a Bytes>) {
-        self.remove(session, filters);
+    /// The same, and the session itself.
+    pub(crate) fn leave<'a>(
+        &self,
+        session: u64,
+        filters: impl Iterator<Item = &'a Bytes>,
+    ) -> Vec<(&'a Bytes, u64)> {
+        let removed = self.remove(session, filters);
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
         tree.mailboxes.remove(&session);
         tree.charge();
+        removed
     }
 
     fn tree(&self) -> RwLockReadGuard<'_, Tree> {
@@ -266,7 +287,8 @@ impl Subscriptions {
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
-        let wants = |subscriber: &Subscriber| subscriber.since.frame < frame;
+        let is_earlier = |one: &Subscriber| (1..=one.since_parcel).contains(&record.parcel);
+        let wants = |one: &Subscriber| one.since.frame < frame && !is_earlier(one);
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);
         if record.only_for.is_some() {
             all.retain(|one| record.is_for(&one.mailbox.client_id));

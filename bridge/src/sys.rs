@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use door::filter_matches;
 
 use crate::codec::packet::{Publish, QoS};
@@ -168,8 +167,7 @@ fn message(name: &str, value: String) -> Arc<Message> {
             retain: true,
             ..Publish::default()
         },
-        client_id: Bytes::new(),
-        stored_ms: 0,
+        ..Message::default()
     })
 }
 

@@ -66,15 +66,17 @@ impl Topics {
         Some(self.way_to(topic, decision))
     }
 
-    /// The same; creates the topic if it is not there.
+    /// The same; creates the topic if it is not there. `needs_log`: the caller wants offsets, so a
+    /// provisional topic is of no use.
     pub(crate) async fn make_way(
         &self,
         mqtt_topic: &Bytes,
         client_id: &Bytes,
+        needs_log: bool,
     ) -> Result<Way, TopicError> {
         let mut decision = self.decide(mqtt_topic, client_id);
         loop {
-            match self.create_topic_for(&decision).await {
+            match self.create_topic_for(&decision, needs_log).await {
                 Ok(topic) => return Ok(self.way_to(&topic, decision)),
                 Err(error) => {
                     let again = self.decide_again(&decision, mqtt_topic, &error);
@@ -94,14 +96,20 @@ impl Topics {
     }
 
     /// The topic of a decision, with the settings of its route where it is new.
-    async fn create_topic_for(&self, decision: &Decision) -> Result<Arc<Topic>, TopicError> {
+    async fn create_topic_for(
+        &self,
+        decision: &Decision,
+        needs_log: bool,
+    ) -> Result<Arc<Topic>, TopicError> {
         if let Some(topic) = self.site.topics().get(&decision.topic) {
             return Ok(topic.clone());
         }
         let settings = values(self.routes.settings_for(decision), |_, _| true);
-        self.site
-            .ensure_topic_with(&decision.topic, &settings)
-            .await
+        let name = &decision.topic;
+        match needs_log || self.routes.route(decision.route).ack > AckLevel::Disk {
+            true => self.site.ensure_topic_with(name, &settings).await,
+            false => self.site.ensure_topic_soon(name, &settings).await,
+        }
     }
 
     /// A topic that a route names, as the routes want it: what they leave out stays as it is.

@@ -206,6 +206,12 @@ impl Turns {
         self.release();
     }
 
+    /// Subscribers can get all appends up to this one from the spool.
+    pub(crate) fn spool_delivered(&self, last_append: u64) {
+        self.order.delivered(last_append);
+        self.release();
+    }
+
     /// Lets go what waited too long, or for an append that was refused; runs for good.
     pub(crate) async fn release_overdue(&self) {
         loop {

@@ -283,9 +283,11 @@ impl Gateway {
         door(&self.said(), "devices").expect("the line of the device door")
     }
 
-    /// The address for Kafka clients.
+    /// The address for Kafka clients. A gateway that joins a site starts again, on another port.
     pub fn kafka_address(&self) -> SocketAddr {
-        door(&self.said(), "kafka").expect("the line of the kafka door")
+        let said = self.said();
+        let last_start = said.iter().rposition(|line| line.starts_with("kafka "));
+        door(&said[last_start.unwrap_or(0)..], "kafka").expect("the line of the kafka door")
     }
 
     /// From the start of the process to its `ready` line.

@@ -136,7 +136,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.permits.is_none() {
             return true;
         }
-        let is_behind = self.catch_up.is_some() && self.conversation.has_window();
+        let reads = self.catch_up.is_some() || self.spool.is_some();
+        let is_behind = reads && self.conversation.has_window();
         let wants = is_behind || self.may_send_retained();
         let is_sending = self.conversation.transmit_bytes() > 0;
         let permit = &mut self.permits.get_or_insert_default().fetch;

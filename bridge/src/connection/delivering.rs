@@ -13,6 +13,7 @@ use crate::clients::Signal;
 use crate::codec::packet::{Limit, Reason, Version};
 use crate::codec::text::is_accepted;
 use crate::conversation::{Close, TooLarge};
+use crate::mailbox::Contents;
 use crate::message::{Delivery, Message, name};
 use crate::retained::Moment;
 use crate::session::Subscription;
@@ -51,7 +52,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             sharing::join(&self.hub, &self.mailbox, subscription, &self.conversation);
         }
         for (subscription, since) in &session.wants_retained {
-            let moment = Moment::after(*since);
+            let moment = match self.hub.spool.is_ahead() {
+                // Nobody knows which messages of the spool were retained by then.
+                true => Moment::before_next(*since),
+                false => Moment::after(*since),
+            };
             self.retained.add(subscription, &session.client_id, moment);
         }
     }
@@ -107,22 +112,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);
-        let mut progress = false;
-        let delivered = self.catch_up.as_deref().map(CatchUp::delivered);
-        self.conversation.expect(contents.queued_bytes());
-        while self.is_live_turn()
-            && let Some(qos) = contents.next_qos(delivered)
-            && self.conversation.has_place_for(qos)
-            && let Some(mail) = contents.pop()
-        {
-            self.deliver_live_one(mail);
-            progress = true;
-        }
+        let mut progress = !self.look_at_spool(&contents) && self.deliver_queued(&mut contents);
         if self.conversation.session().was_kept() {
             // Under the lock: what left the queue is under way, for those who ask for its place.
             contents.cursor = self.cursor();
         }
-        if self.catch_up.is_none() && contents.next_qos(None).is_none() {
+        let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
+        if is_idle && contents.next_qos(None).is_none() {
             let from = mailbox.reads_from(&mut contents);
             drop(contents);
             if from.is_none() {
@@ -132,6 +128,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             progress |= self.catch_up.is_some();
         }
         Ok(progress)
+    }
+
+    /// Delivers from the mailbox's queue as far as the client has room; says whether it did.
+    fn deliver_queued(&mut self, contents: &mut Contents) -> bool {
+        let mut progress = false;
+        let delivered = self.catch_up.as_deref().map(CatchUp::delivered);
+        self.conversation.expect(contents.queued_bytes());
+        while self.is_live_turn()
+            && let Some(qos) = contents.next_qos(delivered)
+            && self.conversation.has_place_for(qos)
+            && let Some(mail) = contents.pop()
+        {
+            if !contents.is_repeat(&mail) {
+                self.deliver_live_one(mail);
+            }
+            progress = true;
+        }
+        progress
     }
 
     /// The oldest frame of the log with something that was taken out of the mailbox, or read, and
@@ -146,11 +160,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Retained messages that could go have their share of the window and of the room.
-    fn is_live_turn(&self) -> bool {
+    pub(super) fn is_live_turn(&self) -> bool {
         self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained()
     }
 
-    fn deliver_live_one(&mut self, mail: Delivery) {
+    pub(super) fn deliver_live_one(&mut self, mail: Delivery) {
         self.live_in_a_row = self.live_in_a_row.saturating_add(1);
         self.deliver(mail);
     }
@@ -189,7 +203,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Counts a message that the client may not read.
-    fn withhold(&self, mail: &Delivery) {
+    pub(super) fn withhold(&self, mail: &Delivery) {
         let session = self.conversation.session();
         let cause = session.cause_of_denial(&mail.message.publish.topic);
         if cause == LossCause::SessionTaken && self.may_say("dropped") {

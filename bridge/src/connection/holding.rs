@@ -8,7 +8,7 @@
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
 //! | what is to be written to it | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
-//! | what it reads of the log, fallen behind | `PIECE_BYTES_MAX`, and one read or frame | yes |
+//! | what it reads of the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | ways of its topics | `KEPT_TOPICS_MAX` short ones; a long one while it is used | yes |
@@ -30,7 +30,7 @@ use edge_site::heap::block_bytes;
 use smol::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, READ_BYTES, UnderWay};
-use crate::catch_up::CatchUp;
+use crate::catch_up::{CatchUp, SpoolReader};
 use crate::clients::Footprint;
 use crate::mailbox::Mailbox;
 
@@ -82,6 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             + self.blocked_bytes()
             + self.reaching_bytes()
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
+            + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()
             + conversation.alias_bytes()
             + self.gathering.remembered_bytes()

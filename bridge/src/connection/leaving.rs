@@ -65,7 +65,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
 impl<S> Connection<S> {
     fn unsubscribe(&mut self) {
-        self.catch_up = None;
+        (self.catch_up, self.spool) = (None, None);
         self.retained = RetainedStream::default();
         let session = self.conversation.session();
         self.hub
@@ -110,7 +110,7 @@ impl<S> Connection<S> {
             frames: found,
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
         };
-        self.retained = RetainedStream::default();
+        (self.retained, self.spool) = Default::default();
         for subscription in &self.conversation.session().shared {
             let filter = &subscription.filter.filter;
             crate::sharing::leave(&self.hub, filter, self.mailbox.id);
@@ -185,9 +185,12 @@ impl Left {
             self.hub.sessions.note_gone(&self.client_id);
         }
         drop(self.registered);
-        for last in self.under_way {
-            let _ = last.outcome().await;
-        }
+        let outcomes = async {
+            for last in self.under_way {
+                let _ = last.outcome().await;
+            }
+        };
+        door::within(OUTCOMES_MAX, outcomes).await;
     }
 
     /// A client that comes back sends everything again that it had no answer to. So the session has
@@ -224,6 +227,9 @@ impl Left {
 
 /// How long a session waits for the outcome of its last appends where the leader checks them.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
+/// Nobody waits longer for the appends of a connection that is over. Then they leave the queue of
+/// a site without a leader.
+const OUTCOMES_MAX: Duration = Duration::from_secs(30);
 
 impl Kept {
     /// The outcome of an append. Where the leader finds repeats, the next connection need not wait

@@ -20,7 +20,14 @@ use crate::message::{Delivery, Message, MqttRecord};
 use crate::retained::{Moment, PageLimits, Source};
 use crate::session::Subscription;
 
-type Reading = Pin<Box<dyn Future<Output = Result<Vec<RecordBatch>, ReadError>> + Send>>;
+type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
+
+/// The outcome of a read.
+enum Read {
+    Log(Result<Vec<RecordBatch>, ReadError>),
+    /// The number of a parcel, and the message that it has for the first topic wanted.
+    Spool(u64, Option<Arc<Message>>),
+}
 
 /// Retained messages on their way to one client.
 #[derive(Default)]
@@ -122,8 +129,13 @@ impl RetainedStream {
             if let Some(reading) = &mut self.reading {
                 let read = ready!(reading.as_mut().poll(cx));
                 self.reading = None;
-                self.fill_in(read.as_deref().unwrap_or_default());
-                self.skip_unreadable(hub, read.err());
+                match read {
+                    Read::Log(read) => {
+                        self.fill_in(read.as_deref().unwrap_or_default());
+                        self.skip_unreadable(hub, read.err());
+                    }
+                    Read::Spool(parcel, message) => self.fill_in_spooled(hub, parcel, message),
+                }
             }
             if !self.wanted.is_empty() {
                 if let Some(delivery) = self.take_first(hub) {
@@ -153,7 +165,7 @@ impl RetainedStream {
             let (retained, moment) = (hub.retained.clone(), asked.moment);
             self.reading = Some(Box::pin(async move {
                 retained.caught_up(moment).await;
-                Ok(Vec::new())
+                Read::Log(Ok(Vec::new()))
             }));
         } else {
             let filter = &asked.subscription.filter.filter;
@@ -179,8 +191,12 @@ impl RetainedStream {
             (Some(Source::Logged(offset)), None) => {
                 first.offset = Some(offset);
                 let retained = hub.retained.clone();
-                let read = async move { retained.read(offset, READ_BYTES_MAX).await };
+                let read = async move { Read::Log(retained.read(offset, READ_BYTES_MAX).await) };
                 self.reading = Some(Box::pin(read));
+                return None;
+            }
+            (Some(Source::Spooled(parcel)), None) => {
+                self.reading = Some(read_spooled(hub, parcel, first.topic.clone()));
                 return None;
             }
             (None, _) => None,
@@ -214,6 +230,23 @@ impl RetainedStream {
             log::warn!("a retained message (_retained@{offset}) cannot be read: {why}");
         }
         self.pop();
+    }
+
+    /// Puts a message from the spool in the first place. One that cannot be read is passed over.
+    fn fill_in_spooled(&mut self, hub: &Hub, parcel: u64, message: Option<Arc<Message>>) {
+        let (Some(asked), Some(first)) = (&self.current, self.wanted.front_mut()) else {
+            return;
+        };
+        let place = hub.retained.index().find(&first.topic, asked.moment);
+        if let Some(message) = message {
+            self.message_bytes += message.bytes();
+            (first.message, first.offset) = (Some(message), None);
+        } else if place == Some(Source::Spooled(parcel)) {
+            if hub.notes.may_say(b"", "retained unreadable") {
+                log::warn!("a retained message cannot be read from the spool");
+            }
+            self.pop();
+        }
     }
 
     /// Puts the messages of a read in the places of their offsets, the first one in any case.
@@ -263,6 +296,11 @@ impl Asked {
             ..Delivery::default()
         })
     }
+}
+
+fn read_spooled(hub: &Hub, parcel: u64, topic: Bytes) -> Reading {
+    let retained = hub.retained.clone();
+    Box::pin(async move { Read::Spool(parcel, retained.read_spooled(parcel, &topic).await) })
 }
 
 /// The place of a retained message; it has no frame.

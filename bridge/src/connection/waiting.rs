@@ -95,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if retain {
                 hub.retained.create_topic().await?;
             }
-            let way = hub.topics.make_way(&mqtt_topic, &client_id).await?;
+            let way = hub.topics.make_way(&mqtt_topic, &client_id, false).await?;
             Ok::<_, TopicError>((way, in_line))
         });
         self.waiting.way = Some(Box::new(AwaitedWay { found, publish }));

@@ -200,7 +200,7 @@ fn all_of_a_message_counts_not_only_its_topic_and_payload() {
         message: Arc::new(Message {
             publish,
             client_id: text(1000),
-            stored_ms: 0,
+            ..Message::default()
         }),
         subscription_ids: vec![7; 100],
         ..delivery(QoS::AtMostOnce, "", 0)

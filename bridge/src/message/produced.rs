@@ -59,6 +59,8 @@ impl<'r> MqttRecord<'r> {
             topic,
             client_id: PRODUCER,
             was_live: false,
+            is_exactly_once: false,
+            parcel: 0,
             only_for: None,
             is_retained: false,
             is_produced: true,
@@ -84,6 +86,7 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> 
         publish,
         client_id: Bytes::from_static(PRODUCER),
         stored_ms: record.timestamp_ms,
+        parcel: 0,
     }
 }
 

@@ -12,6 +12,7 @@
 //! topics behind them are remembered until then: an older message does not bring them back.
 //! In a site they are remembered for longer, because such a message may still be in a spool.
 
+mod spooled;
 mod stamp;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
@@ -23,6 +24,7 @@ use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
 
+use self::spooled::Spooled;
 pub(crate) use self::stamp::Stamp;
 use crate::message::Message;
 use crate::order::AppendNumber;
@@ -36,7 +38,7 @@ use door::filter_matches;
 pub(crate) struct Moment {
     /// The last frame that was committed by then.
     pub(crate) frame: u64,
-    /// Messages at QoS 0 that were delivered by then.
+    /// Messages at QoS 0 that were delivered by then, and parcels of the spool.
     live: u64,
 }
 
@@ -44,6 +46,14 @@ impl Moment {
     /// Right after a frame.
     pub(crate) const fn after(frame: u64) -> Moment {
         Moment { frame, live: 0 }
+    }
+
+    /// Right before the frame that follows this one.
+    pub(crate) const fn before_next(frame: u64) -> Moment {
+        Moment {
+            frame,
+            live: u64::MAX,
+        }
     }
 
     /// After everything.
@@ -59,6 +69,8 @@ pub(crate) struct RetainedIndex {
     /// The topic of the log that the offsets are of.
     pub(crate) log: Option<TopicId>,
     entries: BTreeMap<Box<[u8]>, Entry>,
+    /// The newest records that are only in the spool. Each of their topics has an entry.
+    spooled: BTreeMap<Box<[u8]>, Spooled>,
     /// Memory of the entries.
     pub(super) bytes: usize,
     /// No message expires before this time; none = no message has an expiry.
@@ -71,7 +83,7 @@ pub(crate) struct RetainedIndex {
     pub(crate) frame: u64,
     /// …and of appends up to this one.
     append: u64,
-    /// Counts messages at QoS 0 that were delivered.
+    /// Counts messages at QoS 0 that were delivered, and parcels of the spool.
     live: u64,
     /// Offsets of records that are not here.
     pub(super) missing: Vec<Range<i64>>,
@@ -128,6 +140,7 @@ pub(crate) struct Found {
     pub(crate) is_message: bool,
     /// It was published at QoS 0.
     pub(crate) was_live: bool,
+    pub(crate) is_exactly_once: bool,
     pub(crate) stored_ms: i64,
     pub(crate) expiry_s: Option<u32>,
     pub(crate) payload_bytes: u32,
@@ -141,6 +154,8 @@ pub(crate) enum Source {
     Logged(i64),
     /// In memory, its record is on its way.
     Memory(Arc<Message>),
+    /// In the spool, in the parcel of this number.
+    Spooled(u64),
 }
 
 /// How much is looked up at once.
@@ -164,7 +179,7 @@ impl PageLimits {
 /// Some of the retained messages that a subscription gets.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
-    /// Their topics, and where the log has them; `None` = in memory.
+    /// Their topics, and where the log has them; `None` = not yet.
     pub(crate) found: Vec<(Bytes, Option<i64>)>,
     pub(crate) topic_bytes: usize,
     /// The rest comes after this topic; `None` = that was all.
@@ -224,12 +239,6 @@ impl RetainedIndex {
         Some((logged.offset, logged.is_message, logged.stamp()))
     }
 
-    /// The last append that is here, if a later one with a retained message is awaited.
-    pub(super) fn waits_behind(&mut self) -> Option<u64> {
-        self.end_passed();
-        (!self.under_way.is_empty()).then_some(self.append)
-    }
-
     /// The first missing records are being read in their order, and have come up to an offset.
     pub(super) fn pass_missing(&mut self, offset: i64) {
         if let Some(first) = self.missing.first_mut() {
@@ -258,7 +267,8 @@ impl RetainedIndex {
     fn forget(&mut self, is_gone: impl Fn(&Logged) -> bool) {
         self.entries.retain(|topic, entry| {
             let gone = entry.logged.take_if(|logged| is_gone(logged));
-            let stays = gone.is_none() || entry.ahead.is_some();
+            let is_spooled = self.spooled.contains_key(topic);
+            let stays = gone.is_none() || entry.ahead.is_some() || is_spooled;
             self.bytes -= if stays { 0 } else { bytes_of(topic) };
             stays
         });
@@ -296,7 +306,8 @@ impl RetainedIndex {
                 return false;
             };
             let at_ms = expires_ms(mended(logged.offset, logged.stored_ms), logged.expiry_s);
-            let must_stay = || busy.contains(&**topic) || lacks_older(&self.missing, logged.offset);
+            let is_busy = || busy.contains(&**topic) || self.spooled.contains_key(topic);
+            let must_stay = || is_busy() || lacks_older(&self.missing, logged.offset);
             let goes = at_ms <= now_ms && bytes < bytes_max && !must_stay();
             match goes {
                 true => bytes += bytes_of(topic),
@@ -327,7 +338,8 @@ impl RetainedIndex {
 
     fn remove_if_empty(&mut self, topic: &[u8]) {
         let entry = self.entries.get(topic);
-        if entry.is_some_and(|entry| entry.logged.is_none() && entry.ahead.is_none()) {
+        let is_empty = entry.is_some_and(|entry| entry.logged.is_none() && entry.ahead.is_none());
+        if is_empty && !self.spooled.contains_key(topic) {
             self.entries.remove(topic);
             self.bytes -= bytes_of(topic);
         }
@@ -451,7 +463,7 @@ impl RetainedIndex {
         let mut page = Page::default();
         for (looked_at, (topic, entry)) in (1..).zip(from) {
             if filter_matches(filter, topic)
-                && let Some(source) = entry.source(moment, self.append)
+                && let Some(source) = entry.source(self.spooled.get(topic), moment, self.append)
             {
                 page.topic_bytes += topic.len();
                 page.found
@@ -467,7 +479,8 @@ impl RetainedIndex {
 
     /// The place of one of them now; `None` = there is a newer one, which comes live.
     pub(crate) fn find(&self, topic: &[u8], moment: Moment) -> Option<Source> {
-        self.entries.get(topic)?.source(moment, self.append)
+        let entry = self.entries.get(topic)?;
+        entry.source(self.spooled.get(topic), moment, self.append)
     }
 }
 
@@ -475,7 +488,7 @@ impl Source {
     fn offset(&self) -> Option<i64> {
         match self {
             Source::Logged(offset) => Some(*offset),
-            Source::Memory(_) => None,
+            Source::Memory(_) | Source::Spooled(_) => None,
         }
     }
 }
@@ -507,11 +520,14 @@ impl Entry {
     }
 
     /// The newest message, if it was visible at a moment.
-    fn source(&self, moment: Moment, last: u64) -> Option<Source> {
+    fn source(&self, spooled: Option<&Spooled>, moment: Moment, last: u64) -> Option<Source> {
         if let Some(ahead) = self.ahead(last) {
             let clears = ahead.message.publish.payload.is_empty();
             let is_retained = !clears && ahead.since <= moment;
             return is_retained.then(|| Source::Memory(ahead.message.clone()));
+        }
+        if let Some(spooled) = spooled.filter(|one| one.is_newer_than(self.logged.as_ref())) {
+            return spooled.source(moment);
         }
         let logged = self.logged.as_ref()?;
         let is_retained = logged.is_message && logged.since <= moment;

@@ -80,7 +80,12 @@ impl Retained {
     async fn read_all(&self, topics: Vec<Bytes>, moment: Moment) -> Vec<RetainedInfo> {
         let (mut found, mut logged) = (BTreeMap::new(), BTreeMap::new());
         for topic in topics {
-            match self.index().find(&topic, moment) {
+            let source = self.index().find(&topic, moment);
+            match source {
+                Some(Source::Spooled(parcel)) => {
+                    let message = self.read_spooled(parcel, &topic).await;
+                    found.insert(topic, message.as_deref().map(content));
+                }
                 Some(Source::Memory(message)) => drop(found.insert(topic, Some(content(&message)))),
                 Some(Source::Logged(offset)) => drop(logged.insert(offset, topic)),
                 // Replaced or cleared meanwhile.

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use edge_site::{AckLevel, AppendRequest, RecordParts, TopicPartition, Unpacked};
 
+use super::Retained;
 use super::index::Stamp;
-use super::{Moment, Retained};
 use crate::message::STAMP;
 use crate::notes::wall_ms;
 
@@ -78,7 +78,11 @@ impl Retained {
 
     /// The upkeep that only a site needs. Never returns.
     pub(super) async fn maintain_in_site(&self) {
-        let (mut together_since_ms, mut waits_behind) = (self.site_ms(), None);
+        let mut members = self.site.watch_members();
+        while self.site.members().list.len() < 2 && !self.index().has_spooled() {
+            members.changed().await;
+        }
+        let mut together_since_ms = self.site_ms();
         loop {
             smol::Timer::after(Duration::from_secs(1)).await;
             self.look_at_site().await;
@@ -88,10 +92,7 @@ impl Retained {
                 self.index().forget_cleared(together_since_ms);
                 together_since_ms = self.site_ms();
             }
-            let before = std::mem::replace(&mut waits_behind, self.index().waits_behind());
-            if before.is_some() && before == waits_behind {
-                self.pass_spooled().await;
-            }
+            self.forget_left_out().await;
             while self.site.lead().is_here && self.write_again().await {}
         }
     }
@@ -100,24 +101,6 @@ impl Retained {
         let (members, own) = (self.site.members(), self.site.store_id());
         let mut ids = members.list.keys();
         ids.all(|id| *id == own || self.site.silent_for(*id) < SILENT_MAX)
-    }
-
-    /// A frame from the spool does not name its appends. So the index learns here that they are
-    /// over, or a message at QoS 0 from before would hide newer ones of other gateways.
-    async fn pass_spooled(&self) {
-        if self.site.members().list.len() < 2 || self.site.lead().gateway.is_none() {
-            return;
-        }
-        let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
-        let Ok(ticket) = self.site.append(nothing).await else {
-            return;
-        };
-        let number = ticket.number();
-        if ticket.await.is_ok() {
-            let committed = self.site.committed_index();
-            self.caught_up(Moment::after(committed)).await;
-            self.index().pass(committed, number);
-        }
     }
 
     /// Writes some messages again that an older one follows. Returns whether any were stored.

@@ -23,14 +23,9 @@ use crate::hub::Hub;
 use crate::session::Session;
 use crate::sessions::{Basis, Logged, OpenClaim, View};
 
-/// A gateway that gave no sign of life for so long is not waited for.
-const SILENT_MAX: Duration = Duration::from_secs(1);
 /// How long a client waits for its session from another gateway: the older connection may have to
 /// finish, and its will comes first.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
-/// An election is over within this time. A gateway that has had no leader for longer does not let
-/// its clients wait for one.
-const ELECTION_MS: u64 = 3000;
 /// How long a client waits for its claim to be committed or spooled.
 const CLAIM_MAX: Duration = Duration::from_secs(2);
 /// The log and the other gateways are looked at this often while a client waits.
@@ -70,15 +65,15 @@ impl Arrival<'_> {
     pub(crate) async fn request(&self) -> Option<View> {
         let (hub, sessions) = (self.hub, &self.hub.sessions);
         let mut view = sessions.view(self.client_id).await;
-        if !has_leader(hub) && self.needs_log(&view) {
-            await_leader(hub).await;
+        if !hub.sessions.has_leader() && self.needs_log(&view) {
+            sessions.await_leader().await;
             view = sessions.view(self.client_id).await;
         }
         let Some(logged) = view.foreign() else {
             return Some(view);
         };
-        let lives = logged.gateway != 0 && hub.site.silent_for(logged.gateway) < SILENT_MAX;
-        if lives && has_leader(hub) {
+        let lives = logged.gateway != 0 && hub.sessions.lives(logged.gateway);
+        if lives && hub.sessions.has_leader() {
             self.ask_owner(&view, logged).await;
             view = sessions.view(self.client_id).await;
         }
@@ -103,7 +98,7 @@ impl Arrival<'_> {
         let given = async { drop(hub.sessions.ask_for(client_id, request).await) };
         let in_vain = async {
             let is_same = |now: Logged| now.epoch.claimed == logged.epoch.claimed;
-            while hub.site.silent_for(logged.gateway) < SILENT_MAX && has_leader(hub) {
+            while hub.sessions.lives(logged.gateway) && hub.sessions.has_leader() {
                 smol::Timer::after(LOOK).await;
                 let view = hub.sessions.view(client_id).await;
                 if !view.foreign().is_some_and(is_same) {
@@ -177,16 +172,16 @@ impl Arrival<'_> {
         mut request: AppendRequest,
         seen: u64,
     ) -> Result<Option<OpenClaim>, Refused> {
-        let (hub, in_log) = (self.hub, has_leader(self.hub));
+        let (hub, in_log) = (self.hub, self.hub.sessions.has_leader());
         request.in_log = in_log;
-        let stored = async { Some(async { hub.site.append(request).await?.await }.await) };
-        let leader_gone = async {
-            while !in_log || has_leader(hub) {
-                smol::Timer::after(LOOK).await;
-            }
-            None
+        let stored = async { hub.site.append(request).await?.await };
+        let outcome = match in_log {
+            true => within(CLAIM_MAX, hub.sessions.while_led(stored))
+                .await
+                .flatten(),
+            false => within(CLAIM_MAX, stored).await,
         };
-        match within(CLAIM_MAX, or(stored, leader_gone)).await.flatten() {
+        match outcome {
             Some(Ok(_)) if in_log => Ok(None),
             Some(Ok(_)) | None => Ok(Some(OpenClaim::Proposed(seen))),
             Some(Err(Refused::Fenced)) => Err(Refused::Fenced),
@@ -219,25 +214,5 @@ impl Arrival<'_> {
             SessionStart::New if !sessions.claims.is_in_sync() => Basis::Provisional,
             _ => Basis::Pending,
         }
-    }
-}
-
-/// Whether a leader is known and has given a sign of life. Notes when that was last so.
-pub(super) fn has_leader(hub: &Hub) -> bool {
-    let (lead, site) = (hub.site.lead(), &hub.site);
-    let lives = |leader: u64| lead.is_here || site.silent_for(leader) < SILENT_MAX;
-    let has_leader = lead.gateway.is_some_and(lives);
-    if has_leader {
-        let led_at_ms = &hub.sessions.claims.led_at_ms;
-        led_at_ms.store(hub.notes.now_ms(), Ordering::Relaxed);
-    }
-    has_leader
-}
-
-/// Waits for the end of an election, unless the last leader has been gone for long.
-async fn await_leader(hub: &Hub) {
-    let until_ms = hub.sessions.claims.led_at_ms.load(Ordering::Relaxed) + ELECTION_MS;
-    while !has_leader(hub) && hub.notes.now_ms() < until_ms {
-        smol::Timer::after(LOOK).await;
     }
 }

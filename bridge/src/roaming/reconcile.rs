@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use edge_site::state::ClientChange;
 
-use super::claim::has_leader;
 use super::{await_dispatcher, close, reload};
 use crate::clients::Signal;
 use crate::hub::Hub;
@@ -58,7 +57,7 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
 
 async fn await_log(hub: &Hub) {
     // Without a leader the request would only go to the spool.
-    while !has_leader(hub) || hub.sessions.say(Vec::new()).await.is_err() {
+    while !hub.sessions.has_leader() || hub.sessions.say(Vec::new()).await.is_err() {
         smol::Timer::after(RETRY).await;
     }
 }

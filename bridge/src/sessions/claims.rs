@@ -30,7 +30,7 @@ pub(crate) struct Claims {
     /// As in [`View`](super::View), when it was last looked up.
     pub(super) has_epochs: AtomicBool,
     /// When the site was last seen with a leader; at first the start of this gateway.
-    pub(crate) led_at_ms: AtomicU64,
+    pub(super) led_at_ms: AtomicU64,
 }
 
 /// While it is held, nobody else moves the session of a client.

@@ -146,10 +146,8 @@ impl Sessions {
             let asked = subscribed.wants_retained.map(|asked| asked.frame);
             self.add_subscription(&mailbox, &mut session, one, since, asked);
         }
-        session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
-        let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
-        let outbox = &mut session.outbox;
-        outbox.restore(delivered.copied(), unfinished.copied());
+        self.continue_cursor(&mailbox, session.filters());
+        restore_qos_2(&mut session, kept);
         let dispatching = || self.subscriptions.dispatching().max(committed);
         mailbox.look_back(self.first_frame(kept), dispatching);
         session.shrink();
@@ -261,6 +259,14 @@ impl Sessions {
             }
         }
     }
+}
+
+/// The exchanges at QoS 2 that were not over, in both directions.
+fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
+    session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
+    let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
+    let outbox = &mut session.outbox;
+    outbox.restore(delivered.copied(), unfinished.copied());
 }
 
 /// The groups of a gateway that is alone. They follow from the sessions that subscribe to them;

@@ -68,6 +68,7 @@ impl Sessions {
             begins,
             self.hold_group(filter),
         );
+        self.continue_cursor(&group.mailbox, std::iter::empty());
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
             return group;
@@ -102,7 +103,7 @@ impl Sessions {
         while self.are_shared() {
             // Members that may read none of it would keep it from those at other gateways.
             if group.has_reader()
-                && let Some(place) = self.try_claim(group).await
+                && let Some(place) = self.claim_once(group).await
             {
                 group.begin();
                 let mailbox = &group.mailbox;
@@ -125,7 +126,33 @@ impl Sessions {
     }
 
     /// Takes a group that no other gateway serves; gives back from where on, if the log knows that.
-    async fn try_claim(&self, group: &Group) -> Option<Option<u64>> {
+    async fn claim_once(&self, group: &Group) -> Option<Option<u64>> {
+        self.await_leader().await;
+        match self.has_leader() {
+            true => self.while_led(self.claim_in_log(group)).await?,
+            false => self.claim_without_leader(group).await,
+        }
+    }
+
+    /// Another gateway may do the same meanwhile. Then the later claim in the log wins, and the
+    /// group can get messages twice.
+    async fn claim_without_leader(&self, group: &Group) -> Option<Option<u64>> {
+        let name = text(&group.mailbox.client_id);
+        let client = name.clone();
+        let asked = self.site.ask(move |state| {
+            let session = state.clients.get(&client)?;
+            let mark = state.clients.mark_of(session.gateway);
+            Some((session.gateway, session.place.unwrap_or(mark)))
+        });
+        let logged = asked.await.ok()?;
+        if logged.is_some_and(|(has, _)| ![0, self.site.store_id()].contains(&has)) {
+            return None;
+        }
+        self.tell(name, ClientChange::Kept(u32::MAX)).await.ok()?;
+        Some(logged.map(|(_, place)| place))
+    }
+
+    async fn claim_in_log(&self, group: &Group) -> Option<Option<u64>> {
         let name = text(&group.mailbox.client_id);
         // It may have been given back here a moment ago: the log has that then.
         self.say(Vec::new()).await.ok()?;
@@ -166,7 +193,7 @@ impl Sessions {
         self.stop_serving(group);
         let free = ClientChange::HandedOver { to: 0, place };
         let name = text(&group.mailbox.client_id);
-        if let Err(error) = self.say(vec![(name, vec![free])]).await {
+        if let Err(error) = self.tell(name, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
         }
     }
@@ -191,6 +218,7 @@ impl Sessions {
             };
             lock(&self.groups).remove(filter);
             if self.are_shared() {
+                self.keep_cursor(&group.mailbox, &[]);
                 // Sessions at other gateways may be in it; its distribution here ends by itself.
                 continue;
             }

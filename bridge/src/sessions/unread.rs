@@ -422,7 +422,8 @@ impl Sessions {
         let due = match count.purpose {
             Purpose::Ended(cause, filters) => {
                 self.count_ended(mailbox, cause, count.found.messages());
-                return self.subscriptions.leave(mailbox.id, filters.iter());
+                self.subscriptions.leave(mailbox.id, filters.iter());
+                return;
             }
             Purpose::Recount(due) => due,
         };

@@ -50,6 +50,8 @@ pub(crate) struct Opened<'b> {
     arrived_ms: i64,
     /// Only a Kafka client's batch has them.
     mqtt_topics: Option<MqttTopics<'b>>,
+    /// The parcel of this gateway that brought it; 0 = another one did, or nobody asks.
+    parcel: u64,
 }
 
 impl Topics {
@@ -71,11 +73,36 @@ impl Topics {
             first,
             arrived_ms: frame.site_time_ms,
             mqtt_topics: batch.is_of_client().then(|| self.mqtt_topics(name)),
+            parcel: 0,
         }
     }
 }
 
-impl Opened<'_> {
+impl<'b> Opened<'b> {
+    /// A batch in the spool. Its frame will be behind all that there are.
+    pub(crate) fn spooled(parcel: u64, first: LogPosition, batch: &'b RecordBatch) -> Opened<'b> {
+        Opened {
+            unpacked: Unpacked::new(batch, first.offset),
+            first: LogPosition {
+                frame: u64::MAX,
+                ..first
+            },
+            arrived_ms: 0,
+            mqtt_topics: None,
+            parcel,
+        }
+    }
+
+    /// Its messages at QoS 1 name this parcel.
+    pub(crate) fn of_parcel(self, parcel: u64) -> Opened<'b> {
+        Opened { parcel, ..self }
+    }
+
+    /// The messages that subscribers get from the spool: those at QoS 1.
+    pub(crate) fn spooled_messages(&self) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
+        self.messages(false).filter(|(_, found)| found.parcel > 0)
+    }
+
     /// The messages with their positions. Those that were published at QoS 0 are left out: they
     /// were delivered when they came, but for some of other gateways, if `is_foreign` says so.
     pub(crate) fn messages(
@@ -102,7 +129,13 @@ impl Opened<'_> {
                 record.timestamp_ms = self.arrived_ms;
                 MqttRecord::produced(record, topics.of(&record)?)
             }
-            None => MqttRecord::new(record),
+            None => {
+                let mut found = MqttRecord::new(record)?;
+                if !found.was_live && !found.is_exactly_once {
+                    found.parcel = self.parcel;
+                }
+                Some(found)
+            }
         }
     }
 }

@@ -52,7 +52,7 @@ fn show(index: &mut RetainedIndex, name: &str, payload: &'static str) -> InLine 
     let message = Arc::new(Message {
         publish,
         client_id,
-        stored_ms: 0,
+        ..Message::default()
     });
     index.show(index.frame, &message, append.number());
     append

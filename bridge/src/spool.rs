@@ -1,0 +1,123 @@
+//! This gateway's spool as a source of messages, for the time in which the log stands still.
+//!
+//! ```text
+//! parcels    … 16      17   18   19      20
+//!            logged    dispatched        only in the spool
+//! ```
+//! The dispatcher reads each new parcel once, and notes its number in the mailboxes that it has
+//! messages for. Their owners then read it themselves (`catch_up::spool`), mostly from memory.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use edge_site::{Held, ReadError, Site, SpooledParcel};
+
+use crate::lock::lock;
+
+/// The newest parcels stay in memory up to this size, or one parcel.
+const RECENT_BYTES_MAX: usize = 1 << 20;
+/// The memory of a parcel beside its batches.
+const PARCEL_BYTES: usize = 256;
+
+/// Parcels in their order.
+pub(crate) type Parcels = VecDeque<Arc<SpooledParcel>>;
+
+/// How far the dispatcher is in the spool, and the parcels that it has read last.
+pub(crate) struct Spool {
+    site: Site,
+    logged: AtomicU64,
+    dispatched: AtomicU64,
+    recent: Mutex<Recent>,
+}
+
+struct Recent {
+    parcels: Parcels,
+    bytes: usize,
+    held: Held,
+}
+
+impl Recent {
+    fn trim(&mut self, goes: impl Fn(&Recent, &SpooledParcel) -> bool) {
+        while let Some(oldest) = self.parcels.front().filter(|one| goes(self, one)) {
+            self.bytes -= bytes_of(oldest);
+            self.parcels.pop_front();
+        }
+        self.held.set(self.bytes);
+    }
+}
+
+pub(crate) fn bytes_of(parcel: &SpooledParcel) -> usize {
+    let batches = parcel.batches.iter().map(|(_, batch)| batch.bytes().len());
+    PARCEL_BYTES + batches.sum::<usize>()
+}
+
+impl Spool {
+    pub(crate) fn new(site: Site) -> Spool {
+        let recent = Recent {
+            parcels: Parcels::new(),
+            bytes: 0,
+            held: Held::of(site.memory().doors()),
+        };
+        Spool {
+            site,
+            logged: AtomicU64::new(0),
+            dispatched: AtomicU64::new(0),
+            recent: Mutex::new(recent),
+        }
+    }
+
+    /// Messages of this parcel and of earlier ones come from the log.
+    pub(crate) fn logged(&self) -> u64 {
+        self.logged.load(Ordering::SeqCst)
+    }
+
+    /// The last parcel that was dispatched from the spool.
+    pub(crate) fn dispatched(&self) -> u64 {
+        self.dispatched.load(Ordering::SeqCst)
+    }
+
+    /// Whether some parcels were dispatched that the log lacks.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.dispatched() > self.logged()
+    }
+
+    /// The last parcel that the log has at this moment. Its frame may not be dispatched yet.
+    pub(crate) async fn committed(&self) -> u64 {
+        let own = self.site.store_id();
+        let next = self.site.ask(move |state| state.intake.get(&own).copied());
+        // Nobody answers if the site stops already.
+        next.await.ok().flatten().unwrap_or(0).saturating_sub(1)
+    }
+
+    /// All frames up to that of this parcel are dispatched.
+    pub(crate) fn note_logged(&self, parcel: u64) {
+        if self.logged.fetch_max(parcel, Ordering::SeqCst) < self.dispatched() {
+            lock(&self.recent).trim(|_, oldest| oldest.number <= parcel);
+        }
+    }
+
+    /// A parcel is about to be dispatched.
+    pub(crate) fn add(&self, parcel: Arc<SpooledParcel>) {
+        let mut recent = lock(&self.recent);
+        self.dispatched.store(parcel.number, Ordering::SeqCst);
+        recent.bytes += bytes_of(&parcel);
+        recent.parcels.push_back(parcel);
+        recent.trim(|recent, _| recent.bytes > RECENT_BYTES_MAX && recent.parcels.len() > 1);
+    }
+
+    /// Some parcels from this number on; none = the spool has none.
+    pub(crate) async fn read(&self, number: u64, bytes_max: usize) -> Result<Parcels, ReadError> {
+        if let Some(parcel) = self.find_recent(number) {
+            return Ok(Parcels::from([parcel]));
+        }
+        let parcels = self.site.read_spool(number.saturating_sub(1), bytes_max);
+        Ok(parcels.await?.into_iter().map(Arc::new).collect())
+    }
+
+    fn find_recent(&self, number: u64) -> Option<Arc<SpooledParcel>> {
+        let parcels = &lock(&self.recent).parcels;
+        let at = parcels.binary_search_by_key(&number, |one| one.number);
+        Some(parcels[at.ok()?].clone())
+    }
+}
