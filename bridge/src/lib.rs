@@ -130,15 +130,7 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     let bound = listener::bind(&config.mqtt)?;
     let hub = Arc::new(Hub::new(config, routes, site));
     create_topics(&hub).await;
-    // Frames from here on are the dispatcher's, also those that come while the index is loaded.
-    let frames = hub.site.frames(None);
-    let committed = frames.next_index().saturating_sub(1);
-    let asked = hub.sessions.load(committed).await;
-    hub.wills.load(false).await;
-    let dispatcher = dispatcher::run(hub.clone(), frames);
-    let dispatcher = hub.site.spawn("dispatcher", dispatcher);
-    hub.retained.load(committed, asked).await;
-    within(LOOK_BACK_TIMEOUT, hub.sessions.look_back(committed)).await;
+    let (dispatcher, committed) = restore(&hub).await;
     let (alive, all_gone) = smol::channel::bounded(1);
     let mut clients_doors = Vec::new();
     let mut doors = background(&hub, committed);
@@ -267,6 +259,7 @@ async fn keep_house(hub: Arc<Hub>) {
         for (client_id, will) in wills {
             smol::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
+        roaming::send_deferred_wills(&hub);
     }
 }
 

@@ -26,11 +26,22 @@ use crate::topics::cause_of;
 /// Sends the will of a client that is gone, if its user may publish it at this moment. Then nobody
 /// has to remember it. Every will comes by here, also after a restart or from another gateway.
 pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
+    // The will of a connection whose claim is still open may be newer than all that the log knows.
+    let unless_away = hub.sessions.claims.claim_of(client_id).is_some();
+    send_will_to(hub, will, client_id, Audience::OfWill { unless_away }).await;
+}
+
+/// The same for a will that was deferred. Its session may be at another gateway by now.
+pub(crate) async fn send_deferred_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
+    send_will_to(hub, will, client_id, Audience::OfWill { unless_away: true }).await;
+}
+
+async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: Audience<'_>) {
     let (accounts, id) = (&hub.config.accounts, String::from_utf8_lossy(client_id));
     let topic = &will.publish.topic;
     let owner = will.owner.as_ref();
     if accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
-        publish(hub, will.publish, client_id).await;
+        publish(hub, will.publish, client_id, audience).await;
     } else {
         withhold(hub, &will.publish, client_id);
     }
@@ -50,7 +61,7 @@ fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
 }
 
 /// Delivers and stores a will; waits until it is stored, but not without end for room.
-async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes) {
+async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audience: Audience<'_>) {
     let levels_max = hub.config.mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
     if levels > levels_max {
@@ -73,7 +84,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes) {
         hub.turns.deliver(&publish, client_id);
     }
     let timeout_s = hub.config.mqtt.hold_s_max.max(1);
-    let hand_in = hand_in(hub, &publish, client_id, Audience::OfWill, &mut is_indexed);
+    let hand_in = hand_in(hub, &publish, client_id, audience, &mut is_indexed);
     let handed_in = within(Duration::from_secs(timeout_s), hand_in).await;
     if is_qos_0 && publish.retain && !is_indexed {
         hub.turns.deliver(&publish, client_id);
@@ -133,8 +144,11 @@ pub(crate) async fn store(
 #[derive(Clone, Copy)]
 pub(crate) enum Audience<'a> {
     All,
-    /// All of them, unless its client has connected to another gateway since.
-    OfWill,
+    /// All of them, unless its client has connected to another gateway since. With `unless_away`
+    /// that counts only while it is connected there.
+    OfWill {
+        unless_away: bool,
+    },
     /// The clients with these ids, with a NUL between them. It is not retained then.
     Only(&'a [u8]),
 }
@@ -166,8 +180,8 @@ pub(crate) async fn hand_in(
     let level = level_of(way.ack.min(AckLevel::Disk), publish.retain);
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
-    if let Audience::OfWill = audience {
-        let fence = hub.sessions.claims.fence(client_id, true);
+    if let Audience::OfWill { unless_away } = audience {
+        let fence = hub.sessions.claims.fence(client_id, unless_away);
         request.changes.extend(fence);
     }
     let mut alone = request.clone();

@@ -27,16 +27,19 @@ use edge_site::{AckLevel, AppendRequest, Change};
 pub(crate) use self::claim::{Arrival, Claimed};
 pub(crate) use self::reconcile::reconcile;
 use crate::clients::Signal;
+use crate::codec::packet::Will;
 use crate::groups::filter_of;
 use crate::hub::Hub;
 use crate::lock::lock;
-use crate::publish::send_will;
+use crate::publish::{send_deferred_will, send_will};
 use crate::retained::Moment;
 use crate::sessions::{Basis, Fetched, View};
 use crate::wills;
 
 /// How long an older connection may take to end.
 const END_MAX: Duration = Duration::from_secs(5);
+/// A gateway that has just started looks this often whether the log has all that it said before.
+const SYNC_LOOK: Duration = Duration::from_millis(10);
 
 /// Acts on sessions that move, for good.
 pub(crate) async fn follow(hub: Arc<Hub>) {
@@ -64,6 +67,10 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
 /// The client is at another gateway: its connection here ends, and its session goes there.
 async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
+    // Only then does a gateway that has just started know which wills it owes.
+    if within(END_MAX, await_sync(&hub)).await.is_none() {
+        return sessions.claims.mention(client_id);
+    }
     let locked = sessions.claims.lock(client_id).await;
     let view = sessions.view(client_id).await;
     let is_withdrawn = |by: u64| view.has_epochs && by != to;
@@ -81,17 +88,56 @@ async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     drop(locked);
 }
 
+async fn await_sync(hub: &Hub) {
+    while !hub.sessions.claims.is_in_sync() {
+        smol::Timer::after(SYNC_LOOK).await;
+    }
+}
+
+/// Sends the will of a connection that has ended before its session is handed over. The client may
+/// give up on its new connection, so a delayed will still has to go in its time.
+async fn settle_will(
+    hub: &Arc<Hub>,
+    client_id: &Bytes,
+    will: Option<Will>,
+    view: &View,
+    ends: bool,
+) {
+    let loaded = || hub.wills.take_loaded(client_id).filter(|_| view.has_epochs);
+    match will.or_else(loaded) {
+        Some(will) if ends || will.delay_s == 0 => return send_will(hub, will, client_id).await,
+        Some(will) => {
+            let expiry_s = view.logged.map_or(0, |logged| logged.expiry_s);
+            let wait_s = will.delay_s.min(expiry_s).into();
+            hub.wills.defer(client_id, will, wait_s, view.seen);
+        }
+        None => {}
+    }
+    hub.wills.keep(client_id, None).await;
+}
+
+/// Once a second: sends the deferred wills of clients that have not come back.
+pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
+    for (client_id, will, seen) in hub.wills.take_deferred() {
+        let hub = hub.clone();
+        let send = async move {
+            let is_unclaimed = hub.sessions.claimed_in(&client_id).await <= seen;
+            if is_unclaimed && !hub.clients.is_served(&client_id) {
+                send_deferred_will(&hub, will, &client_id).await;
+            }
+        };
+        smol::spawn(send).detach();
+    }
+}
+
 async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends: bool) {
     let sessions = &hub.sessions;
     let (mut place, will) = sessions.prepare_handover(client_id);
-    let is_exact = view.is_confirmed() && view.basis.is_some() && sessions.claims.is_in_sync();
+    let is_exact = view.is_confirmed() && view.basis.is_some();
     if !is_exact || sessions.is_in_use(client_id) {
         place = view.logged.map_or(place, |logged| logged.place);
     }
-    match will.filter(|_| ends) {
-        Some(will) => send_will(hub, will, client_id).await,
-        None => hub.wills.keep(client_id, None).await,
-    }
+    settle_will(hub, client_id, will, view, ends).await;
     // A request and no note, which could overtake the will.
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
     let (client, handed_over) = (
@@ -184,9 +230,18 @@ pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     *known = absent;
 }
 
+fn is_silent(hub: &Hub, gateway: u64) -> bool {
+    hub.site.silent_for(gateway) >= Duration::from_secs(hub.config.mqtt.will_after_s)
+}
+
 /// Takes the sessions of a gateway that is gone, and sends the wills of its clients, but for those
 /// that came back elsewhere.
 async fn take_care(hub: Arc<Hub>, gone: u64) {
+    // A leader whose process stood still finds all others silent, and may not lead any more.
+    let _ = hub.sessions.say(Vec::new()).await;
+    if gone != 0 && !is_silent(&hub, gone) {
+        return;
+    }
     let adopted = hub.sessions.adopt_from(gone).await;
     reconcile::check_now(&hub, &adopted).await;
     let wills = match gone {

@@ -171,6 +171,11 @@ impl Session {
         }
     }
 
+    /// Whether it has a will that waits for some time after the connection.
+    pub(crate) fn delays_will(&self) -> bool {
+        self.is_kept() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
+    }
+
     /// The topic of its will, if that is retained.
     pub(crate) fn retained_will_topic(&self) -> Option<&[u8]> {
         let publish = &self.will.as_ref()?.publish;

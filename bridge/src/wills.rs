@@ -15,6 +15,8 @@
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
 //! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
 
+mod deferred;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
@@ -55,6 +57,7 @@ pub(crate) struct Wills {
     begun_ms: i64,
     /// By client; with the will itself if it is from before this start.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
+    deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
 }
 
 /// A will from before this start, and the charge for its memory.
@@ -72,6 +75,7 @@ impl Wills {
             claims,
             begun_ms: wall_ms(),
             stored: Mutex::default(),
+            deferred: Mutex::default(),
         }
     }
 
@@ -203,6 +207,11 @@ impl Wills {
             };
         }
         logged
+    }
+
+    /// The will of a client that was connected when this gateway went, if it has not come back.
+    pub(crate) fn take_loaded(&self, client_id: &Bytes) -> Option<Will> {
+        Some(lock(&self.stored).get_mut(client_id)?.take()?.0)
     }
 
     /// Wills of clients that did not come back since the start; each once.

@@ -24,6 +24,8 @@ pub struct Hello {
     pub login: Option<(String, String)>,
     /// Version 5 only: the bytes of the properties, without their length.
     pub properties: Vec<u8>,
+    /// The same for the will.
+    pub will_properties: Vec<u8>,
 }
 
 impl Hello {
@@ -38,6 +40,7 @@ impl Hello {
             will,
             login: None,
             properties,
+            will_properties: Vec::new(),
         }
     }
 
@@ -75,7 +78,7 @@ impl Hello {
         if let Some((topic, payload, qos, retain)) = &self.will {
             flags |= 0x04 | qos << 3 | u8::from(*retain) << 5;
             if self.version == 5 {
-                tail.push(0);
+                tail.extend(with_length(&self.will_properties));
             }
             tail.extend(string(topic));
             tail.extend((payload.len() as u16).to_be_bytes());

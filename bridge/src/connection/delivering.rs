@@ -78,11 +78,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         match signal {
             // The will would say that the client is gone.
-            Signal::Elsewhere | Signal::Outdated => drop(self.conversation.take_will()),
+            Signal::Elsewhere => drop(self.conversation.take_will()),
+            Signal::Outdated => self.defer_will(),
             Signal::Forgotten => self.conversation.forget(),
             _ => {}
         }
         Err(close_for(signal))
+    }
+
+    /// The client is expected to connect again. If it does not, it gets its will after all.
+    fn defer_will(&mut self) {
+        if let Some(will) = self.conversation.take_will() {
+            let (hub, client_id) = (&self.hub, self.conversation.client_id());
+            let wait_s = hub.config.mqtt.will_after_s.max(will.delay_s.into());
+            let seen = hub.site.committed_index();
+            hub.wills.defer(client_id, will, wait_s, seen);
+        }
     }
 
     /// Messages at QoS 2 go out once the log has confirmed the connection's claim. But if another

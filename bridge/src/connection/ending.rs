@@ -58,11 +58,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// The will goes in line for room right behind the last appends: the successor does not wait
     /// for the acknowledgements and the last words, and its messages come behind it.
     fn begin_will(&mut self) -> Option<smol::Task<()>> {
-        // The session goes on: its client is back before a delay is over.
-        let will = self.conversation.take_will()?;
-        if will.delay_s > 0 && self.conversation.session().is_kept() {
+        // A delayed will stays with the session, in case the successor does not go on with that.
+        if self.conversation.session().delays_will() {
             return None;
         }
+        let will = self.conversation.take_will()?;
         let (hub, client_id) = (self.hub.clone(), self.conversation.client_id().clone());
         Some(smol::spawn(async move {
             send_will(&hub, will, &client_id).await;

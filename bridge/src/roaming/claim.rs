@@ -8,7 +8,6 @@
 //! So the last messages of the older connection come before the first ones of the newer, as with
 //! two connections at one gateway.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -126,6 +125,7 @@ impl Arrival<'_> {
         let (request, has_will) = self.append_request(view, start);
         let claim = self.propose(request, view.seen).await.ok()?;
         hub.sessions.claims.set_claim(client_id, claim);
+        hub.wills.cancel_deferred(client_id);
         let basis = match claim {
             None => self.confirmed_basis(start).await,
             Some(_) => self.unconfirmed_basis(start).await,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! the session is ours and its copy is right   the connection may go on at QoS 2
-//! otherwise, with a connection                it is closed without its will; the client returns
+//! otherwise, with a connection                it is closed, and its will waits for the client
 //! otherwise, without one                      the copy is dropped, and loaded anew if it is ours
 //! ```
 //! Each round first waits until the log has all that this gateway has said. That takes one request,

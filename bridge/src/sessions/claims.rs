@@ -158,10 +158,8 @@ impl Claims {
     }
 
     /// The change that makes the leader leave out the first record of a request if the client has
-    /// moved on. The will (`is_will`) of a connection whose claim is still open may be newer than
-    /// all that the log knows, so only a client that is connected elsewhere keeps it out.
-    pub(crate) fn fence(&self, client_id: &Bytes, is_will: bool) -> Option<Change> {
-        let unless_away = is_will && self.claim_of(client_id).is_some();
+    /// moved on. With `unless_away`, only a client that is connected elsewhere keeps it out.
+    pub(crate) fn fence(&self, client_id: &Bytes, unless_away: bool) -> Option<Change> {
         let (client, fence) = (super::text(client_id), ClientChange::Fence { unless_away });
         self.has_epochs()
             .then(|| Change::client(Some(0), &client, fence))

@@ -94,8 +94,22 @@ impl Sessions {
     /// Says something about sessions, and waits until the log has it. With nothing to say, all that
     /// was said before is there.
     pub(crate) async fn say(&self, words: Vec<(String, Vec<ClientChange>)>) -> Result<(), Refused> {
+        self.propose(words, true).await?.await.map(drop)
+    }
+
+    /// The same without the wait. Unlike a note, it keeps its place behind earlier requests.
+    pub(super) async fn tell(&self, client: String, change: ClientChange) -> Result<(), Refused> {
+        let words = vec![(client, vec![change])];
+        self.propose(words, false).await.map(drop)
+    }
+
+    async fn propose(
+        &self,
+        words: Vec<(String, Vec<ClientChange>)>,
+        in_log: bool,
+    ) -> Result<Ticket, Refused> {
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        request.in_log = true;
+        request.in_log = in_log;
         let words = words.into_iter();
         let changes = words.map(|(client, changes)| Change::client_in_order(&client, changes));
         request.changes = changes.collect();

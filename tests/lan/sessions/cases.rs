@@ -11,7 +11,8 @@ use super::site::{far_apart, flush, retained, settings, wait_until_ready};
 use crate::gateways::{AGREED, sees_lead};
 use crate::plant::{Plant, name};
 use crate::support::eventually;
-use crate::support::lan::CLIENTS;
+use crate::support::lan::{CLIENTS, Lan};
+use crate::support::mqtt::{Client, Hello};
 
 /// With this `will_after_s`, the leader sends no wills during a test.
 const NEVER_S: u32 = 600;
@@ -244,6 +245,52 @@ fn a_late_will_does_not_outlast_the_status_of_a_device_at_a_gateway_that_is_cut_
     plant.rejoin(b);
     flush(&mut plant);
     sensors.iter().for_each(|one| ends_online(&plant, one));
+}
+
+/// Sends a CONNECT, and closes the connection without waiting for the answer.
+fn give_up_at(plant: &Plant, place: u8, hello: &Hello) {
+    let dial = || Client::dial(Lan::door(place)).unwrap();
+    plant.lan.run_at(CLIENTS, dial).send(&hello.packet());
+}
+
+#[test]
+fn a_gateway_that_restarts_sends_the_wills_of_devices_that_gave_up_at_another_one() {
+    let mut plant = Plant::new(3, &settings(NEVER_S));
+    wait_until_ready(&mut plant);
+    let a = plant.leader();
+    let b = a % 3 + 1;
+    let sensors = sensors(&mut plant, b);
+    flush(&mut plant);
+    plant.kill(b);
+    sensors.iter().for_each(|one| one.order(Order::Die));
+    give_up_at(&plant, a, &Hello::v3("kept").persistent());
+    give_up_at(&plant, a, &Hello::v3("clean"));
+    sleep(SPOOLED);
+    plant.start(b);
+    wait_for_wills(&plant, a, &sensors);
+}
+
+#[test]
+fn a_delayed_will_is_sent_if_its_device_gives_up_at_another_gateway_but_not_if_it_arrives() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let hello = |id: &str| Hello {
+        // The session lasts for a minute, and the will waits for two seconds.
+        properties: vec![0x11, 0, 0, 0, 60],
+        will_properties: vec![0x18, 0, 0, 0, 2],
+        ..Hello::v5(id).persistent().will("wills", id, 1, false)
+    };
+    let watcher = Device::ready(&mut plant, Profile::subscriber("watcher", "wills"), a);
+    let connect = |place, id| {
+        let connect = || Client::connect(Lan::door(place), &hello(id));
+        plant.lan.run_at(CLIENTS, connect)
+    };
+    let _connections =
+        [(b, "arrives"), (b, "dies"), (a, "arrives")].map(|(at, id)| connect(at, id));
+    give_up_at(&plant, a, &hello("dies"));
+    watcher.wait_for("dies");
+    sleep(SPOOLED);
+    assert_eq!(watcher.state().received(), ["dies"]);
 }
 
 /// B is cut off, retains `open` and dies. A retains `closed` five seconds before or after that.
