@@ -58,7 +58,7 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
                 (SessionMove::Wanted { by, ends }, _) => {
                     smol::spawn(give(hub.clone(), client_id, by, ends)).detach();
                 }
-                _ => hub.sessions.claims.mention(&client_id),
+                _ => hub.sessions.claims.invalidate(&client_id),
             }
         }
     }
@@ -69,7 +69,7 @@ async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
     // Only then does a gateway that has just started know which wills it owes.
     if within(END_MAX, await_sync(&hub)).await.is_none() {
-        return sessions.claims.mention(client_id);
+        return sessions.claims.invalidate(client_id);
     }
     let locked = sessions.claims.lock(client_id).await;
     let view = sessions.view(client_id).await;
@@ -80,11 +80,11 @@ async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
         .is_some_and(|one| is_withdrawn(one.epoch.requested_by))
         || hub.clients.is_connecting(client_id)
     {
-        return sessions.claims.mention(client_id);
+        return sessions.claims.invalidate(client_id);
     }
     close(&hub, client_id, Signal::TakenOver).await;
     hand_over(&hub, client_id, &view, to, ends).await;
-    sessions.claims.mention(client_id);
+    sessions.claims.invalidate(client_id);
     drop(locked);
 }
 

@@ -90,7 +90,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         };
         let claimed = self.try_claims(&arrival).await;
         // The session may have been handed over for nothing.
-        let claimed = claimed.inspect_err(|_| hub.sessions.claims.mention(client_id))?;
+        let claimed = claimed.inspect_err(|_| hub.sessions.claims.invalidate(client_id))?;
         Ok(Some((locked, claimed)))
     }
 

@@ -94,7 +94,7 @@ pub(crate) struct RetainedIndex {
     /// Some entries may only say that their topic was cleared.
     has_cleared: bool,
     /// Topics whose last record is older than their message, which compaction would remove.
-    pub(super) outdone: BTreeSet<Box<[u8]>>,
+    pub(super) superseded: BTreeSet<Box<[u8]>>,
 }
 
 #[derive(Default)]
@@ -226,7 +226,7 @@ impl RetainedIndex {
 
     /// Forgets the topics that were cleared before a site time, unless records are missing.
     pub(super) fn forget_cleared(&mut self, before_ms: i64) {
-        if self.has_cleared && self.missing.is_empty() && self.outdone.is_empty() {
+        if self.has_cleared && self.missing.is_empty() && self.superseded.is_empty() {
             self.forget(|logged| !logged.is_message && logged.site_ms < before_ms);
             let mut logged = self.entries.values().flat_map(|entry| &entry.logged);
             self.has_cleared = logged.any(|logged| !logged.is_message);
@@ -352,16 +352,16 @@ impl RetainedIndex {
             return true;
         };
         let is_later = found.offset > offset;
-        let is_outdone = match is_later {
+        let is_superseded = match is_later {
             true => found.stamp.is_older_than(stamp),
             false => stamp.is_older_than(found.stamp),
         };
-        if is_outdone {
-            self.outdone.insert(found.topic[..].into());
+        if is_superseded {
+            self.superseded.insert(found.topic[..].into());
         } else if is_later {
-            self.outdone.remove(&found.topic[..]);
+            self.superseded.remove(&found.topic[..]);
         }
-        is_later != is_outdone
+        is_later != is_superseded
     }
 
     /// A record of `_retained` was committed with this frame.

@@ -108,7 +108,7 @@ impl Retained {
         let Some(partition) = self.topic().map(|log| log.partition(0)) else {
             return false;
         };
-        let topics: Vec<_> = self.index().outdone.iter().take(256).cloned().collect();
+        let topics: Vec<_> = self.index().superseded.iter().take(256).cloned().collect();
         let mut request = AppendRequest::batches(Vec::new(), AckLevel::Disk);
         for topic in topics {
             // A large message goes by itself, in the next append.
@@ -129,7 +129,7 @@ impl Retained {
     async fn add_copy(&self, request: &mut AppendRequest, partition: TopicPartition, topic: &[u8]) {
         let Some((offset, is_message, stamp)) = self.index().newest(topic) else {
             // It has expired.
-            self.index().outdone.remove(topic);
+            self.index().superseded.remove(topic);
             return;
         };
         let stamp = Stamp {

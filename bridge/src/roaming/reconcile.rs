@@ -26,20 +26,21 @@ const ENDING: Duration = Duration::from_millis(50);
 /// Clients that are checked side by side.
 const CHECKED_AT_ONCE: usize = 1024;
 
-/// Checks all sessions after the start, and then each one that is mentioned. Runs for good.
+/// Checks all sessions after the start, and then each one that is invalidated. Runs for good.
 pub(crate) async fn reconcile(hub: Arc<Hub>) {
     let claims = &hub.sessions.claims;
     if !claims.is_in_sync() {
         await_log(&hub).await;
         hub.wills.load(true).await;
         let all = hub.sessions.all_own().await;
-        all.iter().for_each(|client_id| claims.mention(client_id));
+        all.iter()
+            .for_each(|client_id| claims.invalidate(client_id));
         claims.note_in_sync();
     }
     loop {
         let round = claims.next_round().await;
         await_log(&hub).await;
-        check_all(&hub, &claims.mentioned_by(round), round).await;
+        check_all(&hub, &claims.invalidated_by(round), round).await;
     }
 }
 
@@ -49,8 +50,8 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
         return;
     }
     let claims = &hub.sessions.claims;
-    clients.iter().for_each(|client| claims.mention(client));
-    let round = claims.last_mention();
+    clients.iter().for_each(|client| claims.invalidate(client));
+    let round = claims.last_invalidation();
     await_log(hub).await;
     check_all(hub, clients, round).await;
 }
@@ -113,7 +114,7 @@ async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     if was_connected || sessions.knows(client_id) {
         // The last changes of the connection have to reach the log first.
         sessions.claims.set_claim(client_id, None);
-        return sessions.claims.mention(client_id);
+        return sessions.claims.invalidate(client_id);
     }
     if let Some(logged) = view.logged.filter(|logged| logged.is_ours) {
         take_up(hub, client_id, logged).await;

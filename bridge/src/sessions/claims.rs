@@ -19,9 +19,9 @@ use crate::lock::lock;
 
 /// The unchecked clients of this gateway.
 pub(crate) struct Claims {
-    /// Each with the number of its last mention.
+    /// Each with the number of its last invalidation.
     unchecked: Mutex<HashMap<Bytes, (u64, Option<OpenClaim>)>>,
-    mentions: AtomicU64,
+    invalidations: AtomicU64,
     bell: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
@@ -50,7 +50,7 @@ impl Claims {
     pub(super) fn new(is_in_sync: bool) -> Claims {
         Claims {
             unchecked: Mutex::default(),
-            mentions: AtomicU64::new(0),
+            invalidations: AtomicU64::new(0),
             bell: bounded(1),
             locked: Mutex::default(),
             is_in_sync: AtomicBool::new(is_in_sync),
@@ -79,9 +79,9 @@ impl Claims {
     }
 
     /// A client has to be checked once the log has all that was said so far.
-    pub(crate) fn mention(&self, client_id: &Bytes) {
+    pub(crate) fn invalidate(&self, client_id: &Bytes) {
         let mut unchecked = lock(&self.unchecked);
-        let number = self.mentions.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.invalidations.fetch_add(1, Ordering::Relaxed) + 1;
         unchecked.entry(client_id.clone()).or_default().0 = number;
         // If it is full, it has been rung already.
         let _ = self.bell.0.try_send(());
@@ -90,7 +90,7 @@ impl Claims {
     /// Sets the open claim of a client; `None` = its last claim is committed.
     pub(crate) fn set_claim(&self, client_id: &Bytes, claim: Option<OpenClaim>) {
         if claim.is_some() {
-            self.mention(client_id);
+            self.invalidate(client_id);
         }
         if let Some((_, open)) = lock(&self.unchecked).get_mut(client_id) {
             *open = claim;
@@ -106,20 +106,20 @@ impl Claims {
         lock(&self.unchecked).remove(client_id);
     }
 
-    /// Waits until a client is unchecked, and returns the number of the last mention.
+    /// Waits until a client is unchecked, and returns the number of the last invalidation.
     pub(crate) async fn next_round(&self) -> u64 {
         while lock(&self.unchecked).is_empty() {
             let _ = self.bell.1.recv().await;
         }
-        self.last_mention()
+        self.last_invalidation()
     }
 
-    pub(crate) fn last_mention(&self) -> u64 {
-        self.mentions.load(Ordering::Relaxed)
+    pub(crate) fn last_invalidation(&self) -> u64 {
+        self.invalidations.load(Ordering::Relaxed)
     }
 
-    /// The unchecked clients that were not mentioned after this number.
-    pub(crate) fn mentioned_by(&self, round: u64) -> Vec<Bytes> {
+    /// The unchecked clients that were not invalidated after this number.
+    pub(crate) fn invalidated_by(&self, round: u64) -> Vec<Bytes> {
         let unchecked = lock(&self.unchecked);
         let due = unchecked.iter().filter(|(_, (number, _))| *number <= round);
         due.map(|(client_id, _)| client_id.clone()).collect()
@@ -130,7 +130,7 @@ impl Claims {
         unchecked.get(client_id).is_some_and(|one| one.0 <= round)
     }
 
-    /// A client was checked. It stays unchecked if it was mentioned meanwhile.
+    /// A client was checked. It stays unchecked if it was invalidated meanwhile.
     pub(crate) fn note_checked(&self, client_id: &Bytes, round: u64) {
         if let Entry::Occupied(one) = lock(&self.unchecked).entry(client_id.clone())
             && one.get().0 <= round

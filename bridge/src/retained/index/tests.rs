@@ -322,14 +322,14 @@ fn a_message_from_a_spool_does_not_replace_a_newer_one() {
         for (offset, stamp) in order.map(|at| records[at]) {
             apply_stamped(&mut index, offset, is_message || offset == 1, stamp);
         }
-        assert_eq!((newest(&index), index.outdone.len()), (Some(0), 1));
+        assert_eq!((newest(&index), index.superseded.len()), (Some(0), 1));
         assert_eq!(index.kept, usize::from(is_message));
         // The leader writes it again, but a new message was faster.
         apply_stamped(&mut index, 2, true, (9001, 1));
         apply_stamped(&mut index, 3, is_message, (9000, 0));
-        assert_eq!((newest(&index), index.outdone.len()), (Some(2), 1));
+        assert_eq!((newest(&index), index.superseded.len()), (Some(2), 1));
         apply_stamped(&mut index, 4, true, (9001, 0));
-        assert_eq!((newest(&index), index.outdone.len()), (Some(4), 0));
+        assert_eq!((newest(&index), index.superseded.len()), (Some(4), 0));
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Door {
 struct Seat {
     copy: Option<Session>,
     connection: Option<Connection>,
-    /// The number of its last mention, and its open claim.
+    /// The number of its last invalidation, and its open claim.
     unchecked: Option<(u64, Option<OpenClaim>)>,
     /// The request with which the door adopts its session.
     adoption: Option<u64>,
@@ -141,7 +141,7 @@ impl Door {
     }
 }
 
-/// Checks the clients that were mentioned, or notes the places. True once the door is in sync.
+/// Checks the clients that were invalidated, or notes the places. True once the door is in sync.
 fn reconcile(
     gateway: &mut Gateway,
     seats: &mut [Seat],
@@ -162,7 +162,7 @@ fn reconcile(
                     seats[client].check(gateway, client, number);
                 }
                 if !gateway.is_in_sync {
-                    seats.iter_mut().for_each(Seat::mention);
+                    seats.iter_mut().for_each(Seat::invalidate);
                 }
                 return true;
             }
@@ -172,7 +172,7 @@ fn reconcile(
 }
 
 impl Seat {
-    fn mention(&mut self) {
+    fn invalidate(&mut self) {
         self.unchecked.get_or_insert_default().0 += 1;
     }
 
@@ -230,7 +230,7 @@ impl Seat {
         connection.link.borrow_mut().is_closed_by_door = true;
         match connection.phase {
             Phase::Claiming(_, seen, _) => self.set_claim(Some(OpenClaim::Proposed(seen))),
-            Phase::Asking(_) => self.mention(),
+            Phase::Asking(_) => self.invalidate(),
             _ => {}
         }
         if was_served {
@@ -243,7 +243,7 @@ impl Seat {
 
     fn set_claim(&mut self, claim: Option<OpenClaim>) {
         if claim.is_some() {
-            self.mention();
+            self.invalidate();
         }
         self.unchecked.iter_mut().for_each(|one| one.1 = claim);
     }
@@ -263,7 +263,7 @@ impl Seat {
             let place = exact.map_or(logged.place, |copy| copy.place(gateway));
             gateway.say(client, vec![ClientChange::HandedOver { to, place }]);
         }
-        self.mention();
+        self.invalidate();
     }
 
     fn check(&mut self, gateway: &mut Gateway, client: usize, number: u64) {
@@ -285,7 +285,7 @@ impl Seat {
         self.copy = None;
         if self.connection.is_some() {
             self.close(gateway, client, false);
-            self.mention();
+            self.invalidate();
         } else if view.logged.is_some_and(|logged| logged.is_ours) {
             self.reload(gateway, client, basis);
             gateway.note(client, ClientChange::Left);
@@ -320,7 +320,7 @@ impl Seat {
         if let Some(ticket) = self.adoption {
             if gateway.outcome(ticket).is_some() {
                 self.adoption = None;
-                self.mention();
+                self.invalidate();
                 if self.connection.is_none() {
                     gateway.send_will(client, false);
                 }
