@@ -91,8 +91,8 @@ fn records_of_a_provisional_topic_move_to_the_partitions_of_their_keys() {
     parcel.bind(&[(provisional.id, real.into())].into());
     let request = &parcel.requests[0];
     let partitions: Vec<_> = request.partitions().copied().collect();
-    assert_eq!(partitions, [tp(1), moved, tp(1)]);
-    let numbered = Change::numbered((1, moved), ("press1", 3), 1);
+    assert_eq!(partitions, [moved, tp(1)]);
+    let numbered = Change::numbered((0, moved), ("press1", 3), 1);
     assert_eq!(request.changes[0].entry, numbered.entry);
     assert!(!parcel.is_unbound());
 }
