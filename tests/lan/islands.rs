@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::thread::{scope, sleep};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
 
@@ -157,13 +157,11 @@ impl Clients {
         self.worker.gets(&["one"]);
         self.archive.gets(&["one"]);
         self.archive.leave();
-        let begun = Instant::now();
         for (payload, qos) in [("on", 1), ("off", 0), ("on again", 1)] {
             self.press
                 .publish("data/light", payload.as_bytes(), qos, false);
         }
         self.panel.gets(&["on", "off", "on again"]);
-        println!("three messages took {:?}", begun.elapsed());
         self.worker.gets(&["on", "off", "on again"]);
         self.archive.gets(&["on", "on again"]);
         self.archive.leave();
@@ -272,6 +270,8 @@ fn goes_on_alone<T>(
     fault();
     let alarm = raises(gateway, "site.spooling");
     assert!(alarm["message"].as_str().unwrap().contains("QoS 2, Kafka"));
+    let status = gateway.status().to_string();
+    assert!(status.contains("Devices are served, except"), "{status}");
     clients.are_served();
     let _healed = the_rest_waits(gateway, address, heal);
     clients.get_nothing_again(gateway);

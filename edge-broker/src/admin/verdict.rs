@@ -62,7 +62,15 @@ fn served(report: &Report, worst: &Alarm) -> String {
     let room = room(report)
         .map(|room| format!(" {room}"))
         .unwrap_or_default();
-    format!("{} Devices are served.{room}", full_stop(&worst.text()))
+    format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
+}
+
+/// Without a leader, some of what devices do has to wait.
+fn devices(report: &Report) -> &'static str {
+    match report.alarms.iter().any(|one| one.code == "site.spooling") {
+        true => "Devices are served, except for what the alarm site.spooling lists",
+        false => "Devices are served",
+    }
 }
 
 fn starting() -> String {
@@ -117,7 +125,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
         "central.tls" => format!("no TLS to central for {age}"),
         _ => format!("central unreachable for {age}"),
     };
-    let mut parts = vec![format!("{what}. Devices are served")];
+    let mut parts = vec![format!("{what}. {}", devices(report))];
     if let Some(forward) = &report.forward {
         parts.push(match forward.waiting {
             0 => "nothing waits".into(),
