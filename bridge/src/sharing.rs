@@ -59,7 +59,8 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
     let mut held = Held::of(hub.site.memory().kept());
     held.set(DISTRIBUTOR_BYTES);
     let _turn = group.turn.lock().await;
-    while hub.sessions.claim(&group).await {
+    // Boxed, because the task would keep its memory for as long as the group is served.
+    while Box::pin(hub.sessions.claim(&group)).await {
         distribute_here(&hub, &group).await;
         hub.sessions.give_back(&group).await;
         if !group.is_lost() {
