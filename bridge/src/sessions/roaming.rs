@@ -77,6 +77,14 @@ impl Sessions {
         }
     }
 
+    /// A fetched session has a place of its own, but in the log it may share its gateway's mark.
+    /// Unless the next note names that place, the mark would carry it past its messages.
+    pub(crate) fn note_place_again(&self, client_id: &Bytes) {
+        if let Some(one) = lock(&self.known).get_mut(client_id) {
+            one.place = Some(NOT_AS_IN_THE_LOG);
+        }
+    }
+
     /// The clients whose sessions this gateway has, by the log or by its memory.
     pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
         let own = self.site.store_id();
