@@ -271,6 +271,27 @@ fn a_full_store_that_drops_the_oldest_is_well() {
     });
 }
 
+#[test]
+fn a_full_log_shrinks_to_a_limit_that_was_lowered() {
+    let dir = scratch();
+    let fill_log = |mebibytes: u64| {
+        let config = format!(
+            "[storage]\nbytes_max = \"{mebibytes}MiB\"\nslice_bytes = \"1MiB\"\n\
+             compression = \"none\"\nwear_gb_per_day = 0\n"
+        );
+        let gateway = Setup::on(dir.path()).config(&config).start();
+        let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+        for _ in 0..10 * mebibytes {
+            device.publish_acked("ring", &[b'x'; 100_000]);
+        }
+        let used = gateway.status()["log"]["bytes_used"].as_u64().unwrap();
+        assert!(used <= mebibytes << 20, "{used}");
+        gateway.stop();
+    };
+    fill_log(32);
+    fill_log(12);
+}
+
 /// Publishes until something is refused: how many were stored, and the reason.
 fn fill(device: &mut Client) -> (usize, u8) {
     let payload: Vec<u8> = (0..8000_u32).map(|i| b'a' + (i * i % 26) as u8).collect();

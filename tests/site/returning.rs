@@ -80,6 +80,35 @@ fn a_gateway_with_a_full_log_returns_after_the_leader_wrote_a_whole_log_anew() {
     });
 }
 
+/// The spool counts towards `storage.bytes_max`, and only a leader can delete old messages.
+#[test]
+fn a_gateway_whose_spool_took_the_last_room_of_a_full_log_can_lead() {
+    let network = Network::new();
+    let settings = "referee = \"none\"\nspool_bytes_max = \"32MiB\"\n[storage]\n\
+                    bytes_max = \"24MiB\"\nslice_bytes = \"1MiB\"\ncompression = \"none\"\n";
+    let (first, second) = (network.start(1, settings), network.start(2, settings));
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    both_vote(&second);
+    let mut camera = Client::connect(second.mqtt(), &Hello::v3("camera"));
+    for number in 0..120 {
+        camera.publish_acked("pictures", value(1, number, 200_000).as_bytes());
+    }
+    first.kill9();
+    for number in 0..40 {
+        camera.publish("pictures", value(2, number, 200_000).as_bytes(), 1, false);
+    }
+    eventually("it is heard no more", AGREED, || {
+        let promoted = second.run(&["site", "promote", "--the-other-is-off"]);
+        promoted.status.success().then_some(())
+    });
+    let last: Vec<String> = (0..40).map(|number| value(2, number, 200_000)).collect();
+    eventually("the spool is in the log", AGREED, || {
+        let log = second.log_now("mqtt")?;
+        let values: Vec<String> = log.into_iter().map(|record| record.value).collect();
+        values.ends_with(&last).then_some(())
+    });
+}
+
 #[test]
 fn what_an_overruled_gateway_took_is_not_lost() {
     let network = Network::new();

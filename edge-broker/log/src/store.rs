@@ -44,6 +44,8 @@ pub struct Store<D: Disk> {
     pub(crate) replaced: bool,
     /// The newest part of the log that stays whole for raft, beyond what is configured.
     keep_bytes: u64,
+    /// Entries beyond `bytes_max` are refused.
+    is_limit_enforced: bool,
     /// The last write that is surely on the disk.
     pub(crate) durable: Mark,
     pub(crate) checkpoint_index: u64,
@@ -131,6 +133,7 @@ impl<D: Disk> Store<D> {
             next_sequence: start.next_sequence,
             replaced: false,
             keep_bytes: 0,
+            is_limit_enforced: true,
             durable: start.durable,
             checkpoint_index: checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index),
             covered_index,
@@ -245,6 +248,13 @@ impl<D: Disk> Store<D> {
     pub fn keep_whole(&mut self, bytes: u64) {
         self.keep_bytes = bytes;
         self.upkeep.look_again();
+    }
+
+    /// Whether [`persist`](Store::persist) refuses entries beyond `bytes_max`, as it does at first.
+    /// A writer that stops by itself when [`append_bytes_left`](Store::append_bytes_left) is 0 can
+    /// turn this off, so that it can always write the entries which make room.
+    pub fn enforce_limit(&mut self, is_enforced: bool) {
+        self.is_limit_enforced = is_enforced;
     }
 
     /// Size of raft's window.

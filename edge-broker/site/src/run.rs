@@ -260,7 +260,10 @@ impl SiteLoop {
         }
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::Persist(job) => self.jobs.post(Job::Persist(job)),
+                Output::Persist(job) => {
+                    let is_limit_enforced = self.core.enforces_limit();
+                    self.jobs.post(Job::Persist(job, is_limit_enforced));
+                }
                 Output::SaveCheckpoint(checkpoint) => self.jobs.post(Job::Checkpoint(checkpoint)),
                 Output::Starts(starts) => self.jobs.post(Job::Starts(starts)),
                 Output::Compaction(to) => self.jobs.post(Job::Compaction(to)),

@@ -38,7 +38,8 @@ pub(crate) fn wear_left(disk: &impl Disk) -> Option<i64> {
 
 /// A job from the site thread.
 pub(crate) enum Job {
-    Persist(Arc<PersistJob>),
+    /// Entries, and whether they are refused beyond the store's limit.
+    Persist(Arc<PersistJob>, bool),
     Checkpoint(Checkpoint),
     Starts(BTreeMap<TopicPartition, i64>),
     Compaction(BTreeMap<TopicPartition, CompactTo>),
@@ -75,7 +76,7 @@ impl Jobs {
         let mut queue = self.lock();
         match job {
             // An append never waits behind housekeeping.
-            Job::Persist(_) => queue.push_front(job),
+            Job::Persist(..) => queue.push_front(job),
             // Only the newest starts matter.
             Job::Starts(_) => {
                 queue.retain(|other| !matches!(other, Job::Starts(_)));
@@ -222,7 +223,8 @@ fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> boo
 
 fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
     match job {
-        Job::Persist(job) => {
+        Job::Persist(job, is_limit_enforced) => {
+            store.enforce_limit(is_limit_enforced);
             let begun = Instant::now();
             let synced = job.must_sync_hard_state;
             let outcome = store.persist(&job.entries, job.hard_state, synced);

@@ -124,7 +124,7 @@ impl<D: Disk> Store<D> {
     /// Writes a run; where that fails, once more in a new slice.
     fn persist_run(&mut self, run: &[Entry]) -> Result<(), PersistError> {
         let bytes: u64 = run.iter().map(|entry| entry.data.len() as u64).sum();
-        if let Some(cause) = self.room.refuses(bytes) {
+        if let Some(cause) = self.room.refuses(bytes).filter(|_| self.is_limit_enforced) {
             return Err(PersistError::Full { cause });
         }
         let first = match self.write_run(run, false) {

@@ -402,6 +402,25 @@ fn the_stores_own_limit_leaves_room_for_what_makes_room() {
 }
 
 #[test]
+fn a_store_that_is_over_its_limit_takes_entries_only_if_that_is_not_enforced() {
+    let disk = MemDisk::new(5);
+    let (mut store, _) = Store::open(disk.clone(), small()).unwrap();
+    append(&mut store, 1..201, 10_000);
+    drop(store);
+    let config = StoreConfig {
+        bytes_max: 1 << 20,
+        ..small()
+    };
+    let (mut store, _) = Store::open(disk, config).unwrap();
+    let next = [one_batch(201, 200, 1, 100)];
+    let refused = store.persist(&next, None, false);
+    assert!(matches!(refused, Err(PersistError::Full { .. })));
+    store.enforce_limit(false);
+    let durable = store.persist(&next, None, false).unwrap();
+    assert_eq!((durable.last_index, durable.append_bytes_left), (201, 0));
+}
+
+#[test]
 fn slices_that_are_mostly_dead_are_rewritten_together() {
     let disk = MemDisk::new(5);
     let config = StoreConfig {

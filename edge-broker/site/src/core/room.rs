@@ -60,6 +60,13 @@ impl Disk {
 }
 
 impl<T> SiteCore<T> {
+    /// Whether the store has to refuse entries beyond its limit, because another gateway proposes
+    /// them. Otherwise this gateway may have to make the room, which takes entries, and it can be
+    /// over its limit already: its spool has grown, or the limit was lowered.
+    pub fn enforces_limit(&self) -> bool {
+        self.leader().is_some_and(|(id, _)| id != self.store_id)
+    }
+
     /// Notes the disk's room for appends; with none left, its figures are asked for at once.
     pub(super) fn note_room(&mut self, now: Now, append_bytes_left: u64) {
         self.disk.append_bytes_left = Some(append_bytes_left);

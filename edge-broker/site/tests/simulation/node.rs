@@ -333,6 +333,7 @@ impl Node {
             if writing.outcome.is_none() && now.mono_ms >= writing.write_at_ms {
                 let job = &writing.job;
                 let must = job.must_sync_hard_state;
+                up.store.enforce_limit(up.core.enforces_limit());
                 let outcome = up.store.persist(&job.entries, job.hard_state, must);
                 match &outcome {
                     Err(PersistError::Poisoned { .. }) => seen.poisoned += 1,
