@@ -176,8 +176,7 @@ async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
     let fetched = fetch(hub, client_id).await;
     hub.sessions.forget(client_id);
     if let Some(fetched) = fetched.filter(|_| !hub.sessions.knows(client_id)) {
-        hub.sessions.restore(client_id.clone(), &fetched, basis, 0);
-        hub.sessions.note_place_again(client_id);
+        hub.sessions.restore_fetched(client_id, &fetched, basis);
     }
 }
 

@@ -131,7 +131,7 @@ impl Arrival<'_> {
             Some(_) => self.unconfirmed_basis(start).await,
         };
         if let Some(replaced) = replaced {
-            hub.sessions.restore(client_id.clone(), &replaced, basis, 0);
+            hub.sessions.restore_fetched(client_id, &replaced, basis);
         }
         Some(Claimed {
             is_confirmed: claim.is_none(),

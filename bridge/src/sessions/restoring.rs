@@ -129,15 +129,21 @@ impl Sessions {
 
     /// Makes a copy of a session in memory, whose client is away. The dispatcher begins behind the
     /// frame `committed`, if it has not begun yet.
-    pub(crate) fn restore(
+    pub(super) fn restore(&self, client_id: Bytes, stored: &Fetched, basis: Basis, committed: u64) {
+        let known = self.copy_of(&client_id, stored, basis, committed);
+        lock(&self.known).insert(client_id, known);
+    }
+
+    /// The copy for [`Sessions::restore`]. Its subscriptions are in force from here on.
+    pub(super) fn copy_of(
         &self,
-        client_id: Bytes,
+        client_id: &Bytes,
         fetched: &Fetched,
         basis: Basis,
         committed: u64,
-    ) {
+    ) -> Known {
         let (kept, away_ms) = fetched;
-        let mailbox = self.mailbox(&client_id);
+        let mailbox = self.mailbox(client_id);
         // From its first subscription on it notes what the dispatcher comes to.
         mailbox.restore(Backlog::default());
         let mut session = Session::new(client_id.clone(), kept.expiry_s);
@@ -152,13 +158,12 @@ impl Sessions {
         mailbox.look_back(self.first_frame(kept), dispatching);
         session.shrink();
         let since_ms = self.notes.now_ms() as i64 - *away_ms as i64;
-        let known = Known {
+        Known {
             away: Some(self.hold_away(session, since_ms)),
             floor: kept.place.filter(|_| self.are_shared()).unwrap_or(0),
             basis,
             ..Known::new(mailbox, kept.place)
-        };
-        lock(&self.known).insert(client_id, known);
+        }
     }
 
     /// The log has a subscription of a session whose client is away: messages of frames behind

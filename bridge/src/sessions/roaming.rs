@@ -11,7 +11,7 @@ use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
-use super::{Basis, Logged, Sessions, Taken, View, text};
+use super::{Basis, Known, Logged, Sessions, Taken, View, text};
 use crate::codec::packet::Will;
 use crate::groups::{filter_of, is_group};
 use crate::lock::lock;
@@ -74,14 +74,6 @@ impl Sessions {
     pub(crate) fn set_basis(&self, client_id: &Bytes, basis: Basis) {
         if let Some(one) = lock(&self.known).get_mut(client_id) {
             one.basis = basis;
-        }
-    }
-
-    /// A fetched session has a place of its own, but in the log it may share its gateway's mark.
-    /// Unless the next note names that place, the mark would carry it past its messages.
-    pub(crate) fn note_place_again(&self, client_id: &Bytes) {
-        if let Some(one) = lock(&self.known).get_mut(client_id) {
-            one.place = Some(NOT_AS_IN_THE_LOG);
         }
     }
 
@@ -150,7 +142,7 @@ impl Sessions {
         awaited.is_some_and(|tell| tell.try_send(()).is_ok())
     }
 
-    /// Reads a session from the log, for [`Sessions::restore`].
+    /// Reads a session from the log, for [`Sessions::restore_fetched`].
     pub(crate) async fn fetch(&self, client_id: &Bytes) -> Option<Fetched> {
         let client = text(client_id);
         let found = self.site.ask(move |state| {
@@ -162,6 +154,16 @@ impl Sessions {
             Some((session, away_ms))
         });
         found.await.ok().flatten()
+    }
+
+    /// Makes a copy of a fetched session in memory. Its place may stand for its gateway's mark in
+    /// the log, so the next note has to name it: the mark would carry it past its messages.
+    pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
+        let known = Known {
+            place: Some(NOT_AS_IN_THE_LOG),
+            ..self.copy_of(client_id, fetched, basis, 0)
+        };
+        lock(&self.known).insert(client_id.clone(), known);
     }
 
     /// The place of a session that is about to be handed over, and its delayed will. The session

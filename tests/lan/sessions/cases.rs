@@ -160,6 +160,40 @@ fn a_gateway_that_has_just_started_does_not_repeat_what_another_delivered() {
     assert_eq!(received, parts);
 }
 
+/// Lets each gateway note that its sessions have all messages so far, which it does once a second.
+fn move_marks(plant: &mut Plant) {
+    for _ in 0..3 {
+        flush(plant);
+        sleep(Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn a_session_that_was_reloaded_after_a_restart_keeps_its_messages_when_it_moves() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let panel = Device::ready(&mut plant, Profile::subscriber("panel", "parts"), b);
+    let press = Device::ready(&mut plant, Profile::new("press"), a);
+    move_marks(&mut plant);
+    // The log still names this delivery, so B does not trust the session that it starts with.
+    press.publish("parts", "first");
+    panel.wait_for("first");
+    plant.kill(b);
+    panel.leave();
+    press.publish("parts", "waiting");
+    press.wait_until_idle();
+    plant.start(b);
+    wait_until_ready(&mut plant);
+    move_marks(&mut plant);
+    plant.kill(b);
+    panel.order(Order::GoTo(a));
+    press.publish("parts", "last");
+    panel.wait_for("last");
+    let story = panel.story("waiting");
+    let received = panel.state().received();
+    assert_eq!(received, ["first", "waiting", "last"], "{story}");
+}
+
 /// Two devices with a will at a gateway: one with a persistent session, and one without.
 fn sensors(plant: &mut Plant, place: u8) -> [Device; 2] {
     [("kept", true), ("clean", false)].map(|(name, keeps_session)| {
