@@ -96,6 +96,9 @@ pub struct Links {
     _announcements: Task<()>,
 }
 
+// Nothing in it is ever pinned, though its channels are not `Unpin`.
+impl Unpin for Links {}
+
 /// The part that each task needs.
 struct Own {
     port: Port,

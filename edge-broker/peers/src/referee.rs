@@ -42,6 +42,9 @@ pub struct Referee {
     serving: Task<()>,
 }
 
+// Nothing in it is ever pinned, though its channels are not `Unpin`.
+impl Unpin for Referee {}
+
 impl Referee {
     /// Serves the lines that `folder` keeps. `identity` is best kept in the same folder: the
     /// gateways remember its key.
