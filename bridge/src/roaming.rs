@@ -124,6 +124,8 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
             let is_unclaimed = hub.sessions.claimed_in(&client_id).await <= seen;
             if is_unclaimed && !hub.clients.is_served(&client_id) {
                 send_deferred_will(&hub, will, &client_id).await;
+            } else if !hub.clients.is_connected(&client_id) {
+                hub.wills.forget(&client_id);
             }
         };
         smol::spawn(send).detach();

@@ -106,7 +106,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let session = self.conversation.session();
         let will_topic = session.retained_will_topic();
         if will_topic.is_some_and(|topic| self.hub.retained.is_of_another_gateway(topic)) {
-            self.conversation.take_will();
+            // That message may as well be the client's last status, so its will is still owed.
+            self.defer_will();
             return Err(close_for(Signal::Outdated));
         }
         if session.outbox.is_on_hold() {

@@ -169,7 +169,7 @@ impl Left {
                 }
                 _ => send_will(&self.hub, will, &self.client_id).await,
             }
-        } else {
+        } else if !self.hub.wills.is_deferred(&self.client_id) {
             self.hub.wills.keep(&self.client_id, None).await;
         }
         if let Some(mut kept) = self.kept.take() {

@@ -1,6 +1,7 @@
 //! Wills of clients that are expected to connect again, to this gateway or another one.
 //!
 //! Such a will waits in memory, and is due if no connection has claimed the session by its time.
+//! Its record stays in the log while the session is here, in case this gateway fails meanwhile.
 
 use bytes::Bytes;
 use edge_site::Held;
@@ -34,6 +35,10 @@ impl Wills {
             _held: held,
         };
         lock(&self.deferred).insert(client_id.clone(), deferred);
+    }
+
+    pub(crate) fn is_deferred(&self, client_id: &Bytes) -> bool {
+        lock(&self.deferred).contains_key(client_id)
     }
 
     /// The client has connected here.

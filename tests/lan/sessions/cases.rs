@@ -281,6 +281,43 @@ fn a_late_will_does_not_outlast_the_status_of_a_device_at_a_gateway_that_is_cut_
     sensors.iter().for_each(|one| ends_online(&plant, one));
 }
 
+/// A device is online at A, and connects to B while that is cut off. It dies without announcing
+/// itself there, and B closes the connection when the gateways meet again.
+fn will_of_a_device_that_was_closed(then: fn(&mut Plant, u8)) {
+    let mut plant = Plant::new(2, &settings(5));
+    let (a, b) = roles(&mut plant);
+    let watcher = Device::ready(&mut plant, Profile::subscriber("watcher", "status"), a);
+    let connect = |place, hello: Hello| {
+        let connect = || Client::connect(Lan::door(place), &hello);
+        plant.lan.run_at(CLIENTS, connect)
+    };
+    let mut older = connect(a, Hello::v3("sensor"));
+    older.publish("status", b"online", 1, true);
+    watcher.wait_for("online");
+    plant.cut_off(b);
+    sleep(SPOOLED);
+    let _newer = connect(b, Hello::v3("sensor").will("status", "offline", 1, true));
+    plant.rejoin(b);
+    eventually("B closes the connection", AGREED, || {
+        let is_closed = |line: &String| line.contains("client sensor closed");
+        plant.said(b).iter().any(is_closed).then_some(())
+    });
+    sleep(SPOOLED);
+    flush(&mut plant);
+    then(&mut plant, b);
+    watcher.wait_for("offline");
+}
+
+#[test]
+fn the_will_of_a_device_that_does_not_announce_itself_again_is_sent() {
+    will_of_a_device_that_was_closed(|_, _| {});
+}
+
+#[test]
+fn a_will_that_waits_for_its_device_outlives_its_gateway() {
+    will_of_a_device_that_was_closed(Plant::kill);
+}
+
 /// Sends a CONNECT, and closes the connection without waiting for the answer.
 fn give_up_at(plant: &Plant, place: u8, hello: &Hello) {
     let dial = || Client::dial(Lan::door(place)).unwrap();
