@@ -79,7 +79,10 @@ impl Tls {
     /// If they cannot be used, the certificate from before stays in use, and the log says so once.
     pub fn look(&self) {
         let stamps = self.files.stamps();
-        let is_known = |newest: &Newest| newest.stamps == stamps && newest.fault.is_none();
+        // Files that do not exist have the same stamps as those that were never read.
+        let is_known = |newest: &Newest| {
+            newest.stamps == stamps && newest.config.is_some() && newest.fault.is_none()
+        };
         if is_known(&self.newest()) {
             return;
         }

@@ -267,6 +267,16 @@ fn without_a_certificate_clients_are_refused_until_there_is_one() {
 }
 
 #[test]
+fn it_is_a_fault_if_none_of_the_files_exists() {
+    let plant = Plant::new();
+    for name in ["server.crt", "server.key"] {
+        fs::remove_file(plant.path(name)).unwrap();
+    }
+    let fault = Tls::open(plant.files()).fault().unwrap();
+    assert!(fault.contains("server.crt"), "{fault}");
+}
+
+#[test]
 fn clients_are_known_by_their_certificates() {
     let (plant, other) = (Plant::new(), Plant::new());
     let [required, optional] = [true, false].map(|must| Tls::open(plant.files_for_clients(must)));
