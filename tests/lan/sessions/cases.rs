@@ -283,20 +283,20 @@ fn a_late_will_does_not_outlast_the_status_of_a_device_at_a_gateway_that_is_cut_
 
 /// A device is online at A, and connects to B while that is cut off. It dies without announcing
 /// itself there, and B closes the connection when the gateways meet again.
-fn will_of_a_device_that_was_closed(then: fn(&mut Plant, u8)) {
+fn will_of_a_device_that_was_closed(hello: Hello, then: fn(&mut Plant, u8)) {
     let mut plant = Plant::new(2, &settings(5));
     let (a, b) = roles(&mut plant);
     let watcher = Device::ready(&mut plant, Profile::subscriber("watcher", "status"), a);
-    let connect = |place, hello: Hello| {
-        let connect = || Client::connect(Lan::door(place), &hello);
+    let connect = |place, hello: &Hello| {
+        let connect = || Client::connect(Lan::door(place), hello);
         plant.lan.run_at(CLIENTS, connect)
     };
-    let mut older = connect(a, Hello::v3("sensor"));
+    let mut older = connect(a, &hello);
     older.publish("status", b"online", 1, true);
     watcher.wait_for("online");
     plant.cut_off(b);
     sleep(SPOOLED);
-    let _newer = connect(b, Hello::v3("sensor").will("status", "offline", 1, true));
+    let _newer = connect(b, &hello.will("status", "offline", 1, true));
     plant.rejoin(b);
     eventually("B closes the connection", AGREED, || {
         let is_closed = |line: &String| line.contains("client sensor closed");
@@ -310,12 +310,12 @@ fn will_of_a_device_that_was_closed(then: fn(&mut Plant, u8)) {
 
 #[test]
 fn the_will_of_a_device_that_does_not_announce_itself_again_is_sent() {
-    will_of_a_device_that_was_closed(|_, _| {});
+    will_of_a_device_that_was_closed(Hello::v3("sensor"), |_, _| {});
 }
 
 #[test]
 fn a_will_that_waits_for_its_device_outlives_its_gateway() {
-    will_of_a_device_that_was_closed(Plant::kill);
+    will_of_a_device_that_was_closed(Hello::v3("sensor").persistent(), Plant::kill);
 }
 
 /// Sends a CONNECT, and closes the connection without waiting for the answer.
