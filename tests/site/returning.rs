@@ -101,12 +101,13 @@ fn a_gateway_whose_spool_took_the_last_room_of_a_full_log_can_lead() {
         let promoted = second.run(&["site", "promote", "--the-other-is-off"]);
         promoted.status.success().then_some(())
     });
-    let last: Vec<String> = (0..40).map(|number| value(2, number, 200_000)).collect();
-    eventually("the spool is in the log", AGREED, || {
+    let log = eventually("the spool is in the log", AGREED, || {
         let log = second.log_now("mqtt")?;
-        let values: Vec<String> = log.into_iter().map(|record| record.value).collect();
-        values.ends_with(&last).then_some(())
+        (log.last()?.value == value(2, 39, 200_000)).then_some(log)
     });
+    // The oldest of them may have made room for the newest, but each one was stored once. A
+    // promotion adds 2^32 to the offsets.
+    assert_eq!(log.last().unwrap().offset % (1 << 32), 159);
 }
 
 #[test]
