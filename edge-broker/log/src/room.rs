@@ -6,6 +6,7 @@
 //! The site stops taking appends when nothing is left; what it has already proposed may use the
 //! reserve, so that the entries which make room again can be written. The ballast is a file that
 //! is given up when the filesystem itself is full, and taken back once there is room.
+//! A leader may write beyond the reserve, too (`Store::enforce_limit`).
 
 use crate::pause::Pause;
 use crate::{Disk, StoreConfig};
