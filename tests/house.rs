@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Which of our packages may depend on which. Think hard before changing this list.
-const ARROWS: [(&str, &[&str]); 10] = [
+const ARROWS: [(&str, &[&str]); 11] = [
     ("firmware-client", &[]),
     ("kafka-wire", &[]),
     ("settings", &[]),
@@ -20,7 +20,11 @@ const ARROWS: [(&str, &[&str]); 10] = [
     ("edge-site", &["edge-log", "kafka-wire", "settings"]),
     // Of the site it knows the line of a referee, and nothing else.
     ("peers", &["door", "edge-site"]),
-    ("bridge", &["door", "edge-site", "kafka-wire", "settings"]),
+    ("routes", &["door", "edge-site", "settings"]),
+    (
+        "bridge",
+        &["door", "edge-site", "kafka-wire", "routes", "settings"],
+    ),
     (
         "cloud-sync",
         &["door", "edge-site", "kafka-wire", "settings"],
@@ -43,7 +47,7 @@ const ARROWS: [(&str, &[&str]); 10] = [
 
 /// The modules of `bridge` in their order: each names only those before it, so there is no circle.
 /// Think hard before changing it: a module that seems to need a later one usually lacks an owner.
-const BRIDGE_ORDER: [&str; 38] = [
+const BRIDGE_ORDER: [&str; 37] = [
     "codec",
     "error",
     "lock",
@@ -55,7 +59,6 @@ const BRIDGE_ORDER: [&str; 38] = [
     "notes",
     "expiry",
     "order",
-    "routes",
     "session",
     "conversation",
     "login",
@@ -91,7 +94,6 @@ const CORES: [&str; 32] = [
     "bridge/src/conversation",
     "bridge/src/order",
     "bridge/src/retained/index",
-    "bridge/src/routes",
     "bridge/src/session.",
     "bridge/src/session/",
     "edge-broker/door/src/access",
@@ -107,6 +109,7 @@ const CORES: [&str; 32] = [
     "cloud-sync/src/forwarder",
     "cloud-sync/src/seat/value",
     "edge-broker/kafka-wire/src",
+    "edge-broker/routes/src",
     "edge-broker/site/src/age",
     "edge-broker/site/src/coordinator",
     "edge-broker/site/src/core",

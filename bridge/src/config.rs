@@ -1,4 +1,4 @@
-//! Settings of the MQTT door: `[mqtt]`, `[[mqtt.listener]]` and `[[route]]`.
+//! Settings of the MQTT door: `[mqtt]` and `[[mqtt.listener]]`.
 //!
 //! The tables are the one place for these settings; the program reads and checks the file by them.
 //! What keys say together is checked in [`BridgeConfig::problems`], before anything is bound.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use door::accounts::Accounts;
 use door::{Anonymous, ClientCertificate, ClientIdentity};
-use edge_site::{AckLevel, Priority, TopicWhenFull};
+use routes::RouteConfig;
 
 /// Everything the door is told at its start.
 #[derive(Clone, Debug)]
@@ -178,35 +178,5 @@ settings::names!(NotPermitted {
     Ignore = "ignore",
 });
 
-settings::settings! {
-    /// One `[[route]]` section: which topic an MQTT topic goes to.
-    pub struct RouteConfig {
-        filter: String = "#".into(), Text,
-            "MQTT filter; # also matches topics that begin with $";
-        topic: String = "mqtt".into(), Text,
-            "name of the topic; {1} = what the first wildcard matched, {2} the second; {site}; \
-             {client} = client id";
-        key: String = "{mqtt_topic}".into(), Text,
-            "key of the record, with the same {…} and {mqtt_topic}; messages of one key stay in \
-             order";
-        #[serde(with = "settings::text")]
-        ack: AckLevel = AckLevel::Disk, Choice(AckLevel::NAMES),
-            "when a message is acknowledged: memory = at once, unless it is retained | disk = on \
-             two disks while a site has them, else on one | site = on two, however long that \
-             takes | central = once Kafka has it";
-        forward: Option<bool> = None, Bool,
-            "send the topic to central? This and the next two belong to the topic: set here, they \
-             are fixed; left out, edge-broker topic set changes them. Routes to one topic must \
-             agree", unset "true";
-        #[serde(with = "settings::some_text")]
-        priority: Option<Priority> = None, Choice(Priority::NAMES),
-            "normal | high = sent to central before all others", unset "\"normal\"";
-        #[serde(with = "settings::some_text")]
-        when_full: Option<TopicWhenFull> = None, Choice(TopicWhenFull::NAMES),
-            "inherit = as storage.when_full | drop-oldest | refuse", unset "\"inherit\"";
-    }
-}
-
 impl Eq for MqttConfig {}
 impl Eq for ListenerConfig {}
-impl Eq for RouteConfig {}

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use door::BindError;
+use routes::RouteError;
 
 /// Why the door did not open.
 #[derive(Debug)]
@@ -35,6 +36,27 @@ pub enum StartError {
 impl From<BindError> for StartError {
     fn from(error: BindError) -> StartError {
         StartError::Bind(error)
+    }
+}
+
+impl From<RouteError> for StartError {
+    fn from(error: RouteError) -> StartError {
+        match error {
+            RouteError::Invalid {
+                key,
+                allowed,
+                value,
+            } => StartError::config(key, allowed, value),
+            RouteError::Conflict(topic, setting, routes) => {
+                let [first, second] = routes.map(Box::new);
+                StartError::RouteConflict {
+                    topic,
+                    setting,
+                    first,
+                    second,
+                }
+            }
+        }
     }
 }
 
@@ -74,12 +96,10 @@ impl fmt::Display for StartError {
                 setting,
                 first,
                 second,
-            } => write!(
-                f,
-                "routes {:?} and {:?} give topic {topic} different {setting}; \
-                 it belongs to the topic, make them equal: {} and {}",
-                first.0, second.0, first.1, second.1
-            ),
+            } => {
+                let routes = Box::new([(**first).clone(), (**second).clone()]);
+                RouteError::Conflict(topic.clone(), setting, routes).fmt(f)
+            }
             StartError::Bind(error) => write!(f, "{error}"),
         }
     }

@@ -21,6 +21,7 @@
 use std::sync::Arc;
 
 use edge_site::Site;
+use routes::Routes;
 
 use crate::clients::Clients;
 use crate::config::BridgeConfig;
@@ -28,7 +29,6 @@ use crate::expiry::Expiry;
 use crate::live::Live;
 use crate::notes::Notes;
 use crate::retained::Retained;
-use crate::routes::Routes;
 use crate::sessions::Sessions;
 use crate::spool::Spool;
 use crate::stats::BridgeStats;

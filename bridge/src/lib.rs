@@ -39,7 +39,6 @@ mod order;
 mod publish;
 mod retained;
 mod roaming;
-mod routes;
 mod session;
 mod sessions;
 mod sharing;
@@ -65,7 +64,7 @@ use smol::channel::Receiver;
 use smol::future::Boxed;
 
 pub use clients::ClientInfo;
-pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, RouteConfig};
+pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
@@ -74,11 +73,10 @@ pub use numbered::{Ends, Numbered, Numbers, UnderWay};
 pub use operator::{ClientOrder, Concerned, Listed};
 pub use publish::Published;
 pub use retained::{RetainedContent, RetainedInfo};
-pub use routes::RouteSetting;
+pub use routes::{MqttTopics, RouteConfig, RouteSetting};
 pub use sessions::{SessionInfo, SessionState};
 pub use stats::BridgeStats;
 pub use subscriptions::SubscriptionInfo;
-pub use topics::MqttTopics;
 
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
@@ -169,12 +167,12 @@ impl BridgeConfig {
     /// Mistakes in routes and listeners, each with its key and the values that are allowed.
     pub fn problems(&self) -> Vec<StartError> {
         let routes = Routes::problems(&self.routes).into_iter();
-        routes.chain(self.mqtt.problems()).collect()
+        routes.map(Into::into).chain(self.mqtt.problems()).collect()
     }
 
     /// Refuses values that cannot work, naming the key and what is allowed.
     pub fn check(&self) -> Result<(), StartError> {
-        Routes::compile(&self.site_name, &self.routes).map(drop)
+        Ok(Routes::compile(&self.site_name, &self.routes).map(drop)?)
     }
 }
 
@@ -311,12 +309,12 @@ impl Bridge {
 
     /// The configuration's word about a setting of a topic; `None` = the topic decides.
     pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
-        let settings = self.hub.topics.routes.settings_of(topic)?;
-        settings.get(setting).cloned()
+        self.hub.topics.routes.setting(topic, setting)
     }
 
     /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic;
     /// none = they do not get it.
+    #[deprecated(note = "use `mqtt_topics(topic).of(record)`")]
     pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
         let topics = self.mqtt_topics(topic);
         topics.of(record).map(|found| found.into_owned().into())
@@ -324,7 +322,7 @@ impl Bridge {
 
     /// The same for many records: the routes are looked at once.
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        self.hub.topics.mqtt_topics(topic)
+        self.hub.topics.routes.mqtt_topics(topic)
     }
 
     /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
@@ -334,8 +332,7 @@ impl Bridge {
 
     /// Settings that a topic starts with when its route creates it; none if no route leads there.
     pub fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
-        let said = self.hub.topics.routes.settings_into(topic)?;
-        Some(topics::values(Some(said), |_, _| true))
+        self.hub.topics.routes.initial_settings(topic)
     }
 
     /// Hands messages at QoS 0 for clients at other gateways of the site to `speak`, each with the

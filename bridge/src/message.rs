@@ -19,6 +19,7 @@ use bytes::{Bytes, BytesMut};
 use edge_site::{
     Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
+use routes::TOPIC_HEADER as TOPIC;
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 
@@ -107,7 +108,6 @@ impl Delivery {
 /// The end of an append.
 pub(crate) type Outcome = Result<Appended, Refused>;
 
-const TOPIC: &[u8] = b"mqtt.topic";
 const CONTENT_TYPE: &[u8] = b"mqtt.content_type";
 const RESPONSE_TOPIC: &[u8] = b"mqtt.response_topic";
 const CORRELATION_DATA: &[u8] = b"mqtt.correlation_data";

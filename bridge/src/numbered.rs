@@ -180,7 +180,7 @@ impl Gathered {
 fn replaces_foreign(hub: &Hub, rights: &Rights, way: &Way) -> bool {
     let may_write = |what: Resource<'_>| rights.allows(Action::Write, what);
     way.topic.config.cleanup_policy.compacts() && {
-        let ways = hub.topics.routes.back_from(&way.topic.name);
+        let ways = hub.topics.routes.reverse(&way.topic.name);
         ways.denied_key(Some(&way.key), true, &may_write).is_some()
     }
 }

@@ -5,19 +5,17 @@
 mod losses;
 mod reading;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
+use routes::{Decision, Routes};
 
 use self::losses::Losses;
 pub(crate) use self::losses::cause_of;
-pub use self::reading::MqttTopics;
 pub(crate) use self::reading::Opened;
 use crate::notes::Notes;
-use crate::routes::{Decision, RouteSetting, Routes, TopicSettings};
 
 /// The way of a message into the log.
 pub(crate) struct Way {
@@ -90,7 +88,7 @@ impl Topics {
         Way {
             topic: topic.clone(),
             partition: topic.partition(partition_for_key(&decision.key, topic.partitions)),
-            ack: self.routes.route(decision.route).ack,
+            ack: self.routes.ack(&decision),
             key: decision.key,
         }
     }
@@ -104,9 +102,9 @@ impl Topics {
         if let Some(topic) = self.site.topics().get(&decision.topic) {
             return Ok(topic.clone());
         }
-        let settings = values(self.routes.settings_for(decision), |_, _| true);
+        let settings = self.routes.values_for(decision);
         let name = &decision.topic;
-        match needs_log || self.routes.route(decision.route).ack > AckLevel::Disk {
+        match needs_log || self.routes.ack(decision) > AckLevel::Disk {
             true => self.site.ensure_topic_with(name, &settings).await,
             false => self.site.ensure_topic_soon(name, &settings).await,
         }
@@ -114,15 +112,12 @@ impl Topics {
 
     /// A topic that a route names, as the routes want it: what they leave out stays as it is.
     pub(crate) async fn prepare_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
-        let settings = self.routes.settings_of(name);
+        let mut other = self.routes.values_of(name);
         let Some(topic) = self.site.topics().get(name).cloned() else {
-            let settings = values(settings, |_, _| true);
-            return self.site.ensure_topic_with(name, &settings).await;
+            return self.site.ensure_topic_with(name, &other).await;
         };
         let has = topic.config.to_map();
-        let other = values(settings, |setting, said| {
-            has.get(setting) != Some(&said.value)
-        });
+        other.retain(|setting, value| has.get(setting.as_str()) != Some(value));
         if other.is_empty() {
             return Ok(topic);
         }
@@ -172,16 +167,4 @@ impl Topics {
             _ => {}
         }
     }
-}
-
-/// Some of what routes say about a topic, as the site takes it.
-pub(crate) fn values(
-    settings: Option<&TopicSettings>,
-    is_wanted: impl Fn(&str, &RouteSetting) -> bool,
-) -> BTreeMap<String, String> {
-    let all = settings.into_iter().flatten();
-    let wanted = all.filter(|(setting, said)| is_wanted(setting, said));
-    wanted
-        .map(|(setting, said)| ((*setting).to_owned(), said.value.clone()))
-        .collect()
 }

@@ -1,4 +1,4 @@
-//! The grammar of topic names and filters (MQTT 5 §4.7), for the guard and for routes.
+//! The grammar of topic names and filters (MQTT 5 §4.7).
 
 use super::packet::{Version, Violation};
 
@@ -7,11 +7,7 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
     if name.is_empty() {
         return Err(Violation::protocol("topic is empty"));
     }
-    // No early exit: this way the compiler makes vector instructions of it.
-    let bad = name
-        .iter()
-        .fold(false, |bad, b| bad | matches!(b, b'+' | b'#' | 0));
-    if bad {
+    if !routes::is_mqtt_topic(name) {
         return Err(Violation::malformed("topic contains + or # or NUL"));
     }
     Ok(())

@@ -8,12 +8,11 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use door::rights::is_own;
 use edge_site::{MESSAGE_BYTES, RecordView};
 
 use super::{
     CONTENT_TYPE, CORRELATION_DATA, Copies, EXPIRY_S, Message, MqttRecord, PAYLOAD_FORMAT, QOS,
-    RESPONSE_TOPIC, TOPIC, number,
+    RESPONSE_TOPIC, number,
 };
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 use crate::codec::text::is_accepted;
@@ -24,30 +23,6 @@ pub(crate) const PRODUCER: &[u8] = b"\0kafka";
 
 /// User properties of one message, as many as an MQTT client may send.
 const USER_COUNT_MAX: usize = 1000;
-
-/// The MQTT topic of a record: that of its header, else that of its route. None if no client may
-/// publish there, and for the gateway's own names (`$…`, `_users`).
-pub(crate) fn mqtt_topic<'r>(
-    record: &RecordView<'r>,
-    by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
-) -> Option<Cow<'r, [u8]>> {
-    let topic = match record.headers().find(|(name, _)| *name == TOPIC) {
-        Some((_, named)) => Cow::Borrowed(named?),
-        None => by_route()?,
-    };
-    // One with control characters is a topic, too. It is counted when it is withheld.
-    let is_name = is_short(&topic) && str::from_utf8(&topic).is_ok() && check_name(&topic).is_ok();
-    (is_name && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
-}
-
-/// Every MQTT topic that the headers of a record name. The first one counts here, but another
-/// reader may take the last.
-pub(crate) fn named_topics<'r>(
-    record: &RecordView<'r>,
-) -> impl Iterator<Item = &'r [u8]> + use<'r> {
-    let named = record.headers().filter(|(name, _)| *name == TOPIC);
-    named.filter_map(|(_, topic)| topic.filter(|topic| !topic.is_empty()))
-}
 
 impl<'r> MqttRecord<'r> {
     /// A record of a Kafka client; none if it was larger than any MQTT message before compression.

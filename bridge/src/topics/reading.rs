@@ -4,43 +4,11 @@
 //! a record is a message if its header or its route gives it an MQTT topic. Transactions do not
 //! count here: a record is delivered when it is in the log, as with `read_uncommitted`.
 
-use std::borrow::Cow;
-
-use bytes::Bytes;
-use door::rights::Resource;
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
+use routes::MqttTopics;
 
 use super::Topics;
-use crate::message::{MqttRecord, produced};
-use crate::routes::WaysBack;
-
-/// The MQTT topics of records that Kafka clients write to one topic.
-pub struct MqttTopics<'t>(WaysBack<'t>);
-
-impl MqttTopics<'_> {
-    /// The MQTT topic under which subscribers get a record; none = they do not get it.
-    pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-        produced::mqtt_topic(record, || self.0.of_key(record.key))
-    }
-
-    /// An MQTT topic or filter that `may_write` refuses, and whose messages the record could pass
-    /// for by any of its headers or by its key. `compacts`: it replaces older records of its key.
-    pub fn denied(
-        &self,
-        record: &RecordView<'_>,
-        compacts: bool,
-        may_write: impl Fn(Resource<'_>) -> bool,
-    ) -> Option<Bytes> {
-        let mut named = produced::named_topics(record);
-        if let Some(topic) = named.find(|topic| !may_write(Resource::Topic(topic))) {
-            return Some(Bytes::copy_from_slice(topic));
-        }
-        // Beside a header that says the MQTT topic, a key that replaces nothing may be any text.
-        let has_header = produced::mqtt_topic(record, || None).is_some();
-        self.0
-            .denied_key(record.key, compacts || !has_header, &may_write)
-    }
-}
+use crate::message::MqttRecord;
 
 /// A batch, unpacked from a position on.
 pub(crate) struct Opened<'b> {
@@ -55,10 +23,6 @@ pub(crate) struct Opened<'b> {
 }
 
 impl Topics {
-    pub(crate) fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        MqttTopics(self.routes.back_from(topic))
-    }
-
     pub(crate) fn open<'b>(
         &'b self,
         table: &'b TopicTable,
@@ -72,7 +36,7 @@ impl Topics {
             unpacked: Unpacked::new(batch, first.offset),
             first,
             arrived_ms: frame.site_time_ms,
-            mqtt_topics: batch.is_of_client().then(|| self.mqtt_topics(name)),
+            mqtt_topics: batch.is_of_client().then(|| self.routes.mqtt_topics(name)),
             parcel: 0,
         }
     }

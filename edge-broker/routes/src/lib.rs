@@ -1,32 +1,34 @@
-//! From MQTT topics to topics of the log: topic, key, level. First match wins.
+//! Internal to edge-broker: maps an MQTT topic to a topic and a key of the log, and back.
 //!
-//! Example: a route `filter = "tele/+/#", topic = "tele.{1}", key = "{2}"` sends
-//! `tele/plug1/SENSOR` to topic `tele.plug1` with key `SENSOR`. The built-in last route takes
-//! everything to topic `mqtt` with the MQTT topic as key.
+//! The first route that matches decides. For example, the route
+//! `filter = "tele/+/#", topic = "tele.{1}", key = "{2}"` sends `tele/plug1/SENSOR` to topic
+//! `tele.plug1` with key `SENSOR`. The built-in last route takes everything to topic `mqtt` with
+//! the MQTT topic as key.
 //!
-//! Pure; which topics exist and what their ids are is the caller's business.
+//! The package is pure. It leaves it to the caller to find out which topics exist.
 
-mod back;
-mod settings;
+mod config;
+mod record;
+mod reverse;
 mod template;
+mod topic_settings;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use bytes::Bytes;
-use door::fits;
+use door::{check_filter, fits};
 use edge_site::{AckLevel, check_topic_name};
 
-use crate::codec::topic::{check_filter, shared};
-use crate::config::RouteConfig;
-use crate::error::StartError;
-pub(crate) use back::WaysBack;
-pub use settings::RouteSetting;
-pub(crate) use settings::TopicSettings;
+pub use config::{RouteConfig, RouteError};
+pub use record::{MqttTopics, TOPIC_HEADER};
+pub use reverse::ReverseRoutes;
 use template::{Template, Values};
+pub use topic_settings::RouteSetting;
+use topic_settings::TopicSettings;
 
 /// All routes, compiled; the built-in one is last.
-pub(crate) struct Routes {
+pub struct Routes {
     site: Bytes,
     routes: Vec<Route>,
     /// Settings of topics that they name.
@@ -34,31 +36,31 @@ pub(crate) struct Routes {
 }
 
 /// One route.
-pub(crate) struct Route {
+struct Route {
     filter: Bytes,
     topic: Template,
     key: Template,
-    pub(crate) ack: AckLevel,
+    ack: AckLevel,
 }
 
-/// The way of one MQTT topic of one client.
+/// The destination of one MQTT topic of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Decision {
+pub struct Decision {
     /// Which route decided, for its level and the settings of its topic.
-    pub(crate) route: usize,
+    route: usize,
     /// The topic of the log.
-    pub(crate) topic: String,
+    pub topic: String,
     /// The key.
-    pub(crate) key: Bytes,
+    pub key: Bytes,
     /// Whether the name was made from the MQTT topic or the client.
-    pub(crate) is_templated: bool,
+    pub is_templated: bool,
 }
 
 /// Why a message went to the built-in route although another one matched.
 ///
 /// A rule, not a memory: which of two texts has a name is the same after every start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fallback {
+pub enum Fallback {
     /// Its dot would look like a slash: `plant/a.b` as `plant.a.b`, which is `plant/a/b`.
     Ambiguous(String),
     /// The text makes no legal name.
@@ -79,16 +81,16 @@ impl fmt::Display for Fallback {
 
 impl Routes {
     /// Checks and compiles; the error is the first of the [`Routes::problems`].
-    pub(crate) fn compile(site: &str, configs: &[RouteConfig]) -> Result<Routes, StartError> {
+    pub fn compile(site: &str, configs: &[RouteConfig]) -> Result<Routes, RouteError> {
         Routes::compile_all(site, configs).map_err(|mut problems| problems.swap_remove(0))
     }
 
     /// Everything that is wrong: of each route by itself, else where routes contradict each other.
-    pub(crate) fn problems(configs: &[RouteConfig]) -> Vec<StartError> {
+    pub fn problems(configs: &[RouteConfig]) -> Vec<RouteError> {
         Routes::compile_all("", configs).err().unwrap_or_default()
     }
 
-    fn compile_all(site: &str, configs: &[RouteConfig]) -> Result<Routes, Vec<StartError>> {
+    fn compile_all(site: &str, configs: &[RouteConfig]) -> Result<Routes, Vec<RouteError>> {
         let built_in = RouteConfig::default();
         let (mut routes, mut problems) = (Vec::with_capacity(configs.len() + 1), Vec::new());
         for (at, config) in configs.iter().chain([&built_in]).enumerate() {
@@ -103,48 +105,59 @@ impl Routes {
         Ok(Routes {
             site: Bytes::copy_from_slice(site.as_bytes()),
             routes,
-            settings: settings::gather(configs).map_err(|conflict| vec![conflict])?,
+            settings: topic_settings::gather(configs).map_err(|conflict| vec![conflict])?,
         })
     }
 
-    /// The route a decision names.
-    pub(crate) fn route(&self, index: usize) -> &Route {
-        &self.routes[index]
+    /// The acknowledgement level of the route that made a decision.
+    #[inline]
+    pub fn ack(&self, decision: &Decision) -> AckLevel {
+        self.routes[decision.route].ack
     }
 
     /// Topics whose names are known without a message.
-    pub(crate) fn fixed_topics(&self) -> BTreeSet<&str> {
+    pub fn fixed_topics(&self) -> BTreeSet<&str> {
         let fixed = self.routes.iter().filter(|route| route.topic.is_fixed());
         fixed.map(|route| route.topic.source()).collect()
     }
 
-    /// Settings that routes give to a topic that they name.
-    pub(crate) fn settings_of(&self, topic: &str) -> Option<&TopicSettings> {
+    /// The settings that routes give to a topic that they name.
+    pub fn settings_of(&self, topic: &str) -> Option<&TopicSettings> {
         self.settings.get(topic)
     }
 
-    /// Settings for the topic of a decision, which a template may have made.
-    pub(crate) fn settings_for(&self, decision: &Decision) -> Option<&TopicSettings> {
-        self.settings_of(self.routes[decision.route].topic.source())
+    /// One of those settings. `None` means that the topic decides.
+    pub fn setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
+        self.settings_of(topic)?.get(setting).cloned()
     }
 
-    /// Settings of the first route that leads to a topic; none if no route does.
-    pub(crate) fn settings_into(&self, name: &str) -> Option<&TopicSettings> {
-        static NONE: TopicSettings = TopicSettings::new();
+    /// The values of those settings, in the form that the site takes.
+    pub fn values_of(&self, topic: &str) -> BTreeMap<String, String> {
+        let all = self.settings_of(topic).into_iter().flatten();
+        all.map(|(name, setting)| ((*name).to_owned(), setting.value.clone()))
+            .collect()
+    }
+
+    /// The settings for the topic of a decision, which a template may have made.
+    pub fn values_for(&self, decision: &Decision) -> BTreeMap<String, String> {
+        self.values_of(self.routes[decision.route].topic.source())
+    }
+
+    /// The settings that a topic starts with, from the first route that leads to it, if any does.
+    pub fn initial_settings(&self, name: &str) -> Option<BTreeMap<String, String>> {
         let is_led = |route: &&Route| {
             let mut readings = route.topic.read_name(name, &self.site).into_iter();
-            readings.any(|reading| back::narrowed(route, &reading).is_some())
+            readings.any(|reading| reverse::narrowed(route, &reading).is_some())
         };
         let route = self.leading_to(name).find(is_led)?;
-        let said = self.settings_of(name);
-        Some(
-            said.or(self.settings_of(route.topic.source()))
-                .unwrap_or(&NONE),
-        )
+        Some(match self.settings.contains_key(name) {
+            true => self.values_of(name),
+            false => self.values_of(route.topic.source()),
+        })
     }
 
     /// Filters of the routes that lead to this topic; `None` where a template could, too.
-    pub(crate) fn filters_of(&self, topic: &str) -> Option<Vec<Bytes>> {
+    pub fn filters_of(&self, topic: &str) -> Option<Vec<Bytes>> {
         if self.routes.iter().any(|route| !route.topic.is_fixed()) {
             return None;
         }
@@ -156,11 +169,7 @@ impl Routes {
     }
 
     /// The way of a message; and the reason, if its first matching route did not decide it.
-    pub(crate) fn decide(
-        &self,
-        mqtt_topic: &Bytes,
-        client: &Bytes,
-    ) -> (Decision, Option<Fallback>) {
+    pub fn decide(&self, mqtt_topic: &Bytes, client: &Bytes) -> (Decision, Option<Fallback>) {
         for (index, route) in self.routes.iter().enumerate() {
             let Some(wildcards) = capture(&route.filter, mqtt_topic) else {
                 continue;
@@ -190,7 +199,7 @@ impl Routes {
     }
 
     /// The decision of the built-in route.
-    pub(crate) fn decide_builtin(&self, mqtt_topic: &Bytes) -> Decision {
+    pub fn decide_builtin(&self, mqtt_topic: &Bytes) -> Decision {
         let route = self.routes.len() - 1;
         Decision {
             route,
@@ -211,6 +220,14 @@ fn topic_name(template: &Template, values: Values) -> Result<String, Fallback> {
     }
 }
 
+/// Whether a client may publish to this MQTT topic: it is not empty, and has no wildcard or NUL.
+#[inline]
+pub fn is_mqtt_topic(name: &[u8]) -> bool {
+    // Without an early exit, the compiler makes vector instructions of this loop.
+    let add = |bad: bool, byte: &u8| bad | matches!(byte, b'+' | b'#' | 0);
+    !name.is_empty() && !name.iter().fold(false, add)
+}
+
 /// A topic's name, and not one that gateways and Kafka's tools keep for themselves (`_…`).
 fn is_topic_name(name: &str) -> bool {
     check_topic_name(name).is_ok() && !name.starts_with('_')
@@ -228,14 +245,16 @@ fn capture(filter: &[u8], topic: &Bytes) -> Option<Vec<Bytes>> {
 }
 
 /// Its topic and its key each by themselves; with a filter that is none, only that is wrong.
-fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<StartError>> {
-    let wrong = |name: &str, allowed: &str, value: &str| {
-        StartError::config(format!("route[{at}].{name}"), allowed, value)
+fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>> {
+    let wrong = |name: &str, allowed: &str, value: &str| RouteError::Invalid {
+        key: format!("route[{at}].{name}"),
+        allowed: allowed.to_owned(),
+        value: value.to_owned(),
     };
     let RouteConfig {
         filter, topic, key, ..
     } = config;
-    if check_filter(filter).is_err() || shared(filter).is_some() {
+    if check_filter(filter).is_err() || filter.starts_with("$share/") {
         let allowed = "must be an MQTT filter, wildcards + and # alone in their level, # last";
         return Err(vec![wrong("filter", allowed, &format!("{filter:?}"))]);
     }

@@ -204,7 +204,7 @@ fn a_key_that_is_one_placeholder_is_not_copied() {
 
 fn back(routes: &[RouteConfig], topic: &str, key: Option<&str>) -> Option<String> {
     let routes = Routes::compile("north", routes).unwrap();
-    let ways = routes.back_from(topic);
+    let ways = routes.reverse(topic);
     let found = ways.of_key(key.map(str::as_bytes))?;
     Some(String::from_utf8(found.into_owned()).unwrap())
 }
@@ -278,6 +278,9 @@ fn filters_into_a_topic_are_as_narrow_as_its_name_says() {
         ("orders", &[]),
     ] {
         assert_eq!(routes.filters_into(topic), expected, "{topic}");
-        assert_eq!(routes.settings_into(topic).is_none(), expected.is_empty());
+        assert_eq!(
+            routes.initial_settings(topic).is_none(),
+            expected.is_empty()
+        );
     }
 }

@@ -17,11 +17,10 @@ use door::fits;
 use door::rights::{Resource, is_own};
 
 use super::template::{Part, Reading, Values};
-use super::{Route, Routes, capture, is_topic_name};
-use crate::codec::topic::check_name;
+use super::{Route, Routes, capture, is_mqtt_topic, is_topic_name};
 
 /// The routes that lead to one topic.
-pub(crate) struct WaysBack<'r> {
+pub struct ReverseRoutes<'r> {
     site: &'r Bytes,
     name: &'r str,
     /// Each with what the name says about its placeholders; a route is there for each reading.
@@ -32,8 +31,8 @@ pub(crate) struct WaysBack<'r> {
 
 impl Routes {
     /// The routes that lead to a topic; allocates nothing if there are none.
-    pub(crate) fn back_from<'r>(&'r self, name: &'r str) -> WaysBack<'r> {
-        let mut back = WaysBack {
+    pub fn reverse<'r>(&'r self, name: &'r str) -> ReverseRoutes<'r> {
+        let mut back = ReverseRoutes {
             site: &self.site,
             name,
             ways: Vec::new(),
@@ -52,7 +51,7 @@ impl Routes {
 
     /// Filters of the MQTT topics that routes may put into a topic: `plant/oven/#` for
     /// `plant.oven`, by a route from `plant/+/#` to `plant.{1}`.
-    pub(crate) fn filters_into(&self, name: &str) -> Vec<Bytes> {
+    pub fn filters_into(&self, name: &str) -> Vec<Bytes> {
         let filter = |route: &Route| match &route.topic.read_name(name, &self.site)[..] {
             [] => None,
             [reading] => narrowed(route, reading),
@@ -68,7 +67,7 @@ impl Routes {
     }
 }
 
-impl WaysBack<'_> {
+impl ReverseRoutes<'_> {
     /// The MQTT topic of a record with this key.
     pub(crate) fn of_key<'k>(&'k self, key: Option<&'k [u8]>) -> Option<Cow<'k, [u8]>> {
         if let Some(topic) = &self.by_name {
@@ -84,16 +83,16 @@ impl WaysBack<'_> {
     /// A record with the key looks like such a message, and replaces it where the topic is
     /// compacted. `needs_allowance`: it is not enough that no rule denies the MQTT topic. Where the
     /// key does not say the whole MQTT topic, only denials can count.
-    pub(crate) fn denied_key(
+    pub fn denied_key(
         &self,
         key: Option<&[u8]>,
         needs_allowance: bool,
         may_write: &impl Fn(Resource<'_>) -> bool,
     ) -> Option<Bytes> {
-        let is_denied = |filter: &[u8]| match check_name(filter) {
+        let is_denied = |filter: &[u8]| match is_mqtt_topic(filter) {
             // No MQTT client can publish there.
-            Ok(()) if is_own(filter) => false,
-            Ok(()) if needs_allowance => !may_write(Resource::Topic(filter)),
+            true if is_own(filter) => false,
+            true if needs_allowance => !may_write(Resource::Topic(filter)),
             _ => !may_write(Resource::Records(filter)),
         };
         if let Some(topic) = &self.by_name {
@@ -102,7 +101,7 @@ impl WaysBack<'_> {
         let key = key?;
         self.ways.iter().find_map(|(route, named)| {
             if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
-                let is_routed = check_name(key).is_ok() && fits(&route.filter, key, |_| ());
+                let is_routed = is_mqtt_topic(key) && fits(&route.filter, key, |_| ());
                 return (is_routed && is_denied(key)).then(|| Bytes::copy_from_slice(key));
             }
             let readings = route.key.read_key(key, self.site).into_iter();

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use edge_site::{AckLevel, TopicConfig};
 
-use crate::config::RouteConfig;
-use crate::error::StartError;
+use crate::config::{RouteConfig, RouteError};
 
 /// A setting of a topic that a route of the configuration decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +27,7 @@ pub(crate) type TopicSettings = BTreeMap<&'static str, RouteSetting>;
 /// Settings in the routes, by topic; refuses routes that contradict each other.
 pub(super) fn gather(
     configs: &[RouteConfig],
-) -> Result<HashMap<String, TopicSettings>, StartError> {
+) -> Result<HashMap<String, TopicSettings>, RouteError> {
     let mut topics: HashMap<String, TopicSettings> = HashMap::new();
     for (at, config) in configs.iter().enumerate() {
         let topic = topics.entry(config.topic.clone()).or_default();
@@ -40,12 +39,9 @@ pub(super) fn gather(
                 value: value.clone(),
             });
             if first.value != value {
-                return Err(StartError::RouteConflict {
-                    topic: config.topic.clone(),
-                    setting: key,
-                    first: Box::new((first.filter.clone(), first.value.clone())),
-                    second: Box::new((config.filter.clone(), value)),
-                });
+                let first = (first.filter.clone(), first.value.clone());
+                let routes = Box::new([first, (config.filter.clone(), value)]);
+                return Err(RouteError::Conflict(config.topic.clone(), key, routes));
             }
         }
     }

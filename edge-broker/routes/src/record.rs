@@ -1,0 +1,70 @@
+//! Finds the MQTT topic of a record that a Kafka client wrote, by its header or by its route.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use door::rights::{Resource, is_own};
+use edge_site::RecordView;
+
+use crate::{ReverseRoutes, Routes, is_mqtt_topic};
+
+/// The record header that holds the MQTT topic.
+pub const TOPIC_HEADER: &[u8] = b"mqtt.topic";
+
+impl Routes {
+    /// Looks up the routes into a topic once, for any number of its records.
+    pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
+        MqttTopics(self.reverse(topic))
+    }
+}
+
+/// The MQTT topics of records that Kafka clients write to one topic.
+pub struct MqttTopics<'t>(ReverseRoutes<'t>);
+
+impl MqttTopics<'_> {
+    /// The MQTT topic under which subscribers get a record; none = they do not get it.
+    pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+        mqtt_topic(record, || self.0.of_key(record.key))
+    }
+
+    /// An MQTT topic or filter that `may_write` refuses, and whose messages the record could pass
+    /// for by any of its headers or by its key. `compacts`: it replaces older records of its key.
+    pub fn denied(
+        &self,
+        record: &RecordView<'_>,
+        compacts: bool,
+        may_write: impl Fn(Resource<'_>) -> bool,
+    ) -> Option<Bytes> {
+        let mut named = named_topics(record);
+        if let Some(topic) = named.find(|topic| !may_write(Resource::Topic(topic))) {
+            return Some(Bytes::copy_from_slice(topic));
+        }
+        // Beside a header that says the MQTT topic, a key that replaces nothing may be any text.
+        let has_header = mqtt_topic(record, || None).is_some();
+        self.0
+            .denied_key(record.key, compacts || !has_header, &may_write)
+    }
+}
+
+/// The MQTT topic of a record: that of its header, else that of its route. None if no client may
+/// publish there, and for the gateway's own names (`$…`, `_users`).
+fn mqtt_topic<'r>(
+    record: &RecordView<'r>,
+    by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
+) -> Option<Cow<'r, [u8]>> {
+    let topic = match record.headers().find(|(name, _)| *name == TOPIC_HEADER) {
+        Some((_, named)) => Cow::Borrowed(named?),
+        None => by_route()?,
+    };
+    let is_short = topic.len() <= usize::from(u16::MAX);
+    // One with control characters is a topic, too. It is counted when it is withheld.
+    let is_name = is_short && str::from_utf8(&topic).is_ok() && is_mqtt_topic(&topic);
+    (is_name && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
+}
+
+/// Every MQTT topic that the headers of a record name. The first one counts here, but another
+/// reader may take the last.
+fn named_topics<'r>(record: &RecordView<'r>) -> impl Iterator<Item = &'r [u8]> + use<'r> {
+    let named = record.headers().filter(|(name, _)| *name == TOPIC_HEADER);
+    named.filter_map(|(_, topic)| topic.filter(|topic| !topic.is_empty()))
+}
