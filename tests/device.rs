@@ -5,13 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-#[path = "../examples/firmware/trial/src/check.rs"]
-mod check;
-mod support;
-
 use std::process::Command;
 
-use support::proved;
+use test_support::proved;
 
 /// Output of `examples/firmware/run`, and whether it ended with PASS.
 fn trial(arguments: &str) -> (String, bool) {
@@ -52,6 +48,18 @@ fn the_count_notices_messages_that_the_gateway_cannot_know_again() {
     let verdict = verdict(&said);
     assert!(!is_pass && verdict.contains("lost 0"), "{verdict}");
     assert!(!verdict.contains("twice 0"), "{verdict}");
+}
+
+#[test]
+fn the_unit_tests_of_the_count_pass() {
+    let mut test = Command::new("cargo");
+    test.args("test -p trial --target-dir ../../target/trial".split(' '));
+    assert!(
+        test.current_dir("../examples/firmware")
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// `EDGE_TARGETS` names more of them than the one that is no Cortex-M.

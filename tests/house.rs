@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Which of our packages may depend on which. Think hard before changing this list.
-const ARROWS: [(&str, &[&str]); 11] = [
+const ARROWS: [(&str, &[&str]); 12] = [
     ("firmware-client", &[]),
     ("kafka-wire", &[]),
     ("settings", &[]),
@@ -28,6 +28,17 @@ const ARROWS: [(&str, &[&str]); 11] = [
     (
         "cloud-sync",
         &["door", "edge-site", "kafka-wire", "settings"],
+    ),
+    // The tests of the doors use it, so it depends on none of them.
+    (
+        "test-support",
+        &[
+            "door",
+            "edge-log",
+            "edge-site",
+            "firmware-client",
+            "kafka-wire",
+        ],
     ),
     (
         "edge-broker",

@@ -21,12 +21,7 @@ mod load;
 mod network;
 mod payload;
 mod peers;
-#[path = "../support/port.rs"]
-mod port;
 mod process;
-#[allow(dead_code)] // the tests use the rest
-#[path = "../support/raw_kafka/mod.rs"]
-mod raw_kafka;
 mod relay;
 mod scenarios;
 mod table;

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::support::gateway::Setup;
-use crate::support::load::{self, Load, Plan};
-use crate::support::shim::{Shim, SyncFaults};
-use crate::support::{proved, scratch, setting};
+use test_support::gateway::Setup;
+use test_support::load::{self, Insist, Load, Plan};
+use test_support::shim::{Shim, SyncFaults};
+use test_support::{proved, scratch, setting};
 
 const PAYLOAD_BYTES: usize = 200;
 const CONFIG: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
@@ -37,7 +37,7 @@ fn acks_go_on_after_each_failed_sync() {
     for n in 1..=times {
         faults.fail_after(1 + n % 7);
         let wait = "the sync that is to fail";
-        crate::support::eventually(wait, Duration::from_secs(20), || {
+        test_support::eventually(wait, Duration::from_secs(20), || {
             (faults.failed() >= n).then_some(())
         });
         *files

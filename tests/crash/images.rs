@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::image::{Data, Disk, Names, PAIRS};
-use crate::support::recording::{Folder, Recording};
-use crate::support::{proved, scratch_in_memory};
+use test_support::image::{Data, Disk, Names, PAIRS};
+use test_support::recording::{Folder, Recording};
+use test_support::{proved, scratch_in_memory};
 
 /// Results of the images of one or more recordings.
 #[derive(Default)]

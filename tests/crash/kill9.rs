@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::{Gateway, Setup, Stored};
-use crate::support::load::{self, Load, Plan, Report};
-use crate::support::shim::Shim;
-use crate::support::{proved, scratch, setting};
+use test_support::gateway::{Gateway, Setup, Stored};
+use test_support::load::{self, Insist, Load, Plan, Report};
+use test_support::shim::Shim;
+use test_support::{proved, scratch, setting};
 
 const PAYLOAD_BYTES: usize = 400;
 const CONFIG: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";

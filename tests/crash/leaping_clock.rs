@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use crate::support::clock::{WallClock, wall_ms};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::load;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch};
+use test_support::clock::{WallClock, wall_ms};
+use test_support::gateway::{Gateway, Setup};
+use test_support::load;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, scratch};
 
 const PAYLOAD_BYTES: usize = 8_000;
 const YEAR_MS: i64 = 365 * 86_400_000;

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::images::Tally;
-use crate::support::gateway::{Gateway, Setup, Stored};
-use crate::support::image::{Data, Disk, Names};
-use crate::support::load::{self, Id, Load, Plan, Report};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::recording::{Folder, Recording};
-use crate::support::shim::{Shim, SyncFaults};
-use crate::support::{eventually, scratch, setting};
+use test_support::gateway::{Gateway, Setup, Stored};
+use test_support::image::{Data, Disk, Names};
+use test_support::load::{self, Id, Insist, Load, Plan, Report};
+use test_support::mqtt::{Client, Hello};
+use test_support::recording::{Folder, Recording};
+use test_support::shim::{Shim, SyncFaults};
+use test_support::{eventually, scratch, setting};
 
 const PAYLOAD_BYTES: usize = 700;
 /// Small slices, so that a short run creates, seals and drops many of them.

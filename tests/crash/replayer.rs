@@ -10,10 +10,10 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::image::{Data, Disk, Names, PAIRS};
-use crate::support::recording::{Folder, Recording};
-use crate::support::shim::Shim;
-use crate::support::{proved, scratch};
+use test_support::image::{Data, Disk, Names, PAIRS};
+use test_support::recording::{Folder, Recording};
+use test_support::shim::Shim;
+use test_support::{proved, scratch};
 
 /// A tiny program that does every kind of step, some of it synced.
 fn tiny_program(dir: &Path) {

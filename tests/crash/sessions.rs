@@ -16,12 +16,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::images::Tally;
-use crate::support::crowd::{Crowd, Manner, Part, Person, Word};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::recording::{Folder, Recording};
-use crate::support::shim::Shim;
-use crate::support::{eventually, proved, scratch, setting};
+use test_support::crowd::{Crowd, Manner, Part, Person, Word};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello};
+use test_support::recording::{Folder, Recording};
+use test_support::shim::Shim;
+use test_support::{eventually, proved, scratch, setting};
 
 /// Two topics of the log, so that packet ids come from both.
 const CONFIG: &str = r#"

@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, publish};
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, publish};
+use test_support::scratch;
 
 /// The password in what `user add` and `user password` print: a line of its own.
 fn password(said: &str) -> String {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet, SOON};
-use crate::support::{eventually, scratch};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet, SOON};
+use test_support::{eventually, scratch};
 
 /// The items of a list.
 fn items(gateway: &Gateway, arguments: &[&str]) -> Vec<Value> {

@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello};
+use test_support::scratch;
 
 fn check_config(toml: &str) -> (Option<i32>, String) {
     let dir = scratch();

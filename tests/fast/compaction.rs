@@ -1,8 +1,6 @@
 //! A compacted topic, written far beyond what the store may hold.
 
-#[path = "compaction/retained.rs"]
 mod retained;
-#[path = "compaction/share.rs"]
 mod share;
 
 use std::collections::BTreeMap;
@@ -11,10 +9,10 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::support::gateway::Setup;
-use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{proved, scratch};
+use test_support::gateway::Setup;
+use test_support::load::value;
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{proved, scratch};
 
 const STORE_BYTES_MAX: u64 = 24 << 20;
 

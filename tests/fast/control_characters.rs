@@ -7,14 +7,14 @@ use firmware_client::Event;
 use kafka_wire::{Compression, Header};
 
 use crate::escaping::publish_with;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, SOON, subscribe};
-use crate::support::raw_kafka::{
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, SOON, subscribe};
+use test_support::raw_kafka::{
     self,
     topics::{batch_of, record},
 };
-use crate::support::sensor::{KEY_HEX, Sensor};
-use crate::support::{eventually, scratch};
+use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::{eventually, scratch};
 
 const TOPICS: [&str; 5] = [
     "dev/a/temp\r",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{eventually, proved, scratch};
+use test_support::{eventually, proved, scratch};
 
 /// The demo in its shortest form; its folder goes below `dir`.
 fn demo(dir: &Path, flags: &[&str]) -> Child {

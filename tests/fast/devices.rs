@@ -11,10 +11,10 @@ use firmware_client::wire::down::{Denial, Refusal};
 use firmware_client::{Event, Level};
 use kafka_wire::{Compression, Header};
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::raw_kafka::topics::{batch_of, record};
-use crate::support::sensor::{KEY_HEX, Sensor, serial_line};
-use crate::support::{eventually, raw_kafka, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::sensor::{KEY_HEX, Sensor, serial_line};
+use test_support::{eventually, raw_kafka, scratch};
 
 /// A gateway with an open device door, and a device that may connect.
 fn start(dir: &std::path::Path) -> (Gateway, SocketAddr) {

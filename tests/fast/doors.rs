@@ -12,10 +12,10 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use smol::Async;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::tunnel::{Way, certificate, certificate_shown, connector};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::tunnel::{Way, certificate, certificate_shown, connector};
+use test_support::{eventually, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

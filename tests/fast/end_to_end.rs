@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::Gateway;
-use crate::support::load::{self, Load, Plan};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{eventually, proved, scratch};
+use test_support::gateway::Gateway;
+use test_support::load::{self, Insist, Load, Plan};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{eventually, proved, scratch};
 
 fn is_publish(packet: &Packet) -> bool {
     matches!(packet, Packet::Publish { .. })

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::support::gateway::{Gateway, Setup, program};
-use crate::support::mqtt::{Client, Hello, Packet, SOON, frame, string, with_length};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string, with_length};
+use test_support::{eventually, scratch};
 
 /// A forged line, an escape sequence, its form in C1, an override and two invisible characters.
 const FORGED: &str = "1\nFORGED \u{1b}[8m\u{9b}\u{202e}\u{200b}\u{e0041}";

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use crate::support::scratch;
+use test_support::scratch;
 
 /// This cargo makes an empty gateway, and a trial that prints its arguments.
 const CARGO: &str = r#"case "$*" in

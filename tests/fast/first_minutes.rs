@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, End, Hello, Packet};
-use crate::support::{proved, scratch};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::{proved, scratch};
 
 /// One kind of client.
 struct Kind {

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, scratch};
 
 /// Lets this process open so many sockets, if the system allows it.
 fn raise_file_limit(wanted: u64) -> u64 {

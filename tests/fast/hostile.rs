@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, End, Hello, Packet, frame, publish, string, subscribe};
-use crate::support::{proved, scratch};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, End, Hello, Packet, frame, publish, string, subscribe};
+use test_support::{proved, scratch};
 
 /// Reason codes of version 5 that the standard allows for a case.
 const MALFORMED: &[u8] = &[0x81, 0x82];
@@ -447,7 +447,7 @@ fn random_bytes_and_mutated_packets_stop_nobody() {
     let mut gateway = Gateway::start(dir.path());
     let mut witness = Client::connect(gateway.mqtt(), &Hello::v3("witness"));
     witness.subscribe(&[("witness/#", 1)]);
-    let seed = crate::support::setting("EDGE_SEED", fastrand::u64(..1 << 32));
+    let seed = test_support::setting("EDGE_SEED", fastrand::u64(..1 << 32));
     println!("EDGE_SEED={seed}");
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut seeds: Vec<Vec<u8>> = after_connect(5).into_iter().map(|c| c.1).collect();

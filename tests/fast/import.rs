@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::gateway::{Gateway, Setup, program};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::scratch;
 
 /// The output of `import mosquitto` for this text, in which `HERE` stands for the folder.
 fn import(dir: &Path, text: &str) -> String {

@@ -10,15 +10,10 @@
 //!
 //! The public Rust items are checked by `tests/run api`.
 
-#[path = "interface/answers.rs"]
 mod answers;
-#[path = "interface/commands.rs"]
 mod commands;
-#[path = "interface/exits.rs"]
 mod exits;
-#[path = "interface/header.rs"]
 mod header;
-#[path = "interface/keys.rs"]
 mod keys;
 
 use std::collections::BTreeSet;

@@ -2,9 +2,7 @@
 //!
 //! Bytes that lie are here. Valid requests in harmful amounts are in [`floods`].
 
-#[path = "kafka_hostile/floods.rs"]
 mod floods;
-#[path = "kafka_hostile/target.rs"]
 mod target;
 
 use std::time::Duration;
@@ -12,11 +10,11 @@ use std::time::Duration;
 use kafka_wire::protocol::*;
 use kafka_wire::{Bytes, Compression};
 
-use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of};
-use crate::support::raw_kafka::topics::*;
-use crate::support::raw_kafka::{End, PATIENCE, frame_of, framed};
-use crate::support::setting;
 use target::Target;
+use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of};
+use test_support::raw_kafka::topics::*;
+use test_support::raw_kafka::{End, PATIENCE, frame_of, framed};
+use test_support::setting;
 
 /// A write of an attacker ends after so long: the door need not take its bytes.
 const MOMENT: Duration = Duration::from_millis(5);

@@ -3,32 +3,23 @@
 //! A raw client asks the real program. The rules of frames and versions are here, the others in
 //! the files below.
 
-#[path = "kafka_rules/consumers.rs"]
 mod consumers;
-#[path = "kafka_rules/groups.rs"]
 mod groups;
-#[path = "kafka_rules/metrics.rs"]
 mod metrics;
-#[path = "kafka_rules/quotas.rs"]
 mod quotas;
-#[path = "kafka_rules/records.rs"]
 mod records;
-#[path = "kafka_rules/served.rs"]
 mod served;
-#[path = "kafka_rules/topics.rs"]
 mod topics;
-#[path = "kafka_rules/transactions.rs"]
 mod transactions;
-#[path = "kafka_rules/versions.rs"]
 mod versions;
 
 use kafka_wire::protocol::*;
 use tempfile::TempDir;
 
-use crate::support::gateway::Gateway;
-use crate::support::raw_kafka::topics::{batch, fetching, metadata_of, offset_at, producing};
-use crate::support::raw_kafka::{Client, End, PATIENCE, frame_of, framed, text};
-use crate::support::scratch;
+use test_support::gateway::Gateway;
+use test_support::raw_kafka::topics::{batch, fetching, metadata_of, offset_at, producing};
+use test_support::raw_kafka::{Client, End, PATIENCE, frame_of, framed, text};
+use test_support::scratch;
 
 /// A gateway with the topic `t` of one partition.
 struct Door {

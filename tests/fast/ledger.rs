@@ -1,21 +1,18 @@
 //! No acknowledged message goes in silence: each way to drop one, its count and the status.
 
-#[path = "ledger/books.rs"]
 mod books;
-#[path = "ledger/model.rs"]
 mod model;
-#[path = "ledger/questions.rs"]
 mod questions;
 
 use serde_json::Value;
 
 use self::books::*;
-use crate::support::burst::{PUBLISHERS, received_of_burst};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, SOON};
-use crate::support::raw_kafka::groups::Member;
-use crate::support::sensor::{KEY_HEX, Sensor};
-use crate::support::{eventually, scratch};
+use test_support::burst::{PUBLISHERS, received_of_burst};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, SOON};
+use test_support::raw_kafka::groups::Member;
+use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::{eventually, scratch};
 
 fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
     let mut client = Client::connect(gateway.mqtt(), &kept_for(id, 3600));

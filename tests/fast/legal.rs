@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet, frame, string};
-use crate::support::{proved, scratch};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet, frame, string};
+use test_support::{proved, scratch};
 
 #[test]
 fn unusual_topics_are_all_right() {
@@ -107,18 +107,18 @@ fn unusual_packets_are_all_right() {
         &[&[0, 9][..], &string("never/subscribed")].concat(),
     ));
     client.wait(|p| *p == Packet::Unsuback { id: 9 });
-    client.send(&crate::support::mqtt::publish(
+    client.send(&test_support::mqtt::publish(
         4, "last/id", b"x", 1, false, 65_535,
     ));
     client.wait(|p| matches!(p, Packet::Puback { id: 65_535, .. }));
     // One byte at a time.
-    for byte in crate::support::mqtt::publish(4, "slow", b"x", 1, false, 77) {
+    for byte in test_support::mqtt::publish(4, "slow", b"x", 1, false, 77) {
         client.send(&[byte]);
     }
     client.wait(|p| matches!(p, Packet::Puback { id: 77, .. }));
     // Many packets in one write.
     let many: Vec<u8> = (100..150)
-        .flat_map(|id| crate::support::mqtt::publish(4, "many", b"x", 1, false, id))
+        .flat_map(|id| test_support::mqtt::publish(4, "many", b"x", 1, false, id))
         .collect();
     client.send(&many);
     for id in 100..150 {

@@ -10,23 +10,16 @@
 //! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
 //! as its clients would.
 
-#[path = "old_data/accounts.rs"]
 mod accounts;
-#[path = "old_data/archive.rs"]
 pub mod archive;
-#[path = "old_data/devices.rs"]
 mod devices;
-#[path = "old_data/gateway.rs"]
 pub mod gateway;
-#[path = "old_data/kafka.rs"]
 mod kafka;
-#[path = "old_data/mqtt.rs"]
 mod mqtt;
-#[path = "old_data/pair.rs"]
 pub mod pair;
 
-use crate::support::mqtt::{Client, Hello};
-use crate::support::scratch;
+use test_support::mqtt::{Client, Hello};
+use test_support::scratch;
 
 #[test]
 fn a_gateway_of_version_0_2_is_opened_with_all_its_state() {

@@ -4,9 +4,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::support::gateway::Setup;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::scratch;
+use test_support::gateway::Setup;
+use test_support::mqtt::{Client, Hello};
+use test_support::scratch;
 
 /// Starts the program with a umask that hides nothing.
 const OPEN_UMASK: [&str; 3] = ["sh", "-c", "umask 0; exec \"$0\" \"$@\""];

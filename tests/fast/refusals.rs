@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, End, Hello, Packet, publish};
-use crate::support::{eventually, proved, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, End, Hello, Packet, publish};
+use test_support::{eventually, proved, scratch};
 
 #[test]
 fn connack_of_version_5_announces_the_limits() {

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use edge_log::{SledDisk, Store, StoreConfig};
 
-use crate::support::gateway::{Gateway, Setup, command_on, program, serve_once};
-use crate::support::load::{self, Load, Plan};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, command_on, program, serve_once};
+use test_support::load::{self, Insist, Load, Plan};
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, reserved_address, scratch};
 
 #[test]
 fn offsets_retained_messages_and_topics_outlive_a_kill() {

@@ -2,24 +2,19 @@
 //!
 //! `oracle` compares all doors with a model, for seeded rules. The other files have single cases.
 
-#[path = "rights/devices.rs"]
 mod devices;
-#[path = "rights/kafka.rs"]
 mod kafka;
-#[path = "rights/oracle.rs"]
 mod oracle;
-#[path = "rights/removals.rs"]
 mod removals;
-#[path = "rights/sessions.rs"]
 mod sessions;
 
 use kafka_wire::protocol::*;
 use kafka_wire::{Compression, Header, Record};
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet, SOON};
-use crate::support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use crate::support::raw_kafka::{self, PATIENCE, text};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet, SOON};
+use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
+use test_support::raw_kafka::{self, PATIENCE, text};
 
 /// Clients are told nothing of what they may not do, so every subscription and will is granted.
 const IGNORE: &str = "[mqtt]\nnot_permitted = \"ignore\"";
@@ -153,7 +148,7 @@ fn uses_group(client: &mut raw_kafka::Client, group: &str) -> bool {
 
 /// Waits until the ledger has so many messages under a cause.
 fn expect_counted(gateway: &Gateway, cause: &str, count: u64) {
-    crate::support::eventually(&format!("{count} of {cause}"), SOON, || {
+    test_support::eventually(&format!("{count} of {cause}"), SOON, || {
         let status = gateway.status();
         let entries = status["ledger"]["entries"].as_array()?.iter();
         let of_cause = entries.filter(|entry| entry["cause"] == cause);
@@ -163,7 +158,7 @@ fn expect_counted(gateway: &Gateway, cause: &str, count: u64) {
 }
 
 fn expect_said(gateway: &Gateway, words: &str) {
-    crate::support::eventually(words, SOON, || {
+    test_support::eventually(words, SOON, || {
         let said = gateway.said();
         said.iter().any(|line| line.contains(words)).then_some(())
     });

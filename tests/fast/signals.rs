@@ -8,9 +8,9 @@ use std::time::Duration;
 use rustix::fs::{CWD, FileType, Mode};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

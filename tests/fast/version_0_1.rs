@@ -8,10 +8,10 @@ use edge_site::{Refused, Site, SiteConfig};
 use kafka_wire::{BatchBuilder, Compression, Header};
 
 use crate::old_data::archive::fixture;
-use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::mqtt::{Client, Hello, SOON};
-use crate::support::raw_kafka::topics::{batch_of, record};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::mqtt::{Client, Hello, SOON};
+use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::{eventually, scratch};
 
 /// The fixture has every key of 0.1 with its default.
 #[test]

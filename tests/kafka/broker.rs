@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use crate::clients::Java;
 use crate::running::run;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup};
+use test_support::scratch;
 
 /// A running gateway with the default settings, on a free port.
 pub struct Broker {

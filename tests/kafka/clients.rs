@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::running::{Running, run};
-use crate::support::tools;
+use test_support::tools;
 
 /// The tools of one version of Apache Kafka.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::broker::{create_topic, lasting_address, says};
 use crate::clients::{JAVA_4, produce};
 use crate::running::{Running, run, sorted};
-use crate::support::gateway::Setup;
-use crate::support::{proved, scratch};
+use test_support::gateway::Setup;
+use test_support::{proved, scratch};
 
 /// Waits until a member has so many partitions.
 fn has_partitions(member: &mut Running, count: usize) {

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use crate::broker::create_topic;
 use crate::clients::{JAVA_4, consume, kcat, node, python};
-use crate::gateways::{AGREED, all_may_fail, invite, join, site_status};
 use crate::running::{Running, facts, run, sorted};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::lan::{CLIENTS, Lan};
-use crate::support::{eventually, proved, scratch, tools};
 use crate::verifiable::{Copier, Traffic};
+use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{AGREED, all_may_fail, invite, join, site_status};
+use test_support::lan::{CLIENTS, Lan};
+use test_support::{eventually, proved, scratch, tools};
 
 const ORIGINALS: u64 = 1500;
 const PLACES: [u8; 3] = [1, 2, 3];

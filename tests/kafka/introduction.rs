@@ -8,9 +8,9 @@ use std::path::Path;
 use crate::broker::{Broker, create_topic, says};
 use crate::clients::{JAVA_3, JAVA_4, Java, node, produce};
 use crate::running::{PATIENCE, Running, facts, run, sorted};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::lan::{CLIENTS, Lan};
-use crate::support::{eventually, proved, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::lan::{CLIENTS, Lan};
+use test_support::{eventually, proved, scratch};
 
 const HELLO: &str = "Hello KafkaJS user!";
 const EVENTS: [&str; 2] = ["This is my first event", "This is my second event"];

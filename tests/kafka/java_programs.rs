@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::broker::{Broker, create_topic, metric, says};
 use crate::clients::{JAVA_4, consume, produce};
 use crate::running::{PATIENCE, Running};
-use crate::support::{eventually, proved};
+use test_support::{eventually, proved};
 
 const LINES: &str = "all streams lead to kafka\nhello kafka streams\njoin kafka summit\n";
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::broker::{create_topic, lasting_address, metric, says};
 use crate::clients::{JAVA_4, consume};
 use crate::running::{PATIENCE, Running};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::{eventually, proved, scratch, setting};
 use crate::verifiable::Traffic;
+use test_support::gateway::{Gateway, Setup};
+use test_support::{eventually, proved, scratch, setting};
 
 /// Records of one run of producer-perf. At its rate that takes 20 s.
 const RUN_RECORDS: usize = 100_000;

@@ -7,8 +7,8 @@ use std::process::Command;
 use crate::broker::{add_user, create_topic, says};
 use crate::clients::{JAVA_4, kcat};
 use crate::running::{Running, run};
-use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::{proved, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::{proved, reserved_address, scratch};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 

@@ -5,9 +5,9 @@ use std::process::Command;
 use crate::broker::{Broker, create_topic};
 use crate::clients::{consume, kcat, node, produce, python};
 use crate::running::{Running, run};
-use crate::support::clock::wall_ms;
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::proved;
+use test_support::clock::wall_ms;
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::proved;
 
 fn mosquitto(program: &str, broker: &Broker, args: &str) -> Command {
     let port = broker.gateway.mqtt().port().to_string();

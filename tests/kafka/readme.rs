@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::running::{PATIENCE, Running};
-use crate::support::lan::Lan;
-use crate::support::{eventually, proved, scratch, setting};
+use test_support::lan::Lan;
+use test_support::{eventually, proved, scratch, setting};
 
 /// The commands of the page in their order: each line of a shell block, and `serve` in a sentence.
 fn commands(page: &str) -> Vec<&str> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::eventually;
+use test_support::eventually;
 
 /// The longest wait for a client. Several JVMs may start at once on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(120);

@@ -19,7 +19,7 @@ use std::process::Command;
 use crate::broker::{Broker, add_user};
 use crate::clients::{consume, go, kcat, node, produce, python};
 use crate::running::{facts, run, sorted};
-use crate::support::proved;
+use test_support::proved;
 
 /// The timestamp of message 0; each further one is a millisecond later.
 const TIME_MS: u64 = 1_700_000_000_000;

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use crate::gateways::{AGREED, all_may_fail, invite, join};
 use crate::plant::{Plant, members};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::lan::Lan;
-use crate::support::{eventually, proved, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{AGREED, all_may_fail, invite, join};
+use test_support::lan::Lan;
+use test_support::{eventually, proved, scratch};
 
 #[test]
 fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {

@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::gateways::{invite, join};
 use crate::plant::{Plant, name};
-use crate::support::lan::{CLIENTS, Lan};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::recording::Folder;
-use crate::support::{eventually, proved};
+use test_support::gateways::{invite, join};
+use test_support::lan::{CLIENTS, Lan};
+use test_support::mqtt::{Client, Hello};
+use test_support::recording::Folder;
+use test_support::{eventually, proved};
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -4,10 +4,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::gateways::AGREED;
 use crate::plant::{Plant, time_without_leader};
-use crate::support::lan::REFEREE;
-use crate::support::load::Load;
+use test_support::gateways::AGREED;
+use test_support::lan::REFEREE;
+use test_support::load::Load;
 
 /// A fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

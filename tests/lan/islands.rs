@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
 
-use crate::gateways::{AGREED, Network, all_may_fail, both_vote, invite, join, raises, sees_lead};
 use crate::plant::Plant;
-use crate::support::gateway::Gateway;
-use crate::support::lan::Lan;
-use crate::support::mqtt::{Client, End, Hello, Packet};
-use crate::support::raw_kafka::groups::Member;
-use crate::support::raw_kafka::topics::{batch, producing};
-use crate::support::{eventually, proved, raw_kafka, scratch};
+use test_support::gateway::Gateway;
+use test_support::gateways::{
+    AGREED, Network, all_may_fail, both_vote, invite, join, raises, sees_lead,
+};
+use test_support::lan::Lan;
+use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::raw_kafka::groups::Member;
+use test_support::raw_kafka::topics::{batch, producing};
+use test_support::{eventually, proved, raw_kafka, scratch};
 
 /// The leader takes over the sessions of a silent gateway within each test.
 const SETTINGS: &str = "[mqtt]\nwill_after_s = 2\n\

@@ -9,8 +9,8 @@ use std::fmt::{Display, Formatter};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
-use crate::support::gateway::{Gateway, Stored};
-use crate::support::load::{Id, Report, Sendings, Verdict, compare, identity, value};
+use test_support::gateway::{Gateway, Stored};
+use test_support::load::{Id, Insist, Report, Sendings, Verdict, compare, identity, value};
 
 /// All logs are the same within this time, once nothing is wrong.
 const SAME: Duration = Duration::from_secs(120);

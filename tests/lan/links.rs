@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use crate::faults::Fault;
-use crate::gateways::{AGREED, all_may_fail};
 use crate::plant::Plant;
 use crate::relay::Relay;
-use crate::support::lan::Lan;
-use crate::support::{eventually, proved, setting};
+use test_support::gateways::{AGREED, all_may_fail};
+use test_support::lan::Lan;
+use test_support::{eventually, proved, setting};
 
 /// Strikes with every fault that a power cut is not.
 fn all_faults(count: u8) {

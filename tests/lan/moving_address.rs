@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::gateways::AGREED;
 use crate::plant::Plant;
-use crate::support::lan::CLIENTS;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, tools};
+use test_support::gateways::AGREED;
+use test_support::lan::CLIENTS;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, tools};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
 
@@ -114,7 +114,7 @@ fn plug(plant: &Plant, name: &str) -> Client {
 fn a_plug_that_follows_the_address_is_online_and_one_that_does_not_is_offline() {
     let mut plant = Plant::new(2, "[mqtt]\nwill_after_s = 6\n");
     let leader = plant.leader();
-    crate::gateways::all_may_fail(plant.gateway(3 - leader), 2);
+    test_support::gateways::all_may_fail(plant.gateway(3 - leader), 2);
     plant.lan.take_address(leader, ADDRESS);
     let _before = ["lamp", "pump"].map(|name| plug(&plant, name));
     connect(&plant, &Hello::v3("sensor")).publish_acked("temp", b"both are in the log");

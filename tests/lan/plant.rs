@@ -13,17 +13,17 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::gateways::{AGREED, Referee, invite, join};
 use crate::ledger::Ledger;
-use crate::support::clock::{WallClock, wall_ms};
-use crate::support::gateway::{Gateway, Setup, program_under};
-use crate::support::image::{Disk, PAIRS};
-use crate::support::lan::{CLIENTS, Lan, REFEREE};
-use crate::support::load::{Load, Plan};
-use crate::support::recording::{Folder, Recording};
-use crate::support::shim::{Shim, SyncFaults};
-use crate::support::{eventually, scratch, setting};
 use crate::watcher::Alone;
+use test_support::clock::{WallClock, wall_ms};
+use test_support::gateway::{Gateway, Setup, program_under};
+use test_support::gateways::{AGREED, Referee, invite, join};
+use test_support::image::{Disk, PAIRS};
+use test_support::lan::{CLIENTS, Lan, REFEREE};
+use test_support::load::{Load, Plan};
+use test_support::recording::{Folder, Recording};
+use test_support::shim::{Shim, SyncFaults};
+use test_support::{eventually, scratch, setting};
 
 /// Small slices, so that a short run makes and drops some.
 const STORAGE: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::gateways::{AGREED, all_may_fail};
 use crate::plant::{Plant, members, time_without_leader};
-use crate::support::{eventually, proved};
+use test_support::gateways::{AGREED, all_may_fail};
+use test_support::{eventually, proved};
 
 /// Cuts the power of the leader so many times. Gives how long each time nothing was acknowledged,
 /// and a line about the logs.

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::gateways::{
+use test_support::gateway::Gateway;
+use test_support::gateways::{
     AGREED, Network, all_may_fail, follow_advice, has, invite, join, publish, raises, sees_lead,
     site_status,
 };
-use crate::support::gateway::Gateway;
-use crate::support::{eventually, proved, scratch};
+use test_support::{eventually, proved, scratch};
 
 /// Starts a pair with these settings, and drops its referee.
 fn outlive<R>(network: &Network, settings: &str, referee: R) -> Duration {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use smol::net::UdpSocket;
 use smol::{Executor, Timer};
 
-use crate::support::lan::{CLIENTS, Lan};
+use test_support::lan::{CLIENTS, Lan};
 
 /// The relay. Dropped, it ends.
 pub struct Relay {

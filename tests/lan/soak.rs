@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use crate::faults::Fault;
 use crate::plant::Plant;
 use crate::power_cuts::{cuts, shown};
-use crate::support::{proved, scratch_root, setting};
 use crate::watcher::Watcher;
+use test_support::{proved, scratch_root, setting};
 
 /// Room for the messages of some minutes: the log is trimmed all the time, and a gateway that was
 /// away may have to copy.

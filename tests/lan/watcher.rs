@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::gateway::command_on;
+use test_support::gateway::command_on;
 
 /// A gateway notices within this time that it is alone: a second of silence, and a busy machine.
 const NOTICED: Duration = Duration::from_secs(3);

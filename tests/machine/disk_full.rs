@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::small_disk::SmallDisk;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::load;
-use crate::support::mqtt::{Client, End, Hello, Packet};
-use crate::support::proved;
+use test_support::gateway::{Gateway, Setup};
+use test_support::load::{self, Insist};
+use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::proved;
 
 const PAYLOAD_BYTES: usize = 4000;
 
@@ -57,7 +57,7 @@ fn a_full_filesystem_refuses_serves_and_resumes() {
     let log = gateway.log("mqtt");
     let acked = (0..stored).map(|n| (1, n));
     let fill = |log: &[_]| {
-        let of_fill = |r: &&crate::support::gateway::Stored| r.key == "fill";
+        let of_fill = |r: &&test_support::gateway::Stored| r.key == "fill";
         log.iter().filter(of_fill).cloned().collect::<Vec<_>>()
     };
     let nobody = Default::default();

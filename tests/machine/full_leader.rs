@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use crate::gateways::{Network, both_vote, invite, join, sees_lead};
 use crate::small_disk::SmallDisk;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::proved;
+use test_support::gateways::{Network, both_vote, invite, join, sees_lead};
+use test_support::mqtt::{Client, Hello};
+use test_support::proved;
 
 #[test]
 fn a_leader_whose_disk_is_nearly_full_hands_over() {

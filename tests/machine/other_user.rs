@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use crate::lost_nothing;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{proved, scratch, tools};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello};
+use test_support::{proved, scratch, tools};
 
 const MESSAGES: usize = 300;
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use crate::lost_nothing;
 use crate::small_disk::SmallDisk;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{eventually, proved};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{eventually, proved};
 
 /// As a service of a machine whose only card it is: no runtime folder, and `/tmp` on the card.
 fn start(dir: &Path) -> Gateway {

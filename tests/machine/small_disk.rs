@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
-use crate::support::{scratch, tools};
+use test_support::{scratch, tools};
 
 /// A small filesystem of its own, unmounted with its value.
 pub struct SmallDisk {

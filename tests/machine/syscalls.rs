@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use crate::support::gateway::Setup;
-use crate::support::load::{Load, Plan};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{proved, scratch, tools};
+use test_support::gateway::Setup;
+use test_support::load::{Load, Plan};
+use test_support::mqtt::{Client, Hello};
+use test_support::{proved, scratch, tools};
 
 const CALLS: &str = "trace=fdatasync,fsync,write,pwrite64,writev,sendto,sendmsg,recvfrom,read";
 

@@ -5,9 +5,9 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::gateway::Setup;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch, tools};
+use test_support::gateway::Setup;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, scratch, tools};
 
 /// The 60th sync of a thread takes five seconds; a start makes fewer.
 const SLOW_SYNC: &str = "inject=fdatasync:delay_enter=5000000:when=60";

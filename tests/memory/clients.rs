@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::support::gateway::command_on;
-use crate::support::mqtt::{Hello, subscribe};
-use crate::support::tunnel::certificate;
+use test_support::gateway::command_on;
+use test_support::mqtt::{Hello, subscribe};
+use test_support::tunnel::certificate;
 
 pub const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -11,8 +11,8 @@ use edge_site::{AckLevel, AppendRequest, Compression, Site, SiteConfig, Topic};
 use kafka_wire::protocol::ErrorCode;
 
 use crate::allocator::live_bytes;
-use crate::support::raw_kafka::topics::{batch, batch_of, record};
-use crate::support::{proved, scratch_in_memory};
+use test_support::raw_kafka::topics::{batch, batch_of, record};
+use test_support::{proved, scratch_in_memory};
 
 const TOLERANCE: f64 = 0.25;
 

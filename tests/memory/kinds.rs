@@ -15,8 +15,8 @@ use kafka_wire::Compression;
 
 use crate::allocator::live_bytes;
 use crate::clients::{PATIENCE, certify, crowd, deep_filters, dial, filters_of, hello, packet};
-use crate::support::mqtt::{Hello, frame, publish, string};
-use crate::support::{eventually, proved, scratch_in_memory, setting};
+use test_support::mqtt::{Hello, frame, publish, string};
+use test_support::{eventually, proved, scratch_in_memory, setting};
 
 const TOLERANCE: f64 = 0.25;
 

@@ -10,9 +10,9 @@ use crate::alone;
 use crate::clients::{
     PATIENCE, begin, certify, crowd, deep_filters, dial, filters_of, hello, is_accepted, packet,
 };
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, publish};
-use crate::support::{eventually, proved, scratch, scratch_in_memory, setting};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, publish};
+use test_support::{eventually, proved, scratch, scratch_in_memory, setting};
 
 const MIB: u64 = 1 << 20;
 const BUDGET_100_MIB: &str = "[memory]\nbytes_max = \"100MiB\"";

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::support::gateway::{Setup, program};
-use crate::support::mosquitto::Mosquitto;
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{proved, scratch, tools};
+use test_support::gateway::{Setup, program};
+use test_support::mosquitto::Mosquitto;
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{proved, scratch, tools};
 
 const ACCESS: &str = "\
 topic read public/#

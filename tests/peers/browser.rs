@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{proved, scratch, tools};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{proved, scratch, tools};
 
 const BROWSER_MAX: Duration = Duration::from_secs(60);
 

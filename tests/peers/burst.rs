@@ -1,9 +1,9 @@
 //! A burst at QoS 0, with Mosquitto as the control.
 
-use crate::support::burst::{PUBLISHERS, received_of_burst};
-use crate::support::gateway::Gateway;
-use crate::support::mosquitto::Mosquitto;
-use crate::support::{proved, scratch};
+use test_support::burst::{PUBLISHERS, received_of_burst};
+use test_support::gateway::Gateway;
+use test_support::mosquitto::Mosquitto;
+use test_support::{proved, scratch};
 
 #[test]
 fn a_burst_at_qos_0_arrives_whole_as_with_mosquitto() {

@@ -4,12 +4,12 @@
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
-use crate::support::cluster::{Follower, in_sync, wait_for_brokers};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::kafka::Kafka;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::tools::output_of;
-use crate::support::{eventually, proved, scratch};
+use test_support::cluster::{Follower, in_sync, wait_for_brokers};
+use test_support::gateway::{Gateway, Setup};
+use test_support::kafka::Kafka;
+use test_support::mqtt::{Client, Hello};
+use test_support::tools::output_of;
+use test_support::{eventually, proved, scratch};
 
 /// Parking would begin after five seconds.
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n\

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::kafka::{Kafka, Read};
-use crate::support::mqtt::{Client, Hello, Packet, frame, string};
-use crate::support::{eventually, proved, scratch, setting};
+use test_support::gateway::{Gateway, Setup};
+use test_support::kafka::{Kafka, Read};
+use test_support::mqtt::{Client, Hello, Packet, frame, string};
+use test_support::{eventually, proved, scratch, setting};
 
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n[central]\ndrain_jitter_s = 0\n";
 
@@ -126,7 +126,7 @@ fn is_created_compacted(gateway: &Gateway, kafka: &Kafka) {
 }
 
 /// A key is in the partition that the edge gave it, which is the one Kafka's clients would choose.
-fn same_partitions(edge: &[crate::support::gateway::Stored], central: &[Read]) {
+fn same_partitions(edge: &[test_support::gateway::Stored], central: &[Read]) {
     let mut here: Vec<_> = edge
         .iter()
         .map(|r| (r.key.clone(), u64::from(r.partition)))

@@ -4,9 +4,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use crate::forwarding::{read_until, versions};
-use crate::support::gateway::Setup;
-use crate::support::kafka::{Kafka, PASSWORD, USER};
-use crate::support::{proved, scratch};
+use test_support::gateway::Setup;
+use test_support::kafka::{Kafka, PASSWORD, USER};
+use test_support::{proved, scratch};
 
 #[test]
 fn a_gateway_logs_in_to_kafka_by_every_mechanism() {

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::gateway::{Setup, command_on, program};
-use crate::support::mosquitto::Mosquitto;
-use crate::support::mqtt::{Client, End, Hello, Packet};
-use crate::support::{proved, scratch, tools};
+use test_support::gateway::{Setup, command_on, program};
+use test_support::mosquitto::Mosquitto;
+use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::{proved, scratch, tools};
 
 const ACCESS: &str = "\
 user press

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, reserved_address, scratch, tools};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, reserved_address, scratch, tools};
 
 const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
 

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::kafka::{Kafka, Read};
-use crate::support::{proved, scratch, setting};
+use test_support::gateway::{Gateway, Setup};
+use test_support::kafka::{Kafka, Read};
+use test_support::{proved, scratch, setting};
 
 const TOPICS: usize = 50;
 const PER_TOPIC: usize = 200;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use firmware_client::{Event, Level};
 
 use crate::forwarding::{read_until, versions};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::kafka::Kafka;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::sensor::{KEY_HEX, Sensor};
-use crate::support::{eventually, load, proved, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::kafka::Kafka;
+use test_support::mqtt::{Client, Hello};
+use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::{eventually, load, proved, scratch};
 
 const TOPICS: usize = 50;
 const EACH: u32 = 20;

@@ -13,8 +13,8 @@ use fastrand::Rng;
 use smol::block_on;
 
 use crate::forwarding::versions;
-use crate::support::kafka::{Kafka, PASSWORD, USER};
-use crate::support::{eventually, proved, scratch, setting};
+use test_support::kafka::{Kafka, PASSWORD, USER};
+use test_support::{eventually, proved, scratch, setting};
 
 const SITE: u128 = 0x5173_0000_0000_0000_0000_0000_0000_0007;
 

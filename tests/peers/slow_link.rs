@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
-use crate::support::gateway::Setup;
-use crate::support::kafka::{Kafka, Read};
-use crate::support::load::{Load, Plan};
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{modem, proved, scratch};
+use test_support::gateway::Setup;
+use test_support::kafka::{Kafka, Read};
+use test_support::load::{Load, Plan};
+use test_support::mqtt::{Client, Hello};
+use test_support::{modem, proved, scratch};
 
 /// 32 kbit/s.
 const BYTES_PER_S: u64 = 4_000;

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::forwarding::{read_until, versions};
-use crate::gateways::{AGREED, Network, PICTURES, SMALL, all_may_fail, invite, join, sees_lead};
-use crate::support::kafka::Kafka;
-use crate::support::load::{Load, Plan, identity};
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{eventually, proved, scratch};
+use test_support::gateways::{
+    AGREED, Network, PICTURES, SMALL, all_may_fail, invite, join, sees_lead,
+};
+use test_support::kafka::Kafka;
+use test_support::load::{Load, Plan, identity};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{eventually, proved, scratch};
 
 const SETTINGS: &str = "[central]\ndrain_jitter_s = 0\n\
                         [[route]]\nfilter = \"orders\"\ntopic = \"orders\"\nack = \"central\"\n";

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use crate::forwarding::{read_until, versions};
-use crate::support::clock::{WallClock, wall_ms};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::kafka::Kafka;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved, scratch};
+use test_support::clock::{WallClock, wall_ms};
+use test_support::gateway::{Gateway, Setup};
+use test_support::kafka::Kafka;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved, scratch};
 
 /// How far a stamp may be from the publish: this machine may be busy.
 const NEAR_MS: i64 = 2_000;

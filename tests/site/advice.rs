@@ -1,11 +1,11 @@
 //! The remedies of the alarms and errors of a site work as they are printed.
 
-use crate::gateways::{
+use test_support::eventually;
+use test_support::gateway::Gateway;
+use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, follow_advice, has, invite, join, publish, raises,
     sees_lead, site_status,
 };
-use crate::support::eventually;
-use crate::support::gateway::Gateway;
 
 /// The error of a command that has to fail.
 fn refusal(gateway: &Gateway, args: &[&str]) -> String {

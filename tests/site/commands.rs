@@ -1,6 +1,6 @@
 //! The commands about sites, as far as one gateway goes.
 
-use crate::gateways::{Network, invite, site_status};
+use test_support::gateways::{Network, invite, site_status};
 
 #[test]
 fn a_gateway_without_a_site_says_how_to_get_one() {

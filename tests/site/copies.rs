@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use crate::gateways::{
+use test_support::gateway::Gateway;
+use test_support::gateways::{
     Network, all_may_fail, both_vote, has, invite, join, publish, raises, site_status,
 };
-use crate::support::gateway::Gateway;
-use crate::support::proved;
+use test_support::proved;
 
 /// Copies the data folder of one gateway to the place of another.
 fn copy(network: &Network, from: u8, to: u8) {

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use crate::gateways::{
+use test_support::gateway::Gateway;
+use test_support::gateways::{
     AGREED, Network, PICTURES, SMALL, both_vote, count, has_all_pictures, sees_lead,
 };
-use crate::support::gateway::Gateway;
-use crate::support::{eventually, proved};
+use test_support::{eventually, proved};
 
 /// Records in the ledger; none while the gateway starts again.
 fn lost(gateway: &Gateway) -> Option<usize> {

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use crate::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
-use crate::support::gateway::Gateway;
-use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::{eventually, proved};
+use test_support::gateway::Gateway;
+use test_support::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
+use test_support::load::value;
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{eventually, proved};
 
 #[test]
 fn two_gateways_share_one_log() {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use firmware_client::{Event, Level};
 
-use crate::gateways::{AGREED, Network, both_vote, has, invite, join};
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet};
-use crate::support::sensor::{KEY_HEX, Sensor};
+use test_support::gateway::Gateway;
+use test_support::gateways::{AGREED, Network, both_vote, has, invite, join};
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::sensor::{KEY_HEX, Sensor};
 
 const ROUTE: &str = "[[route]]\nfilter = \"orders/#\"\nack = \"site\"\n";
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::gateways::{AGREED, Network, has, invite, join, publish, sees_lead};
-use crate::support::eventually;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::proved;
+use test_support::eventually;
+use test_support::gateways::{AGREED, Network, has, invite, join, publish, sees_lead};
+use test_support::mqtt::{Client, Hello};
+use test_support::proved;
 
 /// A site of two has told its referee within this time that both belong.
 const PAIRED: Duration = Duration::from_secs(5);

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::gateways::{
+use test_support::gateway::Gateway;
+use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, has, invite, join, publish, sees_lead,
 };
-use crate::support::gateway::Gateway;
-use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, proved};
+use test_support::load::value;
+use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, proved};
 
 fn copy(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::gateways::{Network, all_may_fail, both_vote, has, invite, join, publish};
-use crate::gateways::{sees_lead, site_status};
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::proved;
+use test_support::gateway::Gateway;
+use test_support::gateways::{Network, all_may_fail, both_vote, has, invite, join, publish};
+use test_support::gateways::{sees_lead, site_status};
+use test_support::mqtt::{Client, Hello};
+use test_support::proved;
 
 const NO_REFEREE: &str = "referee = \"none\"\n";
 

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 
 use kafka_wire::protocol::ErrorCode;
 
-use crate::gateways::{AGREED, Network, PICTURES, SMALL, has_all_pictures, invite, join};
-use crate::support::gateway::Gateway;
-use crate::support::load::value;
-use crate::support::mqtt::{self, Hello};
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::groups::{Member, Transactor, offsets_of};
-use crate::support::raw_kafka::topics::{batch, fetching};
-use crate::support::{eventually, reserved_address};
+use test_support::gateway::Gateway;
+use test_support::gateways::{AGREED, Network, PICTURES, SMALL, has_all_pictures, invite, join};
+use test_support::load::value;
+use test_support::mqtt::{self, Hello};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::groups::{Member, Transactor, offsets_of};
+use test_support::raw_kafka::topics::{batch, fetching};
+use test_support::{eventually, reserved_address};
 
 /// A gateway, and its Kafka door, which is at the same address after it joined.
 fn start(network: &Network, number: u8) -> (Gateway, SocketAddr) {

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use crate::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::load::{Load, Plan, check};
-use crate::support::{eventually, proved};
+use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
+use test_support::load::{Insist, Load, Plan, check};
+use test_support::{eventually, proved};
 
 /// Messages that are acknowledged between two changes.
 const BETWEEN: u64 = 300;

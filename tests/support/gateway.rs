@@ -213,7 +213,12 @@ pub fn program() -> Command {
 pub fn program_under(wrapper: &[String]) -> Command {
     let words = match std::env::var("EDGE_BROKER_PROGRAM") {
         Ok(named) => named.split_whitespace().map(str::to_owned).collect(),
-        Err(_) => vec![env!("CARGO_BIN_EXE_edge-broker").to_owned()],
+        Err(_) => vec![
+            super::profile_folder()
+                .join("edge-broker")
+                .display()
+                .to_string(),
+        ],
     };
     let mut words = wrapper.iter().chain(&words);
     let mut command = Command::new(words.next().expect("a program"));

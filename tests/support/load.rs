@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::gateway::Stored;
 
 #[path = "../../edge-broker/src/demo/load/mod.rs"]
+#[allow(dead_code)]
 mod devices;
 
 use devices::{Connection, Field, Script};
@@ -262,9 +263,14 @@ pub fn identity(value: &str) -> Option<Id> {
     Some((client.parse().ok()?, number.parse().ok()?))
 }
 
-impl Verdict {
+/// Turns a verdict into an assertion.
+pub trait Insist {
     /// Fails unless nothing is wrong; `repeats` are never wrong.
-    pub fn insist(&self, about: &str) {
+    fn insist(&self, about: &str);
+}
+
+impl Insist for Verdict {
+    fn insist(&self, about: &str) {
         let wrong = [&self.lost, &self.doubled, &self.disordered];
         let fine = wrong.iter().all(|ids| ids.is_empty()) && self.foreign == 0;
         assert!(fine, "{about}: {self:#?}");

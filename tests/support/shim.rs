@@ -18,7 +18,7 @@ pub fn library() -> &'static Path {
 
 /// A preload library made of `../shim/NAME.c`.
 pub fn compiled(name: &str) -> PathBuf {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/shim");
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shim");
     let out = super::scratch_root().join(format!("{name}-{}.so", std::process::id()));
     let mut cc = Command::new("cc");
     cc.args(["-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-o"]);

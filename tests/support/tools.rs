@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 /// The folder that `tests/run` fills: Kafka's jars, the Python environment.
 pub fn folder() -> PathBuf {
-    let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/test-tools");
+    let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools");
     std::env::var_os("EDGE_BROKER_TEST_TOOLS").map_or(built_in, PathBuf::from)
 }
 

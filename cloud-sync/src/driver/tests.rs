@@ -2,16 +2,12 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "../../../tests/support/site.rs"]
-#[allow(dead_code)]
-mod site;
-
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 
 use edge_site::SiteConfig;
+use test_support::site::{self, Gateways};
 
-use self::site::Gateways;
 use super::*;
 use crate::CloudSync;
 

@@ -59,7 +59,7 @@ pub fn start(options: &Options, folder: &Folder, setup: &Setup<'_>) -> io::Resul
         std::fs::create_dir_all(data(folder.path()))?;
         std::fs::write(folder.join("data/wear"), "0")?;
     }
-    let free = || Ok::<_, io::Error>(SocketAddr::new(setup.ip, crate::port::reserve()?));
+    let free = || Ok::<_, io::Error>(SocketAddr::new(setup.ip, test_support::port::reserve()?));
     let (address, http) = (free()?, free()?);
     let config = folder.join("edge-broker.toml");
     let door = format!("[[mqtt.listener]]\naddress = \"{address}\"\nallow_anonymous = \"yes\"\n");

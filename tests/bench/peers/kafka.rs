@@ -11,7 +11,7 @@ use kafka_wire::protocol::ApiVersionsRequest;
 use super::Folder;
 use crate::Options;
 use crate::process::{self, Server, Syncs};
-use crate::raw_kafka::Client;
+use test_support::raw_kafka::Client;
 
 const VERSION: &str = "4.3.1";
 const START_MAX: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ pub fn start(options: &Options) -> io::Result<Kafka> {
 pub fn start_with(options: &Options, syncs: &Syncs) -> io::Result<Kafka> {
     let classpath = install(options)?;
     let folder = Folder::create(options, "kafka")?;
-    let port = crate::port::reserve;
+    let port = test_support::port::reserve;
     let (plain, relayed, relay_port, controller) = (port()?, port()?, port()?, port()?);
     let properties = folder.join("server.properties");
     let data = folder.join("data");

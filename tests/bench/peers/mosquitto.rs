@@ -27,7 +27,7 @@ pub fn start(options: &Options) -> io::Result<Mosquitto> {
 pub fn start_with(options: &Options, more: &str) -> io::Result<Mosquitto> {
     let program = super::debian("mosquitto", "mosquitto")?;
     let folder = Folder::create(options, "mosquitto")?;
-    let port = crate::port::reserve()?;
+    let port = test_support::port::reserve()?;
     let config = folder.join("mosquitto.conf");
     std::fs::write(
         &config,

@@ -58,7 +58,10 @@ fn start_one(
 ) -> io::Result<Nats> {
     let program = install(options)?;
     let folder = Folder::create(options, name)?;
-    let (port, mqtt) = (crate::port::reserve()?, crate::port::reserve()?);
+    let (port, mqtt) = (
+        test_support::port::reserve()?,
+        test_support::port::reserve()?,
+    );
     let config = folder.join("nats.conf");
     let store = folder.join("store");
     let replicas = if more.is_empty() { 1 } else { REPLICAS };

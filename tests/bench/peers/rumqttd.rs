@@ -24,7 +24,7 @@ pub struct Rumqttd {
 pub fn start(options: &Options) -> io::Result<Rumqttd> {
     let program = install(options)?;
     let folder = Folder::create(options, "rumqttd")?;
-    let address = SocketAddr::from(([127, 0, 0, 1], crate::port::reserve()?));
+    let address = SocketAddr::from(([127, 0, 0, 1], test_support::port::reserve()?));
     let config = folder.join("rumqttd.toml");
     std::fs::write(&config, CONFIG.replace("ADDRESS", &address.to_string()))?;
     let args = ["-c".to_owned(), config.display().to_string()];

@@ -39,7 +39,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     raise_file_limit()?;
     let mut table = Table::new("devices");
     for kind in ["firmware-client, sealed", "MQTT 3.1.1, QoS 1"] {
-        let port = crate::port::reserve()?;
+        let port = test_support::port::reserve()?;
         let config = format!("[device]\nlistener = \"127.0.0.1:{port}\"\n");
         let setup = Setup {
             config: &config,

@@ -58,7 +58,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
 }
 
 fn free() -> io::Result<SocketAddr> {
-    Ok(([127, 0, 0, 1], crate::port::reserve()?).into())
+    Ok(([127, 0, 0, 1], test_support::port::reserve()?).into())
 }
 
 fn handshakes(address: SocketAddr) -> io::Result<f64> {

@@ -18,9 +18,9 @@ use crate::peers::gateway::Setup;
 use crate::peers::kafka;
 use crate::peers::kafka_tools::Tools;
 use crate::process::{self, Server, Syncs};
-use crate::raw_kafka::topics::{batch_of, fetching, offset_at, producing, record};
-use crate::raw_kafka::{Client, PATIENCE, text};
 use crate::table::Table;
+use test_support::raw_kafka::topics::{batch_of, fetching, offset_at, producing, record};
+use test_support::raw_kafka::{Client, PATIENCE, text};
 
 /// One load of `kafka-producer-perf-test`.
 struct Load {
@@ -77,7 +77,7 @@ struct Figures {
 }
 
 fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Table> {
-    let address = SocketAddr::from(([127, 0, 0, 1], crate::port::reserve()?));
+    let address = SocketAddr::from(([127, 0, 0, 1], test_support::port::reserve()?));
     let setup = Setup {
         kafka: Some(address),
         syncs: syncs.clone(),

@@ -1,9 +1,9 @@
 //! The index of retained messages: expired ones free their place, and a full one says so.
 
 use super::share::{PATIENCE, has_alarm, publish};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, frame, string};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, frame, string};
+use test_support::{eventually, scratch};
 
 /// Room for some 400 topics.
 const SMALL: &str = "[mqtt]\nretained_index_bytes_max = '64KiB'";

@@ -5,12 +5,12 @@ use std::time::Duration;
 use kafka_wire::protocol::{ErrorCode, ProduceRequest};
 use kafka_wire::{Compression, Record};
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::load::value;
-use crate::support::mqtt::{self, Hello, Packet};
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::topics::{batch_of, offset_at, producing, record};
-use crate::support::{eventually, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::load::value;
+use test_support::mqtt::{self, Hello, Packet};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::topics::{batch_of, offset_at, producing, record};
+use test_support::{eventually, reserved_address, scratch};
 
 /// The share of compacted topics is 6 MiB.
 const SMALL: &str = "[storage]\nbytes_max = '24MiB'\nslice_bytes = '1MiB'\ncompression = 'none'";

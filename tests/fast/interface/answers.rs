@@ -15,9 +15,9 @@ use serde_json::Value;
 use super::Facts;
 use crate::old_data::archive::fixture;
 use crate::old_data::pair::leader_of_both;
-use crate::support::gateway::{Gateway, Setup, command_on, program};
-use crate::support::mqtt::{Client, Hello, Packet, SOON, frame, string};
-use crate::support::{eventually, raw_kafka, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, command_on, program};
+use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string};
+use test_support::{eventually, raw_kafka, reserved_address, scratch};
 
 /// Fields that depend on the machine or on the moment, so that no test can insist on them.
 const UNSTEADY: [&str; 4] = ["synced", "next_try_ms", "room_s", "month_projected_bytes"];

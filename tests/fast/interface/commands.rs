@@ -1,7 +1,7 @@
 //! Commands, flags and arguments, as the help of each command shows them.
 
 use super::Facts;
-use crate::support::gateway::program;
+use test_support::gateway::program;
 
 pub fn observe() -> Facts {
     let mut facts = Facts::new();

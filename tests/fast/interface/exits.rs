@@ -4,9 +4,9 @@ use std::net::TcpListener;
 use std::process::ExitStatus;
 
 use super::Facts;
-use crate::support::gateway::{Gateway, Setup, command_on};
-use crate::support::mqtt::SOON;
-use crate::support::{eventually, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::mqtt::SOON;
+use test_support::{eventually, reserved_address, scratch};
 
 pub fn observe() -> Facts {
     let all = of_commands()

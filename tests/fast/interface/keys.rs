@@ -8,8 +8,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::Facts;
-use crate::support::gateway::program;
-use crate::support::scratch;
+use test_support::gateway::program;
+use test_support::scratch;
 
 /// Tries the released values, and when a release is recorded, those of today as well.
 pub fn observe(released: &Facts) -> Facts {

@@ -7,9 +7,9 @@ use kafka_wire::{Bytes, Compression};
 
 use super::MOMENT;
 use super::target::Target;
-use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
-use crate::support::raw_kafka::topics::*;
-use crate::support::raw_kafka::{Client, End, PATIENCE, frame_of, text};
+use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
+use test_support::raw_kafka::topics::*;
+use test_support::raw_kafka::{Client, End, PATIENCE, frame_of, text};
 
 /// So many connections that have each sent these bytes, and read nothing.
 fn deaf(target: &Target, count: usize, bytes: &[u8]) -> Vec<Client> {

@@ -10,11 +10,11 @@ use kafka_wire::protocol::ErrorCode;
 use kafka_wire::{Bytes, Compression};
 use tempfile::TempDir;
 
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::groups::Member;
-use crate::support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use crate::support::{proved, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::groups::Member;
+use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
+use test_support::{proved, scratch};
 
 const MEMORY_BYTES_MAX: u64 = 128_000_000;
 

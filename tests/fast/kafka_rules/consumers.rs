@@ -3,8 +3,8 @@
 use kafka_wire::protocol::*;
 
 use super::Door;
-use crate::support::raw_kafka::groups::subscribing;
-use crate::support::raw_kafka::{Client, text};
+use test_support::raw_kafka::groups::subscribing;
+use test_support::raw_kafka::{Client, text};
 
 /// The next heartbeat of a member that has nothing new to say.
 fn again(client: &mut Client, epoch: i32) -> ConsumerGroupHeartbeatResponse {

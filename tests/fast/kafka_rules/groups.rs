@@ -4,10 +4,10 @@ use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
 
 use super::Door;
-use crate::support::eventually;
-use crate::support::raw_kafka::groups::{Member, joining, offsets_of};
-use crate::support::raw_kafka::topics::batch;
-use crate::support::raw_kafka::{PATIENCE, frame_of, text};
+use test_support::eventually;
+use test_support::raw_kafka::groups::{Member, joining, offsets_of};
+use test_support::raw_kafka::topics::batch;
+use test_support::raw_kafka::{PATIENCE, frame_of, text};
 
 const METADATA: &[u8] = b"\xff not a subscription";
 

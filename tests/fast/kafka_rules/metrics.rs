@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use kafka_wire::protocol::{ErrorCode, OffsetCommitRequest};
 
 use super::Door;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::groups::Member;
-use crate::support::raw_kafka::topics::batch;
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::groups::Member;
+use test_support::raw_kafka::topics::batch;
+use test_support::scratch;
 
 /// A gateway whose allocations fail beyond 512 MiB.
 pub(super) fn limited(setup: Setup) -> Setup {

@@ -5,11 +5,11 @@ use kafka_wire::protocol::*;
 use rustix::process::Signal;
 
 use super::metrics::{committing, limited};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
-use crate::support::raw_kafka::topics::{batch, fetching, producing};
-use crate::support::raw_kafka::{Client, PATIENCE, text};
-use crate::support::{eventually, scratch};
+use test_support::gateway::{Gateway, Setup};
+use test_support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
+use test_support::raw_kafka::topics::{batch, fetching, producing};
+use test_support::raw_kafka::{Client, PATIENCE, text};
+use test_support::{eventually, scratch};
 
 const REFUSED: ErrorCode = ErrorCode::POLICY_VIOLATION;
 

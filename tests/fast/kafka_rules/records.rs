@@ -6,8 +6,8 @@ use kafka_wire::protocol::*;
 use kafka_wire::{Compression, Record, RecordBatch};
 
 use super::Door;
-use crate::support::raw_kafka::groups::initing;
-use crate::support::raw_kafka::topics::*;
+use test_support::raw_kafka::groups::initing;
+use test_support::raw_kafka::topics::*;
 
 fn offsets(fetched: &PartitionData) -> Vec<i64> {
     batches(fetched)

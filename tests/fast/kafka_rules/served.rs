@@ -6,11 +6,11 @@ use kafka_wire::protocol::FetchRequest;
 use kafka_wire::{Compression, RecordBatch};
 
 use super::Door;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{self, Hello, Packet};
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use crate::support::scratch;
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{self, Hello, Packet};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
+use test_support::scratch;
 
 /// A reading of a machine, of about 1 KB, that compresses well.
 fn reading(number: usize) -> String {

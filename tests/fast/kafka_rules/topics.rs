@@ -3,9 +3,9 @@
 use kafka_wire::protocol::*;
 
 use super::Door;
-use crate::support::eventually;
-use crate::support::raw_kafka::topics::*;
-use crate::support::raw_kafka::{Client, PATIENCE, text};
+use test_support::eventually;
+use test_support::raw_kafka::topics::*;
+use test_support::raw_kafka::{Client, PATIENCE, text};
 
 /// One operation on a key of `t`: 0 sets, 1 deletes, 2 appends, 3 subtracts.
 pub fn altering(key: &str, operation: i8, value: &str) -> IncrementalAlterConfigsRequest {

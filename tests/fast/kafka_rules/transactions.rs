@@ -4,9 +4,9 @@ use kafka_wire::RecordBatch;
 use kafka_wire::protocol::*;
 
 use super::Door;
-use crate::support::raw_kafka::Client;
-use crate::support::raw_kafka::groups::{Transactor, initing, offsets_of};
-use crate::support::raw_kafka::topics::*;
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::groups::{Transactor, initing, offsets_of};
+use test_support::raw_kafka::topics::*;
 
 /// Adds `t` to the transaction and writes one record; gives its offset.
 fn write(client: &mut Client, producer: &Transactor, sequence: i32) -> i64 {

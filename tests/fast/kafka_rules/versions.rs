@@ -9,10 +9,10 @@ use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
 
 use super::Door;
-use crate::support::proved;
-use crate::support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
-use crate::support::raw_kafka::text;
-use crate::support::raw_kafka::topics::*;
+use test_support::proved;
+use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of, subscribing};
+use test_support::raw_kafka::text;
+use test_support::raw_kafka::topics::*;
 
 /// The advertised ranges that were not asked yet.
 struct Tour {

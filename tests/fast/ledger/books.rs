@@ -7,11 +7,11 @@ use kafka_wire::protocol::*;
 use kafka_wire::{Compression, Header, Record};
 use serde_json::Value;
 
-use crate::support::eventually;
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, SOON};
-use crate::support::raw_kafka::topics::{batch_of, record};
-use crate::support::raw_kafka::{self, text};
+use test_support::eventually;
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, SOON};
+use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::raw_kafka::{self, text};
 
 /// A store that a few megabytes fill.
 pub const SMALL_STORE: &str = "[storage]\nbytes_max = \"12MiB\"\nslice_bytes = \"1MiB\"\n\

@@ -15,12 +15,12 @@ use kafka_wire::protocol::ErrorCode;
 use serde_json::Value;
 
 use super::books::*;
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, Packet, SOON};
-use crate::support::raw_kafka::groups::Member;
-use crate::support::raw_kafka::topics::{batches, fetching, offset_at};
-use crate::support::sensor::{KEY_HEX, Sensor};
-use crate::support::{proved, reserved_address, scratch, setting};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, SOON};
+use test_support::raw_kafka::groups::Member;
+use test_support::raw_kafka::topics::{batches, fetching, offset_at};
+use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::{proved, reserved_address, scratch, setting};
 
 const ROUTES: &str = r#"
 [mqtt]
@@ -420,7 +420,7 @@ impl Model {
             _ => rustix::process::Signal::TERM,
         };
         self.gateway.signal(signal);
-        crate::support::eventually("it has ended", SOON, || {
+        test_support::eventually("it has ended", SOON, || {
             (!self.gateway.is_running()).then_some(())
         });
         self.gateway = self.setup.start();

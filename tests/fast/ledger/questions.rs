@@ -7,9 +7,9 @@ use std::path::Path;
 
 use super::books::expect_ledger;
 use super::{absent_subscriber, publish};
-use crate::support::gateway::{Gateway, Setup, program};
-use crate::support::sensor::serial_line;
-use crate::support::{reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::sensor::serial_line;
+use test_support::{reserved_address, scratch};
 
 /// Runs a command whose input is a terminal on which somebody types a line; returns all it prints.
 fn on_terminal(dir: &Path, args: &[&str], typed: &str) -> String {

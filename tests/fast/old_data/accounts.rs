@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet};
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet};
 
 const CHOSEN: &str = "a password that a person chose";
 

@@ -8,8 +8,8 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::gateway::Setup;
-use crate::support::{scratch, tools};
+use test_support::gateway::Setup;
+use test_support::{scratch, tools};
 
 /// The file of a fixture.
 pub fn fixture(name: &str) -> PathBuf {

@@ -2,8 +2,8 @@
 
 use firmware_client::{Client, Device, Event, Ram};
 
-use crate::support::gateway::Gateway;
-use crate::support::sensor::{KEY, KEY_HEX, Sensor};
+use test_support::gateway::Gateway;
+use test_support::sensor::{KEY, KEY_HEX, Sensor};
 
 /// The name of the device, the topic of its messages, and that of its commands.
 fn names(round: &str) -> [String; 3] {

@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 
 use super::archive::{after_a_boot, can_boot, notes, save_notes};
 use super::{accounts, devices, kafka, mqtt};
-use crate::support::gateway::{Gateway, Setup};
-use crate::support::mqtt::{Client, Hello, SOON};
-use crate::support::{eventually, scratch, setting};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, SOON};
+use test_support::{eventually, scratch, setting};
 
 const ROUNDS: [&str; 2] = ["checkpoint", "log"];
 

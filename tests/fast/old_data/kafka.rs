@@ -4,10 +4,10 @@ use kafka_wire::protocol::*;
 use kafka_wire::{Bytes, Compression, RecordBatch};
 
 use super::archive::can_boot;
-use crate::support::gateway::Gateway;
-use crate::support::raw_kafka::groups::{Member, Transactor, initing, offsets_of, subscribing};
-use crate::support::raw_kafka::topics::*;
-use crate::support::raw_kafka::{Client, text};
+use test_support::gateway::Gateway;
+use test_support::raw_kafka::groups::{Member, Transactor, initing, offsets_of, subscribing};
+use test_support::raw_kafka::topics::*;
+use test_support::raw_kafka::{Client, text};
 
 const CODECS: [Compression; 5] = [
     Compression::None,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::eventually;
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello, Packet, SOON, frame, publish, string, with_length};
+use test_support::eventually;
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet, SOON, frame, publish, string, with_length};
 
 const PUBREC: u8 = 0x50;
 const PUBREL: u8 = 0x62;

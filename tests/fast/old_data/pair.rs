@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use super::archive::{after_a_boot, notes, save_notes};
 use super::mqtt::{connect_with_will, expect_will};
-use crate::support::eventually;
-use crate::support::gateway::Gateway;
-use crate::support::mqtt::{Client, Hello};
+use test_support::eventually;
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello};
 
 const NAMES: [&str; 2] = ["gw1", "gw2"];
 

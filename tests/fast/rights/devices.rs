@@ -4,9 +4,9 @@ use firmware_client::wire::down::Refusal;
 use firmware_client::{Event, Level};
 
 use super::*;
-use crate::support::gateway::Setup;
-use crate::support::scratch;
-use crate::support::sensor::{KEY_HEX, Sensor};
+use test_support::gateway::Setup;
+use test_support::scratch;
+use test_support::sensor::{KEY_HEX, Sensor};
 
 pub(super) const DEVICE_DOOR: [&str; 2] = ["--device", "127.0.0.1:0"];
 

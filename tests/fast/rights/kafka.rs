@@ -1,10 +1,10 @@
 //! The Kafka door is no way around a rule about MQTT topics, and names in rules are only names.
 
 use super::*;
-use crate::support::gateway::Setup;
-use crate::support::mqtt::{frame, split_frame, string, with_length};
-use crate::support::raw_kafka::topics::batch;
-use crate::support::scratch;
+use test_support::gateway::Setup;
+use test_support::mqtt::{frame, split_frame, string, with_length};
+use test_support::raw_kafka::topics::batch;
+use test_support::scratch;
 
 const NO_RECIPES: &str = "--publish # --subscribe # --deny plant/+/recipe/#";
 const RECIPE: &str = "plant/1/recipe/x";
@@ -230,7 +230,7 @@ fn user_properties_cannot_pose_as_our_headers_and_reach_subscribers_unchanged() 
     // The client of the tests leaves out the properties of a message.
     let mut subscriber = std::net::TcpStream::connect(gateway.mqtt()).unwrap();
     subscriber.set_read_timeout(Some(SOON)).unwrap();
-    let subscribe = crate::support::mqtt::subscribe(5, 1, &[("a/b", 0)]);
+    let subscribe = test_support::mqtt::subscribe(5, 1, &[("a/b", 0)]);
     subscriber
         .write_all(&[Hello::v5("hmi").packet(), subscribe].concat())
         .unwrap();

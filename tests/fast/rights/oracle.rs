@@ -10,8 +10,8 @@ use fastrand::Rng;
 
 use super::devices::{DEVICE_DOOR, sends};
 use super::*;
-use crate::support::gateway::Setup;
-use crate::support::{scratch_in_memory, setting};
+use test_support::gateway::Setup;
+use test_support::{scratch_in_memory, setting};
 
 const USER: &str = "n";
 const TOPICS: [&str; 6] = ["a/a", "a/n", "a/topic", "b/a", "b/n", "n/a/n"];

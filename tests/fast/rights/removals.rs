@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::*;
-use crate::support::gateway::{Setup, command_on};
-use crate::support::scratch;
-use crate::support::tunnel::Way;
+use test_support::gateway::{Setup, command_on};
+use test_support::scratch;
+use test_support::tunnel::Way;
 
 /// A gateway whose second listener takes the certificate of `press-7`, and a tunnel with it.
 fn with_certificates(dir: &Path) -> (Gateway, std::net::SocketAddr) {

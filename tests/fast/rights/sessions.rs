@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::support::gateway::Setup;
-use crate::support::{eventually, scratch, setting};
+use test_support::gateway::Setup;
+use test_support::{eventually, scratch, setting};
 
 const JOBS: &str = "$share/w/jobs/#";
 

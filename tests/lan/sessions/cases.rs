@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use super::device::{Device, Order, Profile};
 use super::site::{far_apart, flush, retained, settings, wait_until_ready};
-use crate::gateways::{AGREED, sees_lead};
 use crate::plant::{Plant, name};
-use crate::support::eventually;
-use crate::support::lan::{CLIENTS, Lan};
-use crate::support::mqtt::{Client, Hello};
+use test_support::eventually;
+use test_support::gateways::{AGREED, sees_lead};
+use test_support::lan::{CLIENTS, Lan};
+use test_support::mqtt::{Client, Hello};
 
 /// With this `will_after_s`, the leader sends no wills during a test.
 const NEVER_S: u32 = 600;

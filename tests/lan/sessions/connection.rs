@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::device::{Conduct, Message, Order, Profile, State, text};
-use crate::support::lan::Lan;
-use crate::support::mqtt::{Client, End, Hello, Packet, subscribe};
+use test_support::lan::Lan;
+use test_support::mqtt::{Client, End, Hello, Packet, subscribe};
 
 /// The longest time for which the thread does not look at its orders and its queue.
 const POLL: Duration = Duration::from_millis(20);

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use super::connection::Connector;
 use super::history::History;
-use crate::gateways::AGREED;
 use crate::plant::Plant;
-use crate::support::eventually;
-use crate::support::lan::CLIENTS;
-use crate::support::notebook::Notebook;
+use test_support::eventually;
+use test_support::gateways::AGREED;
+use test_support::lan::CLIENTS;
+use test_support::notebook::Notebook;
 
 /// The way a device chooses its gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use super::device::{Conduct, Device, Order, Profile, text};
 use super::schedule::Faults;
 use super::site::{flush, retained, save_evidence, wait_until_ready};
 use super::tally::{Finding, Kind, LOG, Tally, parse};
-use crate::gateways::AGREED;
 use crate::plant::Plant;
-use crate::support::setting;
+use test_support::gateways::AGREED;
+use test_support::setting;
 
 const GROUP: &str = "$share/workers/data/#";
 /// A gateway that starts waits two minutes for its clients before it sends their wills.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::support::clock::wall_ms;
+use test_support::clock::wall_ms;
 
 /// Older events are dropped, so that an hour's run stays small.
 const EVENTS_MAX: usize = 50_000;

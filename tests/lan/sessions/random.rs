@@ -11,8 +11,8 @@ use super::fleet::Fleet;
 use super::schedule::{Step, draw_round};
 use super::site::settings;
 use crate::plant::Plant;
-use crate::support::{proved, setting};
 use crate::watcher::Watcher;
+use test_support::{proved, setting};
 
 /// The leader takes over the clients of a silent gateway in the longer half of the faults.
 const WILL_AFTER_S: u32 = 4;

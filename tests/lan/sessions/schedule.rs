@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use super::history::time_of_day;
 use crate::plant::Plant;
-use crate::support::lan::{CLIENTS, REFEREE};
+use test_support::lan::{CLIENTS, REFEREE};
 
 /// A fault, with the places of the gateways that it strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

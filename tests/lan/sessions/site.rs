@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::device::{Device, Profile, text};
-use crate::gateways::{AGREED, all_may_fail};
 use crate::plant::{Plant, name};
 use crate::relay::Relay;
-use crate::support::lan::{CLIENTS, Lan};
-use crate::support::mqtt::{Client, Hello, Packet, SOON, subscribe};
-use crate::support::{eventually, scratch_root};
+use test_support::gateways::{AGREED, all_may_fail};
+use test_support::lan::{CLIENTS, Lan};
+use test_support::mqtt::{Client, Hello, Packet, SOON, subscribe};
+use test_support::{eventually, scratch_root};
 
 /// The delay of each packet between gateways that are far apart.
 const DELAY: Duration = Duration::from_millis(20);

@@ -11,8 +11,8 @@ use super::fleet::Fleet;
 use super::site::{settings, wait_until_ready};
 use super::tally::Kind;
 use crate::plant::Plant;
-use crate::support::lan::Lan;
-use crate::support::{proved, scratch_root};
+use test_support::lan::Lan;
+use test_support::{proved, scratch_root};
 
 /// The commit of version 0.2.0.
 const RELEASED: &str = "03b1873";

@@ -1,20 +1,19 @@
-//! The small language of the system tests: a gateway in its own process, clients, load, faults.
+//! Support for tests and benchmarks, internal to this project: processes, clients, load and faults.
 //!
-//! [`gateway`] starts, kills and asks the real binary; [`mqtt`] is a client of our own; [`load`]
-//! publishes and knows what was acknowledged; [`crowd`] has clients with sessions, each with its
-//! [`notebook`]; [`shim`], [`recording`] and [`image`] make power cuts, [`clock`] a wrong time,
-//! [`modem`] a slow link, [`lan`] a network that can be cut, [`tunnel`] TLS and WebSockets;
-//! [`tools`] finds the programs that some groups need, and [`port`] keeps ports for them. Used by
-//! the test targets of this folder; every target uses a part, so unused parts are allowed here and
-//! only here.
+//! [`gateway`] starts, kills and asks the real program, and [`gateways`] makes a site of several.
+//! [`site`] is a site within one process. [`mqtt`] and [`raw_kafka`] are clients of our own,
+//! [`load`] knows what was acknowledged, and [`crowd`] has clients with sessions. [`shim`],
+//! [`recording`] and [`image`] make power cuts, [`clock`] a wrong time, and [`lan`] a network that
+//! can be cut. The package depends on no door, so that the tests of the doors can use it.
 
-#![allow(dead_code)]
+#![allow(missing_docs, clippy::unwrap_used, clippy::print_stdout)]
 
 pub mod burst;
 pub mod clock;
 pub mod cluster;
 pub mod crowd;
 pub mod gateway;
+pub mod gateways;
 pub mod image;
 pub mod kafka;
 pub mod lan;
@@ -28,6 +27,7 @@ pub mod raw_kafka;
 pub mod recording;
 pub mod sensor;
 pub mod shim;
+pub mod site;
 pub mod tools;
 pub mod tunnel;
 
@@ -40,9 +40,15 @@ pub fn proved(group: &str, what: &str) {
     println!("proved {group}: {what}");
 }
 
+/// The folder `target/PROFILE`, found from the running test, which is in its folder `deps`.
+fn profile_folder() -> PathBuf {
+    let test = std::env::current_exe().expect("the path of this program");
+    test.ancestors().nth(2).expect("a build folder").into()
+}
+
 /// The folder for compiled helpers and scratch folders: inside cargo's build folder.
 pub fn scratch_root() -> PathBuf {
-    let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
+    let dir = profile_folder().with_file_name("tmp");
     std::fs::create_dir_all(&dir).expect("the build folder");
     dir
 }

@@ -8,36 +8,17 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-mod support;
-
-#[path = "lan/addresses.rs"]
 mod addresses;
-#[path = "lan/disks.rs"]
 mod disks;
-#[path = "lan/faults.rs"]
 mod faults;
-#[allow(dead_code)]
-#[path = "site/gateways.rs"]
-mod gateways;
-#[path = "lan/islands.rs"]
 mod islands;
-#[path = "lan/ledger.rs"]
 mod ledger;
-#[path = "lan/links.rs"]
 mod links;
-#[path = "lan/moving_address.rs"]
 mod moving_address;
-#[path = "lan/plant.rs"]
 mod plant;
-#[path = "lan/power_cuts.rs"]
 mod power_cuts;
-#[path = "lan/referees.rs"]
 mod referees;
-#[path = "lan/relay.rs"]
 mod relay;
-#[path = "lan/sessions/mod.rs"]
 mod sessions;
-#[path = "lan/soak.rs"]
 mod soak;
-#[path = "lan/watcher.rs"]
 mod watcher;

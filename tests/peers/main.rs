@@ -5,36 +5,17 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-mod support;
-
-#[path = "peers/accounts.rs"]
 mod accounts;
-#[path = "peers/browser.rs"]
 mod browser;
-#[path = "peers/burst.rs"]
 mod burst;
-#[path = "peers/cluster.rs"]
 mod cluster;
-#[path = "peers/forwarding.rs"]
 mod forwarding;
-#[allow(dead_code)]
-#[path = "site/gateways.rs"]
-mod gateways;
-#[path = "peers/login.rs"]
 mod login;
-#[path = "peers/moving.rs"]
 mod moving;
-#[path = "peers/mqtt_clients.rs"]
 mod mqtt_clients;
-#[path = "peers/outage.rs"]
 mod outage;
-#[path = "peers/parking.rs"]
 mod parking;
-#[path = "peers/referee.rs"]
 mod referee;
-#[path = "peers/slow_link.rs"]
 mod slow_link;
-#[path = "peers/takeover.rs"]
 mod takeover;
-#[path = "peers/wrong_clock.rs"]
 mod wrong_clock;

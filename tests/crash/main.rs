@@ -5,19 +5,10 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-mod support;
-
-#[path = "crash/failed_sync.rs"]
 mod failed_sync;
-#[path = "crash/images.rs"]
 mod images;
-#[path = "crash/kill9.rs"]
 mod kill9;
-#[path = "crash/leaping_clock.rs"]
 mod leaping_clock;
-#[path = "crash/power_cut.rs"]
 mod power_cut;
-#[path = "crash/replayer.rs"]
 mod replayer;
-#[path = "crash/sessions.rs"]
 mod sessions;

@@ -6,17 +6,10 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-mod support;
-
-#[path = "memory/allocator.rs"]
 mod allocator;
-#[path = "memory/clients.rs"]
 mod clients;
-#[path = "memory/kafka.rs"]
 mod kafka;
-#[path = "memory/kinds.rs"]
 mod kinds;
-#[path = "memory/loads.rs"]
 mod loads;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -6,11 +6,8 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-#[path = "api/rustdoc.rs"]
 mod rustdoc;
-#[path = "api/semver.rs"]
 mod semver;
-#[path = "api/signatures.rs"]
 mod signatures;
 
 use rustdoc::Libraries;

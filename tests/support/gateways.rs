@@ -1,4 +1,4 @@
-//! The small language of these tests: gateways that can find each other, and a referee.
+//! Sites of real processes: gateways that can find each other, and a referee.
 //!
 //! Every test has a network of its own: three random numbers behind 127 are one, so the usual ports
 //! are free there.
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::gateway::{Gateway, Setup, program};
-use crate::support::load::value;
-use crate::support::mqtt::{Client, Hello};
-use crate::support::{eventually, scratch};
+use crate::gateway::{Gateway, Setup, program};
+use crate::load::value;
+use crate::mqtt::{Client, Hello};
+use crate::{eventually, scratch};
 
 /// How long a site may take to agree on something.
 pub const AGREED: Duration = Duration::from_secs(60);
@@ -37,6 +37,7 @@ pub struct Referee {
 }
 
 impl Network {
+    #[allow(clippy::new_without_default)]
     pub fn new() -> Network {
         let (second, third) = (fastrand::u8(1..), fastrand::u8(..));
         Network {

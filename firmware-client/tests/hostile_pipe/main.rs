@@ -6,13 +6,9 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-#[path = "hostile/door.rs"]
 mod door;
-#[path = "hostile/pipe.rs"]
 mod pipe;
-#[path = "hostile/store.rs"]
 mod store;
-#[path = "hostile/world.rs"]
 mod world;
 
 use world::World;

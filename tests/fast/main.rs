@@ -1,0 +1,33 @@
+//! The gateway as devices and operators see it, in seconds: nothing here needs an installed tool.
+//!
+//! Part of plain `cargo test` and of `tests/run fast`.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+mod accounts;
+mod clients;
+mod commands;
+mod compaction;
+mod control_characters;
+mod demo;
+mod devices;
+mod doors;
+mod end_to_end;
+mod escaping;
+mod firmware_script;
+mod first_minutes;
+mod half_open;
+mod hostile;
+mod import;
+mod interface;
+mod kafka_hostile;
+mod kafka_rules;
+mod ledger;
+mod legal;
+mod old_data;
+mod private;
+mod refusals;
+mod restarts;
+mod rights;
+mod signals;
+mod version_0_1;

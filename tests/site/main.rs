@@ -1,0 +1,17 @@
+//! Sites of several gateways: real processes on this machine, each with a folder and an address.
+//!
+//! Part of plain `cargo test` and of `tests/run fast`.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+mod advice;
+mod commands;
+mod copies;
+mod damage;
+mod joining;
+mod levels;
+mod pair;
+mod returning;
+mod stopping;
+mod transactions;
+mod updating;
