@@ -7,7 +7,11 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
     if name.is_empty() {
         return Err(Violation::protocol("topic is empty"));
     }
-    if !routes::is_mqtt_topic(name) {
+    // No early exit: this way the compiler makes vector instructions of it.
+    let bad = name
+        .iter()
+        .fold(false, |bad, b| bad | matches!(b, b'+' | b'#' | 0));
+    if bad {
         return Err(Violation::malformed("topic contains + or # or NUL"));
     }
     Ok(())

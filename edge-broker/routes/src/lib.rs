@@ -222,7 +222,7 @@ fn topic_name(template: &Template, values: Values) -> Result<String, Fallback> {
 
 /// Whether a client may publish to this MQTT topic: it is not empty, and has no wildcard or NUL.
 #[inline]
-pub fn is_mqtt_topic(name: &[u8]) -> bool {
+fn is_mqtt_topic(name: &[u8]) -> bool {
     // Without an early exit, the compiler makes vector instructions of this loop.
     let add = |bad: bool, byte: &u8| bad | matches!(byte, b'+' | b'#' | 0);
     !name.is_empty() && !name.iter().fold(false, add)
