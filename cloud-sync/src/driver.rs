@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use door::wall_ms;
 use door::within;
 use edge_site::{ClockTrust, Priority, Site, TopicPartition, TopicTable};
 use smol::{
@@ -32,15 +33,13 @@ use crate::{
     connection::Dialer,
     control::ControlLink,
     error::{ConnectError, Stage},
+    event::Event,
     forwarder::{
         Forwarder,
-        types::{
-            Class, ControlAnswer, LinkId, LocalTopic, Ms, PartAnswer, ProduceRequest, ReadOutcome,
-            Settings,
-        },
+        types::{Class, ControlAnswer, LinkId, LocalTopic, Ms, ProduceRequest, Settings},
     },
     mapping::TopicTemplate,
-    meter::{Meter, wall_ms},
+    meter::Meter,
     packing::PackThread,
     status::{CentralStatus, Failure, LinkStatus},
 };
@@ -53,41 +52,6 @@ const SCAN_MS_MIN: Ms = 5;
 const EVENTS_MAX: usize = 256;
 /// How long `stop` waits for answers under way.
 const STOP_GRACE: Duration = Duration::from_secs(2);
-
-/// An event for the loop.
-pub(crate) enum Event {
-    Read {
-        tp: TopicPartition,
-        number: u64,
-        outcome: ReadOutcome,
-    },
-    Control(ControlAnswer),
-    Connected(LinkId),
-    Disconnected(LinkId, Option<ConnectError>),
-    /// The other side's TCP has all requests up to that number.
-    Left(LinkId, u64),
-    Answered {
-        link: LinkId,
-        number: u64,
-        answers: Vec<PartAnswer>,
-        throttle_ms: Ms,
-    },
-    DeadLettered {
-        tp: TopicPartition,
-        number: u64,
-        written: Result<(), String>,
-    },
-    Retry {
-        topic: String,
-        reply: Sender<bool>,
-    },
-    Committed,
-    /// Another gateway leads the site, or none.
-    Lead,
-    Stop {
-        reply: Sender<()>,
-    },
-}
 
 /// Shared by the handle and the loop.
 pub(crate) struct Shared {

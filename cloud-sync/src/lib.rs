@@ -24,6 +24,7 @@ mod coordinator;
 mod dead_letter;
 mod driver;
 mod error;
+mod event;
 mod fetch;
 mod forwarder;
 mod mapping;
@@ -39,7 +40,6 @@ use std::sync::Arc;
 use edge_site::Site;
 use smol::channel::{Sender, bounded};
 
-use crate::driver::{Event, Shared};
 pub use crate::{
     config::{CentralConfig, Mechanism, OnRejected, SaslConfig, TlsConfig},
     connection::{FileProblem, check_files},
@@ -50,6 +50,7 @@ pub use crate::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
     },
 };
+use crate::{driver::Shared, event::Event};
 
 /// Starts forwarding; without bootstrap addresses it does nothing but answer `status`.
 ///

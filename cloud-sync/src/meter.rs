@@ -12,7 +12,6 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use edge_site::{LinkMonth, LinkUse};
@@ -88,13 +87,6 @@ impl Meter {
         kept.month.add(used);
         Some(used)
     }
-}
-
-/// The wall clock, milliseconds since 1970.
-pub(crate) fn wall_ms() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis() as i64)
 }
 
 /// A TCP stream that counts, in total and for itself.

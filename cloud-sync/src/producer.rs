@@ -33,8 +33,8 @@ use crate::{
         patience::Patience, plain_words,
     },
     coordinator::TransactionalProducer,
-    driver::Event,
     error::ConnectError,
+    event::Event,
     forwarder::{
         outcome::NO_ANSWER,
         types::{Identity, LinkId, Ms, Part, PartAnswer, ProduceRequest},

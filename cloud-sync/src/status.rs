@@ -5,10 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    error::{ConnectError, Stage, UNREACHABLE},
-    forwarder::reach::Failing,
-};
+use crate::error::{ConnectError, Stage, UNREACHABLE};
 
 /// Everything there is to say about forwarding at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -183,4 +180,13 @@ pub struct LinkStatus {
     /// `central.link_gb_per_month_max` in bytes; none without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_bytes_max: Option<u64>,
+}
+
+/// A failure of one source that has not ended yet.
+#[derive(Debug, Clone)]
+pub(crate) struct Failing {
+    pub error: ConnectError,
+    pub tries: u64,
+    /// When it was seen last, in monotonic milliseconds.
+    pub at: u64,
 }

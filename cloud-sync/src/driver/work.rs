@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use door::wall_ms;
 use edge_site::{LossCause, ReadError, Site, TopicPartition};
 use smol::channel::bounded;
 
@@ -14,7 +15,6 @@ use super::{Driver, Event, Running, notes::say};
 use crate::{
     dead_letter,
     forwarder::types::{Control, LinkId, Output, ProduceRequest, ReadOutcome, ReadRequest},
-    meter::wall_ms,
     packing::{PackThread, Packing},
     producer,
 };

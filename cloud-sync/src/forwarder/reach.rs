@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::types::{LinkId, Ms};
-use crate::error::ConnectError;
+use crate::{error::ConnectError, status::Failing};
 
 /// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,15 +16,6 @@ pub(crate) enum Source {
     /// The cluster answers, but gives no producer id.
     Producer,
     Link(LinkId),
-}
-
-/// A failure that stands.
-#[derive(Debug, Clone)]
-pub(crate) struct Failing {
-    pub error: ConnectError,
-    pub tries: u64,
-    /// When it was seen last.
-    at: Ms,
 }
 
 /// Failures that stand, and the newest answer.

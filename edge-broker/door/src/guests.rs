@@ -6,13 +6,13 @@
 //! seat is given back. Sockets that keep silent give none back: they have to go.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use smol::channel::{Receiver, Sender, bounded};
 
-use crate::{Signal, within};
+use crate::{Signal, lock, within};
 
 /// The time in which a guest has to say something while others wait.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -46,10 +46,6 @@ pub struct Seat {
     seats: Arc<Mutex<Seats>>,
     number: u64,
     lost: Arc<Signal>,
-}
-
-fn lock(seats: &Mutex<Seats>) -> MutexGuard<'_, Seats> {
-    seats.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Default for Guests {

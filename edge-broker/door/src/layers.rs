@@ -1,12 +1,11 @@
 //! The layers between a socket and its protocol: TLS, a WebSocket, both or none.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 
 use crate::websocket::{self, refusal};
-use crate::{Stream, Tls, linger};
+use crate::{Refused, Stream, Tls, linger};
 
 /// The layers of a listener.
 #[derive(Clone, Debug, Default)]
@@ -26,32 +25,6 @@ pub struct Opened {
     pub certificate: Option<CertificateDer<'static>>,
     /// Others may be behind it than its address tells: the page of a browser, or a proxy.
     pub is_for_others: bool,
-}
-
-/// The reason why a connection does not come to its protocol.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
-    /// The mistake and its remedy: always the same words, so that they can be said once.
-    pub what: &'static str,
-    /// More about this one; "" = there is no more.
-    pub detail: String,
-}
-
-impl Refused {
-    /// Nothing more is known than this.
-    pub fn new(what: &'static str) -> Refused {
-        let detail = String::new();
-        Refused { what, detail }
-    }
-}
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.detail.as_str() {
-            "" => f.write_str(self.what),
-            detail => write!(f, "{}: {detail}", self.what),
-        }
-    }
 }
 
 const PLAIN_MQTT: &str = "this is MQTT without TLS, and the port speaks TLS: connect with mqtts:// \

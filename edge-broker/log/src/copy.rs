@@ -5,11 +5,11 @@
 //! the last thing written. A copy without an index does not count while its originals are there.
 //! Only after it are they removed or moved aside.
 
-use crate::scan::{Found, SliceHeader};
+use crate::scan::{Found, SliceHeader, copy_file};
 use crate::secret::Secret;
 use crate::slice_index::{self, Places, SliceIndex, Summary};
 use crate::value;
-use crate::{Disk, DiskError, Slice, patience};
+use crate::{Disk, DiskError, Slice};
 
 /// The plan of a copy.
 #[derive(Clone, Debug)]
@@ -165,20 +165,4 @@ impl<D: Disk> Writing<D> {
 /// Notes that an imported slice is finished: should it lose its index now, it still counts.
 pub fn end_import<D: Disk>(disk: &D, number: u64) -> Result<(), DiskError> {
     disk.remove_file(&copy_file(number))
-}
-
-/// Stands beside a copy: the header, which names the originals.
-fn copy_file(number: u64) -> String {
-    format!("slices/{number}/copy")
-}
-
-/// The header of a copy, which names its originals; `None` if the slice is no copy.
-pub fn load_header<D: Disk>(
-    disk: &D,
-    secret: Secret,
-    number: u64,
-) -> Result<Option<SliceHeader>, DiskError> {
-    let read = patience::ask(disk, || disk.read_file(&copy_file(number), usize::MAX));
-    let bytes = DiskError::unless_denied(read)?.ok().flatten();
-    Ok(bytes.and_then(|bytes| SliceHeader::decode(secret, bytes)))
 }

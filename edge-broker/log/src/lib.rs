@@ -44,7 +44,6 @@ mod sled_disk;
 mod slice_index;
 mod stats;
 mod store;
-mod upkeep;
 mod value;
 
 pub use compaction::CompactTo;
@@ -58,7 +57,9 @@ pub use frame::{
     FrameHeader, Item,
 };
 pub use import::Import;
-pub use reader::{FramesLeft, Reader, Removal};
-pub use report::{Durable, LostRange, Maintained, PartitionSpan, Recovery, SliceInfo, Usage};
+pub use reader::{FramesLeft, Reader};
+pub use report::{
+    Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, SliceInfo, Usage,
+};
 pub use sled_disk::{SledDisk, SledFile, SledSlice};
 pub use store::Store;

@@ -16,7 +16,7 @@ use crate::scan::Found;
 use crate::shared::Shared;
 use crate::slice_index::{BatchPlace, FramePlace, SliceIndex};
 use crate::value;
-use crate::{Disk, DiskError, Entry, EntryKind, ReadError, TopicPartition};
+use crate::{Disk, DiskError, Entry, EntryKind, ReadError, Removal, TopicPartition};
 
 /// Older frames, as far as they are left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,16 +28,6 @@ pub struct FramesLeft {
     /// Retention took records of these partitions, the last of them from a frame passed here.
     /// Told since the store was opened.
     pub taken: Vec<TopicPartition>,
-}
-
-/// The records that retention and compaction removed from a partition since the store was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Removal {
-    /// How often records were removed.
-    pub times: u64,
-    /// No frame after this one lost any.
-    pub last_index: u64,
 }
 
 /// Reads records and entries. Clones share everything. Calls block on the disk.

@@ -201,3 +201,13 @@ pub struct Usage {
     /// Slices are being closed or removed, or wait for it: room comes of it.
     pub closing: bool,
 }
+
+/// The records that retention and compaction removed from a partition since the store was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Removal {
+    /// How often records were removed.
+    pub times: u64,
+    /// No frame after this one lost any.
+    pub last_index: u64,
+}

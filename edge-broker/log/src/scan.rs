@@ -17,9 +17,7 @@ use crate::secret::Secret;
 use crate::slice_index::FramePlace;
 pub use crate::value::Found;
 use crate::value::{self, Envelope, FLAG_REDUCED, NUMBER_MAX, Value, Values};
-use crate::{
-    ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_MAX, copy, patience,
-};
+use crate::{ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_MAX, patience};
 
 /// The first value of every slice, under write sequence 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -327,7 +325,7 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
             None
         }
     };
-    let copied = copy::load_header(disk, secret, number)?;
+    let copied = load_copy_header(disk, secret, number)?;
     // A copy may hold what several incarnations of the store wrote.
     let writer = match &copied {
         Some(_) => None,
@@ -337,4 +335,20 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
     scanned.header = copied.or(own);
     scanned.find_frames(&slice, number, writer)?;
     Ok(scanned)
+}
+
+/// Stands beside a copy: the header, which names the originals.
+pub fn copy_file(number: u64) -> String {
+    format!("slices/{number}/copy")
+}
+
+/// The header of a copy, which names its originals; `None` if the slice is no copy.
+fn load_copy_header<D: Disk>(
+    disk: &D,
+    secret: Secret,
+    number: u64,
+) -> Result<Option<SliceHeader>, DiskError> {
+    let read = patience::ask(disk, || disk.read_file(&copy_file(number), usize::MAX));
+    let bytes = DiskError::unless_denied(read)?.ok().flatten();
+    Ok(bytes.and_then(|bytes| SliceHeader::decode(secret, bytes)))
 }

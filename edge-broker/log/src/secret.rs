@@ -19,7 +19,6 @@ use std::fmt;
 use bytes::{Buf, BufMut};
 use siphasher::sip::SipHasher24;
 
-use crate::identity::Identity;
 use crate::{Disk, DiskError};
 
 /// 128 bits that no client knows.
@@ -45,9 +44,9 @@ impl Secret {
     }
 
     /// The secret of the store on a disk: the identity's, or the one most of its slices have.
-    pub fn of<D: Disk>(disk: &D, known: Option<Identity>) -> Result<Secret, DiskError> {
-        if let Some(identity) = known {
-            return Ok(identity.secret);
+    pub fn of<D: Disk>(disk: &D, known: Option<Secret>) -> Result<Secret, DiskError> {
+        if let Some(secret) = known {
+            return Ok(secret);
         }
         let mut counts: BTreeMap<Secret, usize> = BTreeMap::new();
         for number in disk.slice_numbers()? {

@@ -11,6 +11,7 @@ mod append;
 mod names;
 mod newest;
 mod tail;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,14 +23,14 @@ use crate::room::Room;
 use crate::scan::Found;
 use crate::shared::Shared;
 use crate::stats::Stats;
-use crate::upkeep::Upkeep;
 use crate::{
-    Checkpoint, CompactTo, Disk, DiskError, Maintained, OpenError, PersistError, Reader, Recovery,
-    StoreConfig, TopicPartition, Usage, checkpoint, recovery,
+    Checkpoint, CompactTo, Disk, DiskError, Maintained, PersistError, Reader, StoreConfig,
+    TopicPartition, Usage, checkpoint,
 };
 pub(crate) use names::Names;
 pub(crate) use newest::{Active, poison_file};
 pub(crate) use tail::Leftover;
+use upkeep::Upkeep;
 
 /// One store. Every call may block on the disk.
 pub struct Store<D: Disk> {
@@ -76,7 +77,7 @@ pub struct Store<D: Disk> {
 /// A checkpoint that could not be written is asked for again by the site, this much later.
 const CHECKPOINT_RETRY_MS: u64 = 1000;
 
-/// The findings of recovery, to go on from.
+/// The findings of to go on from.
 pub(crate) struct Start<D: Disk> {
     pub disk: D,
     pub catalog: Catalog,
@@ -93,11 +94,6 @@ pub(crate) struct Start<D: Disk> {
 }
 
 impl<D: Disk> Store<D> {
-    /// Opens what the disk holds, or begins there.
-    pub fn open(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), OpenError> {
-        recovery::open(disk, config)
-    }
-
     /// The disk that it is on.
     pub fn disk(&self) -> &D {
         &self.shared.disk

@@ -22,8 +22,9 @@ pub mod referee;
 mod trust;
 mod wire;
 
-pub use error::{AskError, OpenError};
+pub use error::OpenError;
 pub use identity::{Identity, Key};
 pub use lane::Lane;
 pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
+pub use port::AskError;
 pub use questions::{JOIN, MESSAGE_BYTES_MAX, ask};

@@ -6,6 +6,7 @@
 //! ```
 //! quinn asks the system whether it cuts large packets itself (GSO), and does without if not.
 
+use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -23,7 +24,7 @@ use rustls::pki_types::CertificateDer;
 use smol::Timer;
 
 use crate::discovery::{self, Announcements, SharedSocket, Tag};
-use crate::{AskError, Identity, Key, Lane, trust};
+use crate::{Identity, Key, Lane, trust};
 
 /// The socket; clones share it.
 #[derive(Clone)]
@@ -328,6 +329,32 @@ impl From<ConnectionError> for AskError {
         }
     }
 }
+
+/// The reason why there is no answer from another machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AskError {
+    /// The address cannot be used; says what is wrong with it.
+    Address(String),
+    /// Nobody answered there, or the connection was lost. Asking again may help.
+    Silent(String),
+    /// A machine with another key is there. This is its key.
+    OtherKey(Key),
+    /// It answered that it does not want to; in its words.
+    Refused(String),
+}
+
+impl fmt::Display for AskError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AskError::Address(why) => write!(f, "the address cannot be used: {why}"),
+            AskError::Silent(why) => write!(f, "no answer: {why}"),
+            AskError::OtherKey(key) => write!(f, "another machine is there, its key is {key}"),
+            AskError::Refused(why) => write!(f, "it refuses: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for AskError {}
 
 #[cfg(test)]
 mod tests {

@@ -33,13 +33,10 @@ pub mod filter;
 pub mod markers;
 pub mod offset_map;
 pub mod pass;
-mod run;
 
 use std::collections::BTreeMap;
 
 use kafka_wire::BatchHeader;
-
-pub use run::Compacting;
 
 /// Up to where a partition is compacted.
 #[derive(Clone, Debug, PartialEq, Eq)]

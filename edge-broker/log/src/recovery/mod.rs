@@ -35,8 +35,14 @@ use crate::secret::Secret;
 use crate::store::{Names, Start, Store};
 use crate::{Checkpoint, Disk, DiskError, LostRange, OpenError, Recovery, StoreConfig, checkpoint};
 
-/// Opens a store.
-pub fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), OpenError> {
+impl<D: Disk> Store<D> {
+    /// Opens what the disk holds, or begins there.
+    pub fn open(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), OpenError> {
+        open(disk, config)
+    }
+}
+
+fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), OpenError> {
     let (mut identity, found) = IdentityFile::load(&disk)?;
     identity.renew();
     let loaded = checkpoint::load(&disk)?;
@@ -45,7 +51,7 @@ pub fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery
         FoundIdentity::Slot(identity) => Some(identity),
         FoundIdentity::Missing | FoundIdentity::Damaged => None,
     };
-    let secret = Secret::of(&disk, known)?;
+    let secret = Secret::of(&disk, known.map(|identity| identity.secret))?;
     let Inventory {
         mut pieces,
         mut unwanted,

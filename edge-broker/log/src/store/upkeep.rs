@@ -11,8 +11,9 @@
 //! now holds up no other work.
 
 mod choice;
+mod compaction;
 mod gone;
-pub(crate) mod neighbours;
+mod neighbours;
 mod outcome;
 mod retention;
 mod worker;
@@ -20,11 +21,11 @@ mod worker;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use compaction::Compacting;
 use gone::Gone;
 use worker::Worker;
 
 use crate::catalog::{Catalog, SliceEntry};
-use crate::compaction::Compacting;
 use crate::jobs::{Kind, Source};
 use crate::pause::Pause;
 use crate::{Checkpoint, Disk, DiskError, Maintained, Store};

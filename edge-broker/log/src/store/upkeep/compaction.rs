@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::neighbours::worth_joining;
+use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
 use crate::compaction::filter::Filter;
@@ -13,8 +15,6 @@ use crate::compaction::markers::Markers;
 use crate::compaction::offset_map::{OffsetMap, Share};
 use crate::compaction::pass::{Pass, Phase};
 use crate::jobs::{Job, Kind};
-use crate::upkeep::neighbours::worth_joining;
-use crate::upkeep::sources;
 use crate::{Disk, Store, TopicPartition};
 
 /// A run begins when so much of what it would read was not looked at yet, in percent; Kafka's

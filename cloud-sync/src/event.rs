@@ -1,0 +1,42 @@
+//! The events that tasks and commands send to the driver's loop.
+
+use edge_site::TopicPartition;
+use smol::channel::Sender;
+
+use crate::error::ConnectError;
+use crate::forwarder::types::{ControlAnswer, LinkId, Ms, PartAnswer, ReadOutcome};
+
+/// An event for the loop.
+pub(crate) enum Event {
+    Read {
+        tp: TopicPartition,
+        number: u64,
+        outcome: ReadOutcome,
+    },
+    Control(ControlAnswer),
+    Connected(LinkId),
+    Disconnected(LinkId, Option<ConnectError>),
+    /// The other side's TCP has all requests up to that number.
+    Left(LinkId, u64),
+    Answered {
+        link: LinkId,
+        number: u64,
+        answers: Vec<PartAnswer>,
+        throttle_ms: Ms,
+    },
+    DeadLettered {
+        tp: TopicPartition,
+        number: u64,
+        written: Result<(), String>,
+    },
+    Retry {
+        topic: String,
+        reply: Sender<bool>,
+    },
+    Committed,
+    /// Another gateway leads the site, or none.
+    Lead,
+    Stop {
+        reply: Sender<()>,
+    },
+}
