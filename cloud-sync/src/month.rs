@@ -3,6 +3,7 @@
 //! Pure; times are milliseconds since 1970, months are UTC as a bill's are.
 
 use edge_site::{LinkMonth, LinkUse};
+use time::UtcDateTime;
 
 const DAY_MS: i64 = 86_400_000;
 /// A rate seen for less than this counts as if it had taken so long: a backlog after an outage is
@@ -17,24 +18,13 @@ struct Calendar {
     left_ms: i64,
 }
 
-/// Hinnant's calendar.
 fn calendar(wall_ms: i64) -> Calendar {
-    let shifted = wall_ms.div_euclid(DAY_MS).max(0) + 719_468;
-    let of_era = shifted % 146_097;
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5;
-    let year = shifted / 146_097 * 400 + year_of_era;
-    let days = match month {
-        1 | 3 | 6 | 8 => 30,
-        11 => 28,
-        _ => 31,
-    };
+    let now = UtcDateTime::from_unix_timestamp(wall_ms.max(0) / 1000).unwrap_or(UtcDateTime::MAX);
+    // The lengths are those of 1970, so the 29th of February counts as the last of 28.
+    let days_left = i64::from(now.month().length(1970)) - i64::from(now.day()) + 1;
     Calendar {
-        month: u32::try_from(year * 12 + month).unwrap_or(0),
-        // The 29th of February counts as the last of 28.
-        left_ms: ((days - day) * DAY_MS - wall_ms.rem_euclid(DAY_MS)).max(0),
+        month: now.year().unsigned_abs() * 12 + now.month() as u32 - 3,
+        left_ms: (days_left * DAY_MS - wall_ms.rem_euclid(DAY_MS)).max(0),
     }
 }
 

@@ -1,7 +1,9 @@
-//! Files of a person's making that a door reads: certificates, keys, passwords.
+//! Small files that a door reads or writes: certificates, keys, passwords.
 
-use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::Path;
 
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
@@ -48,4 +50,27 @@ pub fn read_secret(path: &str) -> Result<String, String> {
         ));
     }
     fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))
+}
+
+/// Writes `PATH.new` for its owner alone and renames it, so that no reader sees half a file.
+///
+/// `finish` runs before the rename. To survive a power cut, sync the file there and its folder
+/// afterwards.
+pub fn replace_file(
+    path: &Path,
+    bytes: &[u8],
+    finish: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
+    let new = path.with_added_extension("new");
+    // A file or a link that is already there may belong to somebody else.
+    let _ = fs::remove_file(&new);
+    let mut options = File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&new)?;
+    file.write_all(bytes)?;
+    finish(&file)?;
+    fs::rename(&new, path)
 }

@@ -3,12 +3,13 @@
 //! There is no certificate: TLS carries the bare public key (RFC 7250). So there is no date that a
 //! gateway without a clock could get wrong.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use data_encoding::BASE32_NOPAD;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ring::signature::Ed25519KeyPair;
@@ -26,11 +27,6 @@ use crate::{OpenError, files};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Key(pub [u8; 32]);
 
-/// Base32 (RFC 4648) in small letters: it can be read out, and never looks like an option.
-const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-/// Letters that 256 bits take, with five in each.
-const KEY_LETTERS: usize = 52;
-
 impl Key {
     /// The name of a public key, given as SubjectPublicKeyInfo (DER).
     pub(crate) fn of(public_key: &[u8]) -> Key {
@@ -42,12 +38,8 @@ impl Key {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bit = |at: usize| (self.0.get(at / 8)).map_or(0, |byte| byte >> (7 - at % 8) & 1);
-        for letter in 0..KEY_LETTERS {
-            let value = (0..5).fold(0, |value, at| value << 1 | bit(letter * 5 + at));
-            f.write_char(char::from(LETTERS[usize::from(value)]))?;
-        }
-        Ok(())
+        // Base32 (RFC 4648) in small letters can be read out, and never looks like an option.
+        f.write_str(&BASE32_NOPAD.encode(&self.0).to_ascii_lowercase())
     }
 }
 
@@ -62,20 +54,9 @@ impl FromStr for Key {
 
     fn from_str(text: &str) -> Result<Key, String> {
         let text = text.to_ascii_lowercase();
-        let mut key = Key([0; 32]);
-        for (place, letter) in text.bytes().enumerate().take(KEY_LETTERS) {
-            let value = LETTERS.iter().position(|known| *known == letter);
-            for at in (0..5).filter(|at| value.unwrap_or_default() >> (4 - at) & 1 == 1) {
-                let bit = place * 5 + at;
-                if let Some(byte) = key.0.get_mut(bit / 8) {
-                    *byte |= 0x80 >> (bit % 8);
-                }
-            }
-        }
-        match key.to_string() == text {
-            true => Ok(key),
-            false => Err(format!("a key has 52 letters and digits 2 to 7: {text:?}")),
-        }
+        let bytes = BASE32_NOPAD.decode(text.to_ascii_uppercase().as_bytes());
+        let key = bytes.ok().and_then(|bytes| bytes.try_into().ok()).map(Key);
+        key.ok_or_else(|| format!("a key has 52 letters and digits 2 to 7: {text:?}"))
     }
 }
 

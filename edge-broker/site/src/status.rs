@@ -11,11 +11,8 @@ use crate::topics::Topic;
 
 /// The name of a gateway for people: lower-case base32 of its store's id (RFC 4648, no padding).
 pub fn node_id(store_id: u64) -> String {
-    const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let bits = u128::from(store_id) << 1; // 13 digits of 5 bits hold 65
-    (0..13)
-        .map(|digit| char::from(DIGITS[(bits >> (60 - 5 * digit)) as usize & 31]))
-        .collect()
+    let letters = data_encoding::BASE32_NOPAD.encode(&store_id.to_be_bytes());
+    letters.to_ascii_lowercase()
 }
 
 /// `start ≤ committed_end ≤ end`, and `forwarded` between start and committed end if there is one.

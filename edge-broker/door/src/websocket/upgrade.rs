@@ -4,6 +4,7 @@ use core::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use httparse::{EMPTY_HEADER, Header, ParserConfig};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 /// The answer to a good request.
@@ -38,7 +39,14 @@ pub(super) fn foreign(first: u8) -> Option<&'static str> {
 
 /// Answers a whole request; a refusal has its response, and words for the log.
 pub(super) fn answer(request: &str) -> Result<Welcome, (String, &'static str)> {
-    let request = Request(request);
+    let head = normalize(request);
+    let mut headers = vec![EMPTY_HEADER; head.lines().count()];
+    let mut parsed = httparse::Request::new(&mut headers);
+    let result = ParserConfig::default()
+        .ignore_invalid_headers_in_requests(true)
+        .parse_request(&mut parsed, head.as_bytes());
+    let is_get = request.starts_with("GET ") && result.is_ok_and(|status| status.is_complete());
+    let request = Request(if is_get { parsed.headers } else { &[] });
     let key = request.key();
     let key = key.map_err(|(status, what)| (refusal(status, what), what))?;
     let protocol = match request.offers_protocols() {
@@ -53,6 +61,15 @@ pub(super) fn answer(request: &str) -> Result<Welcome, (String, &'static str)> {
         ),
         is_for_others: request.is_for_others(),
     })
+}
+
+/// Replaces the request line, because some clients send an empty path. Also replaces control
+/// characters, because httparse would skip their header, which may be the one that reveals a proxy.
+fn normalize(request: &str) -> String {
+    let lines = request.split("\r\n").skip(1);
+    let lines = lines.map(|line| line.replace(char::is_whitespace, " "));
+    let lines = lines.map(|line| line.replace(char::is_control, "?") + "\r\n");
+    format!("GET / HTTP/1.1\r\n{}", lines.collect::<String>())
 }
 
 /// A response that says no, readable in a browser.
@@ -70,16 +87,15 @@ fn proof(key: &str) -> String {
     BASE64.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
 }
 
-/// The text of a request, up to its empty line.
-struct Request<'r>(&'r str);
+/// The headers of a GET request. Any other request has none here.
+struct Request<'r>(&'r [Header<'r>]);
 
 impl<'r> Request<'r> {
     /// The key of a good request; else the status of the refusal, and the mistake.
     fn key(&self) -> Result<&'r str, (&'static str, &'static str)> {
         const UPGRADE: &str = "426 Upgrade Required";
         const BAD: &str = "400 Bad Request";
-        let is_upgrade = self.has("Upgrade", "websocket") && self.has("Connection", "upgrade");
-        if !(self.0.starts_with("GET ") && is_upgrade) {
+        if !(self.has("Upgrade", "websocket") && self.has("Connection", "upgrade")) {
             return Err((UPGRADE, NO_WEBSOCKET));
         }
         if !self.has("Sec-WebSocket-Version", "13") {
@@ -102,10 +118,10 @@ impl<'r> Request<'r> {
 
     /// All values of a field, which may be there several times, each with a list.
     fn values(&self, name: &'static str) -> impl Iterator<Item = &'r str> {
-        let fields = self.0.split("\r\n").skip(1);
-        let fields = fields.filter_map(|field| field.split_once(':'));
-        let named = fields.filter(move |(found, _)| found.eq_ignore_ascii_case(name));
-        let values = named.flat_map(|(_, values)| values.split(','));
+        let headers = self.0.iter();
+        let named = headers.filter(move |header| header.name.eq_ignore_ascii_case(name));
+        let lists = named.filter_map(|header| str::from_utf8(header.value).ok());
+        let values = lists.flat_map(|list| list.split(','));
         values.map(str::trim).filter(|value| !value.is_empty())
     }
 

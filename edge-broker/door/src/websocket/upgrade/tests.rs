@@ -69,3 +69,11 @@ fn pages_and_proxies_do_not_count_as_programs_of_this_machine() {
     assert!(is_for_others("Origin", "null"));
     assert!(is_for_others("X-Forwarded-For", "203.0.113.7"));
 }
+
+#[test]
+fn a_sloppy_request_is_accepted_and_hides_no_proxy() {
+    let fields = FIELDS.map(|(name, value)| format!("{name}:{value}\n\r\n"));
+    let (fields, many) = (fields.concat(), "no colon\r\nA: b\r\n".repeat(500));
+    let request = format!("GET  HTTP/1.1\r\n{many}{fields}via: \x01, proxy\r\n\r\n");
+    assert!(answer(&request).ok().unwrap().is_for_others);
+}
