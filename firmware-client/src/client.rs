@@ -18,6 +18,8 @@ mod handshake;
 mod incoming;
 mod outgoing;
 mod session;
+#[cfg(feature = "postcard")]
+mod value;
 
 use buffers::{Inbox, Outgoing};
 use session::Session;
@@ -28,6 +30,8 @@ use crate::wire::down::{Denial, Refusal};
 use crate::wire::{Down, FILTER_BYTES_MAX, KEY_BYTES_MAX, Level, NAME_BYTES_MAX};
 
 pub use drive::LineError;
+#[cfg(feature = "postcard")]
+pub use value::ValueError;
 
 /// Identity of the device.
 #[derive(Clone, Copy)]

@@ -40,6 +40,8 @@ pub mod proof;
 pub mod seal;
 pub mod wire;
 
+#[cfg(feature = "postcard")]
+pub use client::ValueError;
 pub use client::{Client, Command, Device, Event, LineError, PublishError};
 pub use outbox::{Outbox, Ram};
 pub use wire::Level;
