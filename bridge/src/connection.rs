@@ -1,8 +1,8 @@
-//! The task of one connection: reads, asks the conversation, appends, writes.
+//! The task of one connection: it reads the socket, drives the protocol, appends and writes.
 //!
 //! ```text
-//!   socket ─read─▶ frames ─▶ conversation ─▶ gathering ─▶ Site::append ─▶ tickets
-//!   socket ◀─write─ transmit ◀─ acks in order ◀───────────────────────────────┘
+//!   socket ─read─▶ frames ─▶ protocol ─▶ batcher ─▶ Site::append ─▶ tickets
+//!   socket ◀─write─ transmit ◀─ acks in order ◀──────────────────────────┘
 //!                      ▲
 //!                      └─ mailbox (live, committed), catch-up, spool, retained
 //! ```
@@ -11,19 +11,18 @@
 //! read while acknowledgements wait. When the site has no room the socket waits, too, but pings
 //! that are already here are answered.
 
+mod ack_wait;
 mod backpressure;
-mod delivering;
-mod ending;
-mod gathering;
-mod holding;
-mod leaving;
-mod pacing;
-mod reaching;
+mod batcher;
+mod blocked;
+mod cleanup;
+mod close;
+mod logs;
+mod memory;
+mod outbound;
+mod rate_limit;
 mod retained;
-mod spooled;
-mod timing;
-mod waiting;
-mod words;
+mod timers;
 
 use std::collections::VecDeque;
 use std::io;
@@ -32,32 +31,32 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
+use door::wall_ms;
 use edge_site::{Held, LossCause, Pressure, Ticket, TryAppendError};
 use smol::io::{AsyncRead, AsyncWrite};
 
+use self::ack_wait::AckWait;
 use self::backpressure::Permits;
-use self::gathering::{Batch, Gathering, Sent};
-pub(crate) use self::holding::footprint;
-use self::pacing::Paces;
-use self::reaching::Reaching;
+use self::batcher::{Batch, Batcher, Sent};
+use self::blocked::{AwaitedRoom, Blocked};
+pub(crate) use self::memory::footprint;
+use self::rate_limit::RateLimits;
 use self::retained::RetainedStream;
-use self::waiting::{AwaitedRoom, Waiting};
-use crate::catch_up::{CatchUp, SpoolReader};
-use crate::clients::{About, Registered};
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes};
-use crate::conversation::{Close, Conversation, Step};
+use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::hub::Hub;
-use crate::mailbox::{Mailbox, PUT_BYTES_MAX};
 use crate::message::{ENTRY_BYTES, Outcome};
-use crate::notes::wall_ms;
+use crate::protocol::{Close, Protocol, Step};
 use crate::retained::refuse_together;
+use crate::session::clients::{About, Registered};
+use crate::subscription::mailbox::{Mailbox, PUT_BYTES_MAX};
 
 /// One connection after its CONNECT.
 pub(crate) struct Connection<S> {
     hub: Arc<Hub>,
     stream: S,
-    conversation: Conversation,
+    protocol: Protocol,
     mailbox: Arc<Mailbox>,
     /// Its place; taken when the connection is over.
     registered: Option<Registered>,
@@ -80,18 +79,18 @@ pub(crate) struct Connection<S> {
     read_together_bytes: usize,
     /// Bytes of the QoS 0 messages taken in this turn: they may be in mailboxes by now.
     put_bytes: usize,
-    gathering: Gathering,
+    batcher: Batcher,
     batches: VecDeque<Batch>,
-    waiting: Waiting,
+    blocked: Blocked,
     under_way: VecDeque<UnderWay>,
     under_way_bytes: usize,
-    reaching: VecDeque<Reaching>,
+    ack_wait: VecDeque<AckWait>,
     catch_up: Option<Box<CatchUp>>,
     spool: Option<Box<SpoolReader>>,
     retained: RetainedStream,
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
-    paces: Option<Box<Paces>>,
+    rate_limits: Option<Box<RateLimits>>,
     timer: smol::Timer,
     timer_ms: Option<u64>,
 }
@@ -122,18 +121,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(crate) fn new(
         hub: Arc<Hub>,
         stream: S,
-        conversation: Conversation,
+        protocol: Protocol,
         registered: Registered,
         mailbox: Arc<Mailbox>,
         received: &[u8],
     ) -> Box<Self> {
-        let paces = Paces::of(&hub.config.mqtt);
+        let rate_limits = RateLimits::of(&hub.config.mqtt);
         Box::new(Connection {
             kept: Held::of(hub.site.memory().kept()),
             permits: None,
             hub,
             stream,
-            conversation,
+            protocol,
             mailbox,
             registered: Some(registered),
             // A copy: the rest of a buffer would keep the whole CONNECT.
@@ -146,17 +145,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             write_failed: false,
             read_together_bytes: 0,
             put_bytes: 0,
-            gathering: Gathering::default(),
+            batcher: Batcher::default(),
             batches: VecDeque::new(),
-            waiting: Waiting::default(),
+            blocked: Blocked::default(),
             under_way: VecDeque::new(),
             under_way_bytes: 0,
-            reaching: VecDeque::new(),
+            ack_wait: VecDeque::new(),
             catch_up: None,
             spool: None,
             retained: RetainedStream::default(),
             live_in_a_row: 0,
-            paces,
+            rate_limits,
             timer: smol::Timer::never(),
             timer_ms: None,
         })
@@ -175,15 +174,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// People who ask who is connected find the client from now on.
     fn introduce(&self) {
         // A session that was there before brings the mailbox of earlier connections.
-        self.mailbox.figures.received.set(0);
-        self.mailbox.figures.sent.set(0);
+        self.mailbox.metrics.received.set(0);
+        self.mailbox.metrics.sent.set(0);
         if let Some(registered) = &self.registered {
-            let access = self.conversation.session().access.as_ref();
+            let access = self.protocol.session().access.as_ref();
             let about = About {
                 user: access.and_then(|access| access.user()).map(Box::from),
-                version: self.conversation.version(),
-                keep_alive_s: self.conversation.keep_alive_s(),
-                since_ms: self.hub.notes.now_ms(),
+                version: self.protocol.version(),
+                keep_alive_s: self.protocol.keep_alive_s(),
+                since_ms: self.hub.monitor.now_ms(),
             };
             self.hub.clients.introduce(registered, about);
         }
@@ -213,9 +212,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn round(&mut self, cx: &mut Context) -> Polled {
-        let now_ms = self.hub.notes.now_ms();
+        let now_ms = self.hub.monitor.now_ms();
         self.look_at_memory();
-        let mut progress = self.poll_waiting(cx, now_ms)?;
+        let mut progress = self.poll_blocked(cx, now_ms)?;
         progress |= self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_mail(cx)?;
         if self.may_fetch(cx) {
@@ -245,7 +244,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Writes to the socket as long as it takes more.
     fn poll_write(&mut self, cx: &mut Context) -> bool {
         let mut progress = false;
-        let transmit = self.conversation.transmit();
+        let transmit = self.protocol.transmit();
         self.transmit_bytes = self.transmit_bytes.max(transmit.capacity());
         while !transmit.is_empty() {
             if self.write_failed {
@@ -268,7 +267,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let answered = is_full && self.answer_pings_ahead(now_ms);
         let may_read = match is_full {
             true => self.received.len() < AHEAD_BYTES_MAX,
-            false => !self.has_put_enough() && self.conversation.is_read_by_client(),
+            false => !self.has_put_enough() && self.protocol.is_read_by_client(),
         };
         let bytes_max = self.read_bytes_max(cx, is_full);
         if self.eof || self.is_read_out || !may_read || bytes_max == 0 {
@@ -303,13 +302,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Ok(false);
         }
         let (before, mut packets) = (self.received.len(), 0);
-        self.gathering.refresh(&self.hub, self.received.len());
+        self.batcher.refresh(&self.hub, self.received.len());
         self.read_together_bytes = self.received.len();
         let wall_ms = wall_ms();
         let mut end = Ok(());
         while !self.is_blocked()
-            && !self.conversation.owes_much()
-            && self.gathering.bytes() < GATHER_BYTES_MAX
+            && !self.protocol.owes_much()
+            && self.batcher.bytes() < GATHER_BYTES_MAX
             && !self.has_put_enough()
         {
             match self.parse_one(now_ms, wall_ms) {
@@ -329,7 +328,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn parse_one(&mut self, now_ms: u64, wall_ms: i64) -> Polled {
-        let version = self.conversation.version();
+        let version = self.protocol.version();
         let bytes_max = self.hub.config.mqtt.packet_bytes_max;
         let found = frame_bytes(&self.received, Some(version), bytes_max)?;
         let Some((header, length)) = found.filter(|(_, length)| *length <= self.received.len())
@@ -341,14 +340,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if matches!(packet, Packet::Subscribe(_)) {
             self.note_kept();
         }
-        match self.conversation.handle_packet(now_ms, packet) {
+        match self.protocol.handle_packet(now_ms, packet) {
             Step::Idle => {}
             Step::Append(publish) => return self.take(now_ms, publish, wall_ms),
             Step::Again(publish) => self.take_again(&publish),
             Step::Refused(publish) => self.count_refused_one(&publish),
-            Step::Change(changes, promise) => {
-                let conversation = &mut self.conversation;
-                self.gathering.change(conversation, changes, promise);
+            Step::Change(changes, pending) => {
+                let protocol = &mut self.protocol;
+                self.batcher.change(protocol, changes, pending);
             }
             Step::Close(close) => return Err(close),
             step => self.subscribe_or_not(step),
@@ -377,9 +376,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// to the log.
     fn take(&mut self, now_ms: u64, mut publish: Publish, wall_ms: i64) -> Polled {
         self.count_received(&publish);
-        let (hub, client_id) = (&self.hub, self.conversation.client_id());
-        let can_be_told =
-            publish.qos > QoS::AtMostOnce && self.conversation.version() == Version::V5;
+        let (hub, client_id) = (&self.hub, self.protocol.client_id());
+        let can_be_told = publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
         if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
             return self.refuse(now_ms, &publish, &refused);
         }
@@ -389,19 +387,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let mut turn = None;
         if publish.qos > QoS::AtMostOnce {
-            turn = hub.turns.turn_behind(&publish.topic);
+            turn = hub.sequencer.turn_behind(&publish.topic);
         } else if publish.retain {
             // It is delivered as it enters the index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
             // Neither delivered nor stored: QoS 0 goes first.
             hub.site.memory().note_refusal("a message at QoS 0");
             let cause = LossCause::QosZeroOverload;
-            hub.topics.lost_one(cause, &publish, client_id);
+            hub.router.lost_one(cause, &publish, client_id);
             return Ok(true);
-        } else if let Some(relief) = hub.turns.deliver(&publish, client_id) {
-            self.waiting.subscriber = Some(Box::pin(relief.wait()));
+        } else if let Some(relief) = hub.sequencer.deliver(&publish, client_id) {
+            self.blocked.subscriber = Some(Box::pin(relief.wait()));
         }
-        if turn.is_none() && self.gathering.find_way(hub, &publish, client_id) {
+        if turn.is_none() && self.batcher.find_target(hub, &publish, client_id) {
             return self.gather(now_ms, publish, wall_ms);
         }
         self.wait_for_way(publish, turn);
@@ -409,18 +407,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn count_received(&self, publish: &Publish) {
-        let counters = &self.hub.notes.counters;
+        let counters = &self.hub.monitor.counters;
         counters.publishes_in.add(1);
         counters.payload_bytes_in.add(publish.payload.len() as u64);
-        self.mailbox.figures.received.add_one();
+        self.mailbox.metrics.received.add_one();
     }
 
-    /// Gathers a publish whose way is known.
+    /// Gathers a publish whose target is known.
     fn gather(&mut self, now_ms: u64, publish: Publish, wall_ms: i64) -> Polled {
-        let conversation = &mut self.conversation;
-        let added = self
-            .gathering
-            .add(&self.hub, conversation, publish, wall_ms);
+        let protocol = &mut self.protocol;
+        let added = self.batcher.add(&self.hub, protocol, publish, wall_ms);
         match added {
             Ok(()) => Ok(true),
             Err((publish, refused)) => self.refuse(now_ms, &publish, &refused),
@@ -429,9 +425,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Hands gathered publishes to the site, in order, until it has no room.
     pub(super) fn append_batches(&mut self, now_ms: u64) -> Polled {
-        self.batches.extend(self.gathering.take());
+        self.batches.extend(self.batcher.take());
         let mut progress = false;
-        while self.waiting.room.is_none()
+        while self.blocked.room.is_none()
             && let Some(batch) = self.batches.pop_front()
         {
             progress = true;
@@ -447,7 +443,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let bytes = request.items.held_bytes();
                     let site = self.hub.site.clone();
                     let append = Box::pin(async move { site.append(request).await });
-                    self.waiting.room = Some(Box::new(AwaitedRoom {
+                    self.blocked.room = Some(Box::new(AwaitedRoom {
                         append,
                         sent,
                         bytes,
@@ -517,21 +513,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Some(refused) = first_refused {
             self.say_refused(None, refused);
         }
-        let before = self.conversation.in_line();
+        let before = self.protocol.in_line();
         let is_refused = outcome.is_err();
-        let close = self.conversation.handle_outcome(now_ms, append, outcome);
-        for step in self.conversation.take_ready() {
+        let close = self.protocol.handle_outcome(now_ms, append, outcome);
+        for step in self.protocol.take_ready() {
             self.subscribe_or_not(step);
         }
-        let left_line = (before - self.conversation.in_line()) as u64;
-        let counters = &self.hub.notes.counters;
+        let left_line = (before - self.protocol.in_line()) as u64;
+        let counters = &self.hub.monitor.counters;
         if is_refused {
             counters.publishes_refused.add(left_line);
         } else if left_line > 0 {
             counters.publishes_acked.add(left_line);
-            counters
-                .pubacks
-                .add(sent.since.elapsed().as_micros() as u64);
+            door::lock(&counters.pubacks).add(sent.since.elapsed().as_micros() as u64);
         }
         close.map_or(Ok(()), Err)
     }

@@ -1,18 +1,18 @@
-//! The owners of all that connections share, each with a file and a lock of its own.
+//! The state that all connections share. Each part has a module and a lock of its own.
 //!
 //! ```text
 //! clients         connected clients, one connection for each id
 //! sessions        sessions that outlive their connection
 //! wills           wills of clients, over a power cut
-//! live            QoS 0 messages between the gateways of a site
-//! turns           QoS 0 messages that wait for earlier ones of their topic
+//! relay           QoS 0 messages between the gateways of a site
+//! sequencer       QoS 0 messages that wait for earlier ones of their topic
 //! subscriptions   subscriptions by filter, and the mailboxes of their sessions
 //! retained        the last message of each topic
-//! topics          ways of messages into the log, and counts of lost ones
+//! router          the targets of messages in the log, and counts of lost ones
 //! spool           messages that wait for the log, for subscribers at this gateway
-//! expiry          the age of messages that are worth something for a time only
-//! sys             figures as messages, under $SYS
-//! notes           counters, and lines that the log had lately
+//! expiry          the clock by which messages expire
+//! sys             metrics as messages, under $SYS
+//! monitor         counters, and throttling of log messages
 //! ```
 //!
 //! An owner knows those below it, none knows this module. Locks are held for moments, never across
@@ -23,87 +23,91 @@ use std::sync::Arc;
 use edge_site::Site;
 use routes::Routes;
 
-use crate::clients::Clients;
 use crate::config::BridgeConfig;
-use crate::expiry::Expiry;
-use crate::live::Live;
-use crate::notes::Notes;
+use crate::message::expiry::Expiry;
+use crate::metrics::{BridgeStats, Monitor};
+use crate::qos0::Sequencer;
+use crate::qos0::relay::Relay;
 use crate::retained::Retained;
-use crate::sessions::Sessions;
+use crate::router::Router;
+use crate::session::SessionStore;
+use crate::session::clients::Clients;
+use crate::session::will::Wills;
 use crate::spool::Spool;
-use crate::stats::BridgeStats;
-use crate::subscriptions::Subscriptions;
-use crate::sys::Sys;
-use crate::topics::Topics;
-use crate::turns::Turns;
-use crate::wills::Wills;
+use crate::subscription::Subscriptions;
+use crate::subscription::sys::Sys;
 
 /// The owners of what all connections share.
 pub(crate) struct Hub {
     pub(crate) site: Site,
     pub(crate) config: BridgeConfig,
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) monitor: Arc<Monitor>,
     pub(crate) expiry: Expiry,
-    pub(crate) topics: Arc<Topics>,
+    pub(crate) router: Arc<Router>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     pub(crate) retained: Arc<Retained>,
     pub(crate) spool: Arc<Spool>,
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: SessionStore,
     pub(crate) wills: Wills,
-    pub(crate) live: Arc<Live>,
-    pub(crate) turns: Turns,
+    pub(crate) relay: Arc<Relay>,
+    pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
 }
 
 impl Hub {
     pub(crate) fn new(config: BridgeConfig, routes: Routes, site: Site) -> Hub {
-        let notes = Arc::new(Notes::new(&config));
-        let topics = Arc::new(Topics::new(site.clone(), routes, notes.clone()));
+        let monitor = Arc::new(Monitor::new(&config));
+        let router = Arc::new(Router::new(site.clone(), routes, monitor.clone()));
         let connections_max = config.mqtt.connections_max;
-        let clients = Clients::new(site.clone(), notes.clone(), connections_max);
+        let clients = Clients::new(site.clone(), monitor.clone(), connections_max);
         let spool = Arc::new(Spool::new(site.clone()));
-        let subscriptions = Subscriptions::new(topics.clone(), spool.clone(), site.memory().kept());
+        let subscriptions = Subscriptions::new(router.clone(), spool.clone(), site.memory().kept());
         let subscriptions = Arc::new(subscriptions);
         let index_bytes_max = config.mqtt.retained_index_bytes_max;
-        let retained = Retained::new(site.clone(), notes.clone(), spool.clone(), index_bytes_max);
-        let retained = Arc::new(retained);
-        let sessions = Sessions::new(
+        let retained = Retained::new(
             site.clone(),
-            notes.clone(),
-            topics.clone(),
+            monitor.clone(),
+            spool.clone(),
+            index_bytes_max,
+        );
+        let retained = Arc::new(retained);
+        let sessions = SessionStore::new(
+            site.clone(),
+            monitor.clone(),
+            router.clone(),
             subscriptions.clone(),
             &config.mqtt,
         );
-        let wills = Wills::new(site.clone(), notes.clone(), sessions.claims.clone());
-        let live = Live::new(
+        let wills = Wills::new(site.clone(), monitor.clone(), sessions.claims.clone());
+        let relay = Relay::new(
             site.clone(),
-            notes.clone(),
-            topics.clone(),
+            monitor.clone(),
+            router.clone(),
             subscriptions.clone(),
         );
-        let live = Arc::new(live);
-        let turns = Turns::new(
+        let relay = Arc::new(relay);
+        let sequencer = Sequencer::new(
             site.clone(),
-            notes.clone(),
+            monitor.clone(),
             subscriptions.clone(),
             retained.clone(),
-            live.clone(),
+            relay.clone(),
         );
         Hub {
             site,
             config,
-            expiry: Expiry::new(&notes),
-            notes,
-            topics,
+            expiry: Expiry::new(&monitor),
+            monitor,
+            router,
             clients: Arc::new(clients),
             subscriptions,
             retained,
             spool,
             sessions,
             wills,
-            live,
-            turns,
+            relay,
+            sequencer,
             sys: Sys::default(),
         }
     }
@@ -117,7 +121,7 @@ impl Hub {
             retained: self.retained.index().kept as u64,
             sessions,
             sessions_away,
-            ..self.notes.counters.snapshot()
+            ..self.monitor.counters.snapshot()
         }
     }
 }

@@ -1,54 +1,39 @@
 //! The MQTT door of the gateway: devices and local applications speak MQTT 3.1.1 and 5 here.
 //!
 //! ```text
-//!  socket ──▶ codec ──▶ session core ──▶ routes ──▶ Site::append ──▶ log
-//!    ▲      (strict)       (pure)                        │ ticket
-//!    └───────── acks, in order, many per write ◀─────────┘
-//!    ▲
-//!    └── deliveries ◀── subscriptions ◀── live dispatcher ◀── Site::frames (committed)
-//!                            ▲
-//!                            └── QoS 0, at once, from memory
+//!  listener ─▶ connection ─▶ codec ─▶ protocol ─▶ router ─▶ Site::append ─▶ log
+//!               ▲   ▲                                                        │
+//!               │   └── acknowledgements, in order ◀─────────────────────────┤ committed
+//!               └── subscription ◀─┬── delivery ◀────────────────────────────┘
+//!                                  └── qos0, at once, from memory
 //! ```
+//!
+//! `session` and `retained` hold what outlives a connection, and `cluster` moves sessions between
+//! gateways. `hub` owns the shared state.
 //!
 //! Nothing is acknowledged before its ticket is spent. This package never writes a file and
 //! leaves durability, topics and offsets to `edge-site`.
 
-mod backlog;
-mod catch_up;
-mod clients;
+mod admin;
+mod cluster;
 mod codec;
 mod config;
 mod connection;
-mod conversation;
-mod dispatcher;
+mod delivery;
 mod error;
-mod expiry;
-mod groups;
 mod hub;
 mod listener;
-mod live;
-mod lock;
-mod login;
-mod mailbox;
 mod message;
-mod moving;
-mod notes;
-mod numbered;
-mod operator;
+mod metrics;
 mod order;
+mod protocol;
 mod publish;
+mod qos0;
 mod retained;
-mod roaming;
+mod router;
 mod session;
-mod sessions;
-mod sharing;
 mod spool;
-mod stats;
-mod subscriptions;
-mod sys;
-mod topics;
-mod turns;
-mod wills;
+mod subscription;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -56,31 +41,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::within;
-use edge_site::state::ClientSession;
+use door::{lock, within};
 use edge_site::{RecordView, Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::Receiver;
 use smol::future::Boxed;
 
-pub use clients::ClientInfo;
+pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
 pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
-pub use moving::{StoredMessage, TakenOver};
-pub use numbered::{Ends, Numbered, Numbers, UnderWay};
-pub use operator::{ClientOrder, Concerned, Listed};
+pub use metrics::BridgeStats;
 pub use publish::Published;
+pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
 pub use retained::{RetainedContent, RetainedInfo};
 pub use routes::{MqttTopics, RouteConfig, RouteSetting};
-pub use sessions::{SessionInfo, SessionState};
-pub use stats::BridgeStats;
-pub use subscriptions::SubscriptionInfo;
+pub use session::clients::ClientInfo;
+pub use session::{SessionInfo, SessionState};
+pub use subscription::SubscriptionInfo;
 
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
-use lock::lock;
 use routes::Routes;
 
 /// The running door.
@@ -155,7 +137,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     let asked = hub.sessions.load(committed).await;
     hub.wills.load(false).await;
     let has_spool = Arc::new(door::Signal::default());
-    let dispatcher = dispatcher::run(hub.clone(), frames, has_spool.clone());
+    let dispatcher = delivery::dispatcher::run(hub.clone(), frames, has_spool.clone());
     let dispatcher = hub.site.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, asked).await;
     within(LOOK_BACK_TIMEOUT, hub.sessions.look_back(committed)).await;
@@ -179,14 +161,17 @@ impl BridgeConfig {
 /// Work that goes on beside the connections.
 fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let (site, own) = (&hub.site, || hub.clone());
+    let (shared, retained) = (own(), hub.retained.clone());
+    let release = async move { shared.sequencer.release_overdue().await };
+    let maintain = async move { retained.maintain().await };
     vec![
         site.spawn("bridge's housekeeping", keep_house(own())),
-        site.spawn("delivery of messages that waited", release(own())),
-        site.spawn("upkeep of retained messages", maintain_retained(own())),
+        site.spawn("delivery of messages that waited", release),
+        site.spawn("upkeep of retained messages", maintain),
         site.spawn("counting of waiting messages", look_back(own(), committed)),
-        site.spawn("moves of sessions", roaming::follow(own())),
-        site.spawn("check of sessions", roaming::reconcile(own())),
-        site.spawn("founding of a site", roaming::announce(own())),
+        site.spawn("moves of sessions", cluster::follow(own())),
+        site.spawn("check of sessions", cluster::reconcile(own())),
+        site.spawn("founding of a site", cluster::announce(own())),
     ]
 }
 
@@ -197,12 +182,12 @@ async fn create_topics(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let created = async move {
         if is_shared {
-            smol::spawn(roaming::create_topics(hub.clone())).detach();
+            smol::spawn(cluster::create_topics(hub.clone())).detach();
         }
-        for name in hub.topics.routes.fixed_topics() {
-            let mut prepared = hub.topics.prepare_topic(name).await;
+        for name in hub.router.routes.fixed_topics() {
+            let mut prepared = hub.router.prepare_topic(name).await;
             while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
-                prepared = hub.topics.prepare_topic(name).await;
+                prepared = hub.router.prepare_topic(name).await;
             }
             if let Err(error) = prepared {
                 log::warn!("topic {name} of a route is not there yet: {error}");
@@ -216,16 +201,6 @@ async fn create_topics(hub: &Arc<Hub>) {
     }
 }
 
-/// Delivers messages that waited too long for earlier ones of their topics.
-async fn release(hub: Arc<Hub>) {
-    hub.turns.release_overdue().await;
-}
-
-/// Reads retained messages that could not be read at the start, and removes expired ones.
-async fn maintain_retained(hub: Arc<Hub>) {
-    hub.retained.maintain().await;
-}
-
 /// Counts what waits for clients that were far behind.
 async fn look_back(hub: Arc<Hub>, committed: u64) {
     hub.sessions.look_further_back(committed).await;
@@ -237,10 +212,10 @@ async fn keep_house(hub: Arc<Hub>) {
     let interval_s = hub.config.mqtt.sys_interval_s;
     let accounts = &hub.config.accounts;
     let mut version = accounts.version();
-    let mut absent = roaming::Absent::new();
+    let mut absent = cluster::Absent::new();
     for second in 0_u64.. {
         if interval_s > 0 && second.is_multiple_of(interval_s) {
-            let (now_ms, stats) = (hub.notes.now_ms(), hub.stats());
+            let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());
             hub.sys.refresh(now_ms, &stats, &hub.subscriptions);
         }
         smol::Timer::after(Duration::from_secs(1)).await;
@@ -249,20 +224,20 @@ async fn keep_house(hub: Arc<Hub>) {
             version = version_now;
             hub.clients.tell_news();
         }
-        hub.topics.report_shed().await;
-        hub.expiry.watch(&hub.notes);
-        hub.live.release();
-        roaming::look_for_absent(&hub, &mut absent);
+        hub.router.report_shed().await;
+        hub.expiry.watch(&hub.monitor);
+        hub.relay.release();
+        cluster::look_for_absent(&hub, &mut absent);
         let wills = hub.sessions.tick().into_iter().chain(hub.wills.take_due());
         for (client_id, will) in wills {
             smol::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
-        roaming::send_deferred_wills(&hub);
+        cluster::send_deferred_wills(&hub);
     }
 }
 
 async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
-    match roaming::is_elsewhere(&hub, &client_id).await {
+    match cluster::is_elsewhere(&hub, &client_id).await {
         true => hub.wills.forget(&client_id),
         false if hub.clients.is_served(&client_id) => {}
         false => publish::send_will(&hub, will, &client_id).await,
@@ -304,12 +279,12 @@ impl Bridge {
 
     /// How often each setting refused something to a client since the start, by its key.
     pub fn limits_reached(&self) -> BTreeMap<&'static str, u64> {
-        lock(&self.hub.notes.counters.limits).clone()
+        lock(&self.hub.monitor.counters.limits).clone()
     }
 
     /// The configuration's word about a setting of a topic; `None` = the topic decides.
     pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
-        self.hub.topics.routes.setting(topic, setting)
+        self.hub.router.routes.setting(topic, setting)
     }
 
     /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic;
@@ -322,17 +297,17 @@ impl Bridge {
 
     /// The same for many records: the routes are looked at once.
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        self.hub.topics.routes.mqtt_topics(topic)
+        self.hub.router.routes.mqtt_topics(topic)
     }
 
     /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
     pub fn filters_of(&self, topic: &str) -> Vec<Bytes> {
-        self.hub.topics.routes.filters_into(topic)
+        self.hub.router.routes.filters_into(topic)
     }
 
     /// Settings that a topic starts with when its route creates it; none if no route leads there.
     pub fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
-        self.hub.topics.routes.initial_settings(topic)
+        self.hub.router.routes.initial_settings(topic)
     }
 
     /// Hands messages at QoS 0 for clients at other gateways of the site to `speak`, each with the
@@ -341,12 +316,12 @@ impl Bridge {
     /// It must not block. A message has 64 KiB at most, and need not arrive; `hear_live` takes it
     /// there.
     pub fn speak_live_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        self.hub.live.speak_by(speak);
+        self.hub.relay.speak_by(speak);
     }
 
     /// Takes such a message of another gateway; those of one gateway come in their order.
     pub fn hear_live(&self, message: Bytes) {
-        self.hub.live.hear(message);
+        self.hub.relay.hear(message);
     }
 
     /// Stores a QoS 1 message as if a client had published it; returns when it is stored.
@@ -380,87 +355,9 @@ impl Bridge {
         publish::store(&self.hub, &publish, &Bytes::from_static(OWN_CLIENT_ID)).await
     }
 
-    /// Clients that are connected and whose ids fit: in a pattern `*` stands for any text.
-    pub async fn clients(
-        &self,
-        pattern: &str,
-        order: ClientOrder,
-        count_max: usize,
-    ) -> Listed<ClientInfo> {
-        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
-        smol::unblock(move || operator::clients(&hub, &pattern, order, count_max)).await
-    }
-
-    /// Kept sessions whose clients or groups fit, those with the most messages waiting first.
-    pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
-        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
-        smol::unblock(move || operator::sessions(&hub, &pattern, count_max)).await
-    }
-
-    /// Subscriptions whose filter or client fits. `topic`: only those that get its messages.
-    pub async fn subscriptions(
-        &self,
-        pattern: &str,
-        topic: Option<String>,
-        count_max: usize,
-    ) -> Listed<SubscriptionInfo> {
-        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
-        let list = move || operator::subscriptions(&hub, &pattern, topic.as_deref(), count_max);
-        smol::unblock(list).await
-    }
-
-    /// Retained messages that match an MQTT filter.
-    pub async fn retained(&self, filter: &str, count_max: usize) -> Listed<RetainedInfo> {
-        operator::retained(&self.hub, filter, count_max).await
-    }
-
     /// While the index of retained messages is full, the setting that limits it.
     pub fn retained_full_by(&self) -> Option<&'static str> {
         self.hub.retained.full_by()
-    }
-
-    /// Clears retained messages that match an MQTT filter, as a client does; says how many.
-    ///
-    /// Dropped midway, or with an error, some are cleared.
-    pub async fn clear_retained(&self, filter: &str) -> Result<u64, TopicError> {
-        operator::clear_retained(&self.hub, filter, OWN_CLIENT_ID).await
-    }
-
-    /// Takes over retained messages of another broker, but for topics that have one here.
-    ///
-    /// Dropped midway, some are taken over.
-    pub async fn take_over_retained(&self, messages: Vec<StoredMessage>) -> Vec<TakenOver> {
-        moving::retained(&self.hub, messages).await
-    }
-
-    /// Takes over sessions of another broker, but for clients that are connected or have one here.
-    ///
-    /// Dropped midway, some are taken over.
-    pub async fn take_over_sessions(
-        &self,
-        sessions: Vec<(String, ClientSession)>,
-    ) -> Vec<TakenOver> {
-        moving::sessions(&self.hub, sessions).await
-    }
-
-    /// Takes over messages that waited for clients of another broker, in their order.
-    ///
-    /// Dropped midway, some are taken over.
-    pub async fn take_over_waiting(&self, messages: Vec<StoredMessage>) -> Vec<TakenOver> {
-        moving::waiting(&self.hub, messages).await
-    }
-
-    /// Clients and kept sessions that a pattern of `kick` stands for.
-    pub fn concerned(&self, pattern: &str) -> Concerned {
-        operator::concerned(&self.hub, pattern)
-    }
-
-    /// Sends clients away and waits until they are gone. With `forget` their sessions end, too,
-    /// also those of clients that are not connected.
-    ///
-    /// Dropped midway, the clients go, but a session may stay.
-    pub async fn kick(&self, pattern: &str, forget: bool) -> Concerned {
-        operator::kick(&self.hub, pattern, forget).await
     }
 
     /// Hands messages of one device to the site, in their order; waits for room.
@@ -474,7 +371,7 @@ impl Bridge {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<UnderWay, Refused> {
-        numbered::append(&self.hub, numbers, None, messages, in_log).await
+        publish::numbered::append(&self.hub, numbers, None, messages, in_log).await
     }
 
     /// The same for a device with these rights, which also decide about the keys that it chose.
@@ -485,7 +382,7 @@ impl Bridge {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<UnderWay, Refused> {
-        numbered::append(&self.hub, numbers, Some(rights), messages, in_log).await
+        publish::numbered::append(&self.hub, numbers, Some(rights), messages, in_log).await
     }
 
     /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.
@@ -501,7 +398,7 @@ impl Bridge {
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
         within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
         self.hub.sessions.note_last_places();
-        self.hub.topics.report_shed().await;
+        self.hub.router.report_shed().await;
     }
 }
 

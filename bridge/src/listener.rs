@@ -7,8 +7,9 @@
 //! Sockets that have not said CONNECT yet are few: beyond `pre_auth_max` the next ones wait in the
 //! queue of the system, and silent ones are closed. They hold no read buffer.
 
-mod binding;
+mod bind;
 mod gate;
+mod login;
 mod peer;
 mod session;
 
@@ -28,20 +29,20 @@ use smol::channel::Sender;
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncWrite};
 
-pub use self::binding::ClientDoor;
-use self::binding::Socket;
-pub(crate) use self::binding::bind;
+pub use self::bind::ClientDoor;
+use self::bind::Socket;
+pub(crate) use self::bind::bind;
 pub(crate) use self::peer::Peer;
 use self::session::Placed;
-use crate::clients::{NoPlace, no_memory};
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
 use crate::connection::{Connection, read_some};
-use crate::conversation::{Conversation, Limits, admit};
 use crate::hub::Hub;
-use crate::login::log_in;
+use crate::listener::login::log_in;
 use crate::message::name;
+use crate::protocol::{Limits, Protocol, admit};
 use crate::publish::send_will;
+use crate::session::clients::{NoPlace, no_memory};
 
 /// A CONNECT is not larger than this: one text of 65,535 bytes and room for the others.
 const CONNECT_BYTES_MAX: usize = 72 << 10;
@@ -109,7 +110,7 @@ pub(crate) fn let_in(
     door: &ClientDoor,
     peer: &Peer,
 ) -> Option<(Option<Box<Place>>, Seat)> {
-    hub.notes.counters.connections.add(1);
+    hub.monitor.counters.connections.add(1);
     match door.gate.enter(hub, peer) {
         Ok(place) => Some((place, door.guests().enter(hub.config.mqtt.pre_auth_max))),
         Err(violation) => {
@@ -121,13 +122,13 @@ pub(crate) fn let_in(
 
 /// Closes a connection before its CONNECT was read.
 fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
-    hub.notes.counters.connections_refused.add(1);
+    hub.monitor.counters.connections_refused.add(1);
     say(hub, peer, "connection", violation);
 }
 
 /// Says that TLS or the WebSocket did not come about.
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
-    hub.notes.counters.protocol_errors.add(1);
+    hub.monitor.counters.protocol_errors.add(1);
     if may_say(hub, peer, refused.what) {
         log::warn!("connection from {peer} refused: {refused}");
     }
@@ -227,7 +228,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
     }
 
     async fn refuse_connect(&mut self, refusal: &ConnectRefusal) {
-        self.hub.notes.counters.protocol_errors.add(1);
+        self.hub.monitor.counters.protocol_errors.add(1);
         self.say("connection", &refusal.violation);
         if let Some(version) = refusal.version {
             refuse(&mut self.stream, version, refusal.violation.reason).await;
@@ -304,7 +305,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
                 Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY)),
             ));
         }
-        if self.hub.notes.may_say(client_id, "taken") {
+        if self.hub.monitor.may_say(client_id, "taken") {
             let name = name(client_id);
             log::warn!("client {name}: {who} takes the session of {owner}; {KEY} refuses that");
         }
@@ -332,10 +333,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();
-        let (limits, now_ms) = (Limits::of(&hub.config.mqtt), hub.notes.now_ms());
-        let conversation = Conversation::open(connect, opened, is_nameless, limits, now_ms);
+        let (limits, now_ms) = (Limits::of(&hub.config.mqtt), hub.monitor.now_ms());
+        let protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
-        Connection::new(hub, stream, conversation, registered, mailbox, &received)
+        Connection::new(hub, stream, protocol, registered, mailbox, &received)
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
@@ -365,7 +366,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
         self.say_refused(&connect.client_id, &connect, &violation);
         // A client that comes back at once with the same is made to wait.
         let who = self.peer.address.ip().to_string();
-        let hold_ms = self.hub.notes.hold_ms(who.as_bytes());
+        let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
         within(Duration::from_millis(hold_ms), seat.lost()).await;
         refuse(&mut self.stream, connect.version, violation.reason).await;
         None
@@ -390,7 +391,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
 
     /// Names the client by its id, and by its certificate or the user name that it gave.
     fn say_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
-        self.hub.notes.counters.connections_refused.add(1);
+        self.hub.monitor.counters.connections_refused.add(1);
         let certified = self.peer.identity.clone().map(Bytes::from);
         let user = certified.or_else(|| connect.user.clone());
         let user = user.map(|user| format!(" (user {})", name(&user)));
@@ -406,7 +407,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
 /// Once per address and minute; counts the setting that decided.
 fn say(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
     if let Some(limit) = &violation.limit {
-        hub.notes.count_limit(limit.key, 1);
+        hub.monitor.count_limit(limit.key, 1);
     }
     if may_say(hub, peer, violation.what) {
         log::warn!("{who} from {peer} refused: {violation}");
@@ -415,7 +416,7 @@ fn say(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
 
 fn may_say(hub: &Hub, peer: &Peer, what: &'static str) -> bool {
     let address = peer.address.ip().to_string();
-    hub.notes.may_say(address.as_bytes(), what)
+    hub.monitor.may_say(address.as_bytes(), what)
 }
 
 /// A client that may come in.

@@ -8,6 +8,7 @@
 //!
 //! Records of Kafka clients have other rules: `produced`.
 
+pub(crate) mod expiry;
 pub(crate) mod produced;
 
 use std::borrow::Cow;

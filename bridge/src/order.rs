@@ -13,7 +13,7 @@
 //! [`TopicOrder`] says for the price of one look whether something is ahead. [`Held`] has the
 //! messages that wait.
 //!
-//! Pure: delivering is the business of `hub`.
+//! Pure: delivering is the business of `qos0`.
 
 mod frames;
 mod held;

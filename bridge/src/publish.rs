@@ -1,27 +1,28 @@
 //! Publishing without a connection: wills, and what people publish by command.
 //!
 //! ```text
-//! way ─▶ index of retained messages ─▶ room at the site ─▶ ticket
+//! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
 //! ```
+
+pub(crate) mod numbered;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use door::rights::{Action, Resource};
-use door::within;
+use door::{wall_ms, within};
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Refused, Ticket, Topic, TopicError};
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
-use crate::conversation::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::hub::Hub;
 use crate::message::{AsRecord, name};
-use crate::notes::wall_ms;
 use crate::order::InLine;
+use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::retained::level_of;
-use crate::topics::cause_of;
+use crate::router::cause_of;
 
 /// Sends the will of a client that is gone, if its user may publish it at this moment. Then nobody
 /// has to remember it. Every will comes by here, also after a restart or from another gateway.
@@ -49,14 +50,14 @@ async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: A
 }
 
 fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
-    if hub.notes.may_say(client_id, "will") {
+    if hub.monitor.may_say(client_id, "will") {
         let (name, topic) = (name(client_id), name(&will.topic));
         log::warn!(
             "the will of client {name} is not sent, because its user may not publish to {topic}: \
              see {RIGHTS}"
         );
     }
-    hub.topics
+    hub.router
         .dropped_one(LossCause::NotPermitted, will, client_id);
 }
 
@@ -65,9 +66,9 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     let levels_max = hub.config.mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
     if levels > levels_max {
-        hub.notes.counters.publishes_refused.add(1);
-        hub.notes.count_limit(TOPIC_LEVELS_MAX, 1);
-        if hub.notes.may_say(client_id, "will") {
+        hub.monitor.counters.publishes_refused.add(1);
+        hub.monitor.count_limit(TOPIC_LEVELS_MAX, 1);
+        if hub.monitor.may_say(client_id, "will") {
             let (name, limit) = (name(client_id), TOPIC_LEVELS_MAX);
             log::warn!(
                 "the will of client {name} is refused, its topic has too many levels: {levels}, \
@@ -81,19 +82,19 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     // A retained one is delivered as it enters the index.
     let mut is_indexed = false;
     if is_qos_0 && !publish.retain {
-        hub.turns.deliver(&publish, client_id);
+        hub.sequencer.deliver(&publish, client_id);
     }
     let timeout_s = hub.config.mqtt.hold_s_max.max(1);
     let hand_in = hand_in(hub, &publish, client_id, audience, &mut is_indexed);
     let handed_in = within(Duration::from_secs(timeout_s), hand_in).await;
     if is_qos_0 && publish.retain && !is_indexed {
-        hub.turns.deliver(&publish, client_id);
+        hub.sequencer.deliver(&publish, client_id);
     }
     let error = match handed_in {
         Some(Ok(handed_in)) => handed_in.stored().await.err(),
         Some(Err(error)) => Some(error),
         None => {
-            hub.notes.count_limit("mqtt.hold_s_max", 1);
+            hub.monitor.count_limit("mqtt.hold_s_max", 1);
             let what = format!("the store had no room within mqtt.hold_s_max, {timeout_s} s");
             return lost(hub, &publish, client_id, LossCause::QueueLimit, &what);
         }
@@ -109,11 +110,11 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
 }
 
 fn lost(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
-    if hub.notes.may_say(client_id, "will") {
+    if hub.monitor.may_say(client_id, "will") {
         let name = name(client_id);
         log::warn!("the will of client {name} is not stored: {what}");
     }
-    hub.topics.lost_one(cause, will, client_id);
+    hub.router.lost_one(cause, will, client_id);
 }
 
 /// The place of a message that was stored without a connection.
@@ -162,22 +163,22 @@ pub(crate) async fn hand_in(
     audience: Audience<'_>,
     is_indexed: &mut bool,
 ) -> Result<HandedIn, TopicError> {
-    let new_in_line = || InLine::new(&hub.turns.order, hub.notes.now_ms());
+    let new_in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
     let in_line = match publish.qos {
         QoS::AtMostOnce => new_in_line(),
-        _ => hub.turns.line_up(&publish.topic).await,
+        _ => hub.sequencer.line_up(&publish.topic).await,
     };
-    let way = hub
-        .topics
-        .make_way(&publish.topic, client_id, false)
+    let target = hub
+        .router
+        .ensure_target(&publish.topic, client_id, false)
         .await?;
     let now_ms = wall_ms();
-    let mut record = AsRecord::new(publish, client_id, &way.key, &way.topic.config);
+    let mut record = AsRecord::new(publish, client_id, &target.key, &target.topic.config);
     if let Audience::Only(clients) = audience {
         record = record.only_for(clients);
     }
     // Nobody could send it again: it does not wait for other gateways, nor for central.
-    let level = level_of(way.ack.min(AckLevel::Disk), publish.retain);
+    let level = level_of(target.ack.min(AckLevel::Disk), publish.retain);
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
     if let Audience::OfWill { unless_away } = audience {
@@ -185,7 +186,7 @@ pub(crate) async fn hand_in(
         request.changes.extend(fence);
     }
     let mut alone = request.clone();
-    request.items.push(way.partition, now_ms, record.parts());
+    request.items.push(target.partition, now_ms, record.parts());
     let mut appends = Vec::new();
     if publish.retain && !matches!(audience, Audience::Only(_)) {
         let log = hub.retained.create_topic().await?;
@@ -193,7 +194,7 @@ pub(crate) async fn hand_in(
         let goes_apart = bytes + record.bytes() > FRAME_BYTES_MAX;
         let apart = goes_apart.then(new_in_line);
         let number = apart.as_ref().unwrap_or(&in_line).number();
-        hub.turns.begin_retained(publish, client_id, number);
+        hub.sequencer.begin_retained(publish, client_id, number);
         *is_indexed = true;
         let items = match apart {
             Some(_) => &mut alone.items,
@@ -206,8 +207,8 @@ pub(crate) async fn hand_in(
     }
     appends.push(append(hub, request, in_line).await?);
     Ok(HandedIn {
-        topic: way.topic,
-        partition: way.partition.partition,
+        topic: target.topic,
+        partition: target.partition.partition,
         appends,
     })
 }

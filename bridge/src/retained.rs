@@ -15,17 +15,18 @@
 //! So each message comes once: as a retained one what was committed when the client subscribed,
 //! live what came later. The dispatcher may be behind that place: then the client waits for it.
 
+mod capacity;
 mod index;
 mod listing;
-mod loading;
 mod record;
-mod room;
+mod recovery;
 mod site;
 mod spooled;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use door::lock;
 use edge_site::{
     CommittedFrame, Held, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,
 };
@@ -37,17 +38,16 @@ use self::index::{RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{RetainedRecord, level_of, refuse_together};
-use crate::expiry::Expiry;
-use crate::lock::lock;
+use crate::message::expiry::Expiry;
 use crate::message::{Message, MqttRecord, STAMP};
-use crate::notes::Notes;
+use crate::metrics::Monitor;
 use crate::order::AppendNumber;
 use crate::spool::Spool;
 
 /// Retained messages, as all connections share them.
 pub(crate) struct Retained {
     site: Site,
-    notes: Arc<Notes>,
+    monitor: Arc<Monitor>,
     spool: Arc<Spool>,
     index_bytes_max: usize,
     index: Mutex<RetainedIndex>,
@@ -68,18 +68,18 @@ impl Retained {
     /// Knows none yet; their topics may take so much memory.
     pub(crate) fn new(
         site: Site,
-        notes: Arc<Notes>,
+        monitor: Arc<Monitor>,
         spool: Arc<Spool>,
         index_bytes_max: usize,
     ) -> Retained {
         Retained {
             held: Mutex::new(Held::of(site.memory().kept())),
             refused_bytes: AtomicUsize::new(0),
-            expiry: Expiry::new(&notes),
+            expiry: Expiry::new(&monitor),
             site_offset_ms: AtomicI64::new(0),
             has_stamps: AtomicBool::new(false),
             site,
-            notes,
+            monitor,
             spool,
             index_bytes_max,
             index: Mutex::default(),

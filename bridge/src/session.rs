@@ -1,315 +1,449 @@
-//! A session: the part of a client's conversation that outlives its connection.
+//! The store of persistent sessions, which wait here while their clients are offline.
 //!
 //! ```text
-//! Session        filters, ids at QoS 2, messages under way, will     plain values, may be kept
-//! Conversation   aliases, bytes to send, keep-alive, limits          ends with the socket
+//! CONNECT ─▶ open ─▶ Session and mailbox ─▶ a connection has them ─▶ keep ─▶ they wait, or end
 //! ```
-//! Most sessions end with their connection. One that is *kept* waits for its client, and is in the
-//! log of the site, too: `sessions` has it until the client comes back, also after a power cut.
+//! Everything that must survive a power cut is in the log, as changes of `edge_site::state`, and
+//! the client is answered once they are stored. The log positions of all sessions are written
+//! together once a second: most clients have nothing queued, and share one mark.
 //!
-//! Each message under way keeps its place in the log. Of a kept session the packet id follows from
-//! that place, so the same message has the same id after a power cut: a client that has it at QoS 2
-//! does not take it for a new one. If another message has the id just then, the later one waits.
-//!
-//! ```text
-//! sent              7: frame 20    8: frame 20    9: frame 23
-//! acknowledged 8    7: frame 20                   9: frame 23     the cursor stays at frame 20
-//! acknowledged 7                                  9: frame 23     the cursor is at frame 23
-//! ```
-//!
-//! Pure: what the packets say is the business of `conversation`.
+//! After a start, `recovery` finds their queued messages.
 
-mod holding;
-mod outbox;
+mod claims;
+pub(crate) mod clients;
+mod cursors;
+mod handover;
+mod import;
+mod leader;
+mod listing;
+mod memory;
+mod owners;
+mod recovery;
+mod replica;
+mod shared_subscription;
+mod unread;
+pub(crate) mod will;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
-use door::accounts::Access;
-use door::filter_matches;
-use door::rights::{Action, Resource, Rights};
-use edge_site::{LogPosition, LossCause};
+use door::lock;
+use edge_site::state::ClientChange;
+use edge_site::{Held, LossCause, Refused, Site};
+use smol::channel::Sender;
 
-pub(crate) use self::holding::{text_bytes, will_bytes};
-pub(crate) use self::outbox::{Outbox, Progress, Receipt, Sending};
-use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
+pub(crate) use self::claims::{Claims, ClientLock};
+pub(crate) use self::handover::Fetched;
+use self::handover::NOT_AS_IN_THE_LOG;
+pub use self::listing::{SessionInfo, SessionState};
+pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
+use crate::codec::packet::Will;
+use crate::config::MqttConfig;
+use crate::message::name;
+use crate::metrics::Monitor;
+use crate::protocol::{Opened, Session};
+use crate::router::Router;
+use crate::subscription::Subscriptions;
+use crate::subscription::backlog::BacklogLimits;
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared::{Groups, filter_of};
 
-/// A subscription as it was granted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Subscription {
-    pub(crate) filter: SubscribeFilter,
-    pub(crate) subscription_id: Option<u32>,
-    pub(crate) is_new: bool,
+/// All kept sessions.
+pub(crate) struct SessionStore {
+    site: Site,
+    monitor: Arc<Monitor>,
+    router: Arc<Router>,
+    subscriptions: Arc<Subscriptions>,
+    count_max: usize,
+    /// The longest that a session is kept.
+    expiry_s_max: u32,
+    /// Messages that may wait for one of them.
+    pub(crate) limits: BacklogLimits,
+    known: Mutex<HashMap<Bytes, Known>>,
+    /// Of shared subscriptions.
+    pub(crate) groups: Groups,
+    /// Sessions that another gateway is asked for.
+    awaited: Mutex<HashMap<Bytes, Sender<()>>>,
+    pub(crate) claims: Arc<Claims>,
+    next_id: AtomicU64,
+    /// Sessions without a place of their own have everything before this frame.
+    mark: AtomicU64,
+    /// Counts of dropped messages for which the log has to be read.
+    unread: unread::Unread,
+    cursors: cursors::Cursors,
 }
 
-impl Subscription {
-    /// Whether it is `$share/NAME/FILTER`.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.filter.filter.starts_with(b"$share/")
-    }
+/// A kept session.
+struct Known {
+    mailbox: Arc<Mailbox>,
+    /// None = a connection has it.
+    away: Option<Box<Away>>,
+    /// Its place as the log has it.
+    place: Option<u64>,
+    /// The place with which it came from the log. It never goes back behind that, because the log
+    /// has forgotten which earlier messages its client has at QoS 2.
+    floor: u64,
+    basis: Basis,
+}
 
-    /// Whether its retained messages are sent.
-    pub(crate) fn wants_retained(&self) -> bool {
-        match self.filter.retain_handling {
-            // §4.8.2: they would come to one client of the group.
-            _ if self.is_shared() => false,
-            RetainHandling::Always => true,
-            RetainHandling::IfNew => self.is_new,
-            RetainHandling::Never => false,
+impl Known {
+    /// A session that a connection or a group has.
+    fn new(mailbox: Arc<Mailbox>, place: Option<u64>) -> Known {
+        Known {
+            mailbox,
+            away: None,
+            place,
+            floor: 0,
+            basis: Basis::Held(0),
         }
     }
 }
 
-/// A message that came from the client at QoS 2 and that it has not released.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mark {
-    /// It is being stored.
-    Storing,
-    /// It is stored, and the client knows.
-    Stored,
-    /// The client released it; a kept session says so in the log first.
-    Releasing,
-}
-
-/// Messages of a shared subscription come at QoS 1 at most: which client of the group has one at
-/// QoS 2 nobody could say after a power cut.
-pub(crate) const GROUP_QOS: QoS = QoS::AtLeastOnce;
-
-/// Things of a client that outlive its connection.
-#[derive(Debug, Default)]
-pub(crate) struct Session {
-    pub(crate) client_id: Bytes,
-    /// How long it is kept without a connection; 0 = it ends with it.
+/// The session that a CONNECT asks for.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Asked {
+    pub(crate) is_clean: bool,
     pub(crate) expiry_s: u32,
-    /// Rights of its client; none until one logged in since the start of the gateway.
-    pub(crate) access: Option<Access>,
-    /// Rights of the user whose session this was, if the client of another user has taken it.
-    pub(crate) taken_from: Option<Box<Rights>>,
-    /// The operator ended it while its client was connected.
-    pub(crate) is_deleted: bool,
-    /// The leader of the site checks its messages at QoS 2 and its will. The log may then have
-    /// packet ids that `marks` lacks.
-    pub(crate) is_fenced: bool,
-    will: Option<Will>,
-    will_bytes: usize,
-    filters: HashSet<Bytes>,
-    /// Bytes of all filters.
-    filter_bytes: usize,
-    /// Memory that the texts of the filters take.
-    subscription_bytes: usize,
-    /// Shared subscriptions, which are among the filters, too.
-    pub(crate) shared: Vec<Subscription>,
-    /// By packet id.
-    pub(crate) marks: HashMap<u16, Mark>,
-    /// Messages on their way to the client.
-    pub(crate) outbox: Outbox,
-    /// Subscriptions whose retained messages are not all with the client, and the frame after which
-    /// they were made. Of a kept session only.
-    pub(crate) wants_retained: Vec<(Subscription, u64)>,
+    /// A session that waits is that of another user.
+    pub(crate) is_taken: bool,
+    /// A claim has told the log of the connection already.
+    pub(crate) is_claimed: bool,
 }
 
-/// Looking at so many filters is faster than asking the tree.
-const FILTERS_LOOKED_AT: usize = 8;
+/// A session without its client.
+struct Away {
+    session: Session,
+    /// Below 0 = before this start.
+    since_ms: i64,
+    held: Held,
+}
 
-impl Session {
-    /// A session of a client that has nothing here yet.
-    pub(crate) fn new(client_id: Bytes, expiry_s: u32) -> Session {
-        Session {
-            client_id,
-            expiry_s,
-            outbox: Outbox::new(expiry_s > 0),
-            ..Session::default()
+/// A session and its mailbox, for a connection.
+pub(crate) struct Found {
+    pub(crate) opened: Opened,
+    pub(crate) mailbox: Arc<Mailbox>,
+    /// Of an earlier session that is over now.
+    pub(crate) will: Option<Will>,
+}
+
+/// Messages that a connection took out of the mailbox, or read of the log, and did not deliver.
+#[derive(Default)]
+pub(crate) struct TakenOut {
+    /// Frames with such messages.
+    pub(crate) frames: Vec<u64>,
+    /// It read the log up to this frame, if it had to.
+    pub(crate) passed: u64,
+}
+
+/// A will whose time has come, and its client.
+pub(crate) type DueWill = (Bytes, Will);
+
+/// How long a client waits until the log knows that its old session is over.
+const END_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl SessionStore {
+    pub(crate) fn new(
+        site: Site,
+        monitor: Arc<Monitor>,
+        router: Arc<Router>,
+        subscriptions: Arc<Subscriptions>,
+        mqtt: &MqttConfig,
+    ) -> SessionStore {
+        SessionStore {
+            unread: unread::Unread::new(&site),
+            claims: Arc::new(Claims::new(site.members().list.is_empty())),
+            site,
+            monitor,
+            router,
+            subscriptions,
+            count_max: mqtt.sessions_max,
+            expiry_s_max: mqtt.session_expiry_s_max,
+            limits: BacklogLimits {
+                messages_max: mqtt.session_messages_max,
+                bytes_max: mqtt.session_bytes_max as u64,
+            },
+            known: Mutex::default(),
+            groups: Groups::default(),
+            cursors: Mutex::default(),
+            awaited: Mutex::default(),
+            next_id: AtomicU64::new(1),
+            mark: AtomicU64::new(0),
         }
     }
 
-    /// A connection in a site has claimed it. Until the log has confirmed that, its packet ids may
-    /// be out of date, so the leader alone decides which messages at QoS 2 are repeats.
-    pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
-        let is_on_hold = has_epochs && !is_confirmed && self.was_kept();
-        self.is_fenced = has_epochs;
-        self.outbox.set_on_hold(is_on_hold);
-        if is_on_hold {
-            self.marks.clear();
-        }
-    }
-
-    /// Whether it outlives its connection.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.expiry_s > 0
-    }
-
-    /// Why messages are dropped that wait for it when it ends with its connection.
-    pub(crate) fn cause_of_end(&self) -> LossCause {
-        match self.is_deleted {
-            true => LossCause::SessionDeleted,
-            false if self.taken_from.is_some() => LossCause::SessionTaken,
-            false => LossCause::SessionExpired,
-        }
-    }
-
-    /// The client came with this will, in place of an earlier one.
-    pub(crate) fn set_will(&mut self, will: Option<Will>) {
-        // A copy: the slices would keep all that was read with the CONNECT.
-        self.will = will.map(|will| Will {
-            publish: will.publish.unpinned(),
-            ..will
-        });
-        self.will_bytes = self.will.as_ref().map_or(0, will_bytes);
-    }
-
-    /// Whether it waited for its client before, or may wait for it after this connection.
-    pub(crate) fn was_kept(&self) -> bool {
-        self.outbox.is_kept()
-    }
-
-    /// The will, if it is due when the client is away for so long; once.
-    pub(crate) fn take_will_after(&mut self, away_s: u64) -> Option<Will> {
-        let is_due = |will: &Will| !self.is_kept() || u64::from(will.delay_s) <= away_s;
-        match self.will.as_ref().is_some_and(is_due) {
-            true => self.take_will(),
-            false => None,
-        }
-    }
-
-    /// Whether it has a will that waits for some time after the connection.
-    pub(crate) fn delays_will(&self) -> bool {
-        self.is_kept() && self.will.as_ref().is_some_and(|will| will.delay_s > 0)
-    }
-
-    /// The topic of its will, if that is retained.
-    pub(crate) fn retained_will_topic(&self) -> Option<&[u8]> {
-        let publish = &self.will.as_ref()?.publish;
-        publish.retain.then_some(&publish.topic[..])
-    }
-
-    /// The will; once. Its right is checked when it is sent.
-    pub(crate) fn take_will(&mut self) -> Option<Will> {
-        self.will_bytes = 0;
-        self.will.take()
-    }
-
-    /// Whether its client may publish to a topic.
-    pub(crate) fn may_publish(&self, topic: &[u8]) -> bool {
-        self.allows(Action::Write, Resource::Topic(topic))
-    }
-
-    /// Whether its client may get the messages of a topic.
-    pub(crate) fn may_read(&self, topic: &[u8]) -> bool {
-        self.allows(Action::Read, Resource::Topic(topic))
-    }
-
-    /// Whether its client may subscribe to a filter.
-    pub(crate) fn may_subscribe(&self, filter: &[u8]) -> bool {
-        self.is_told_nothing() || self.allows(Action::Read, Resource::Filter(filter))
-    }
-
-    #[inline(always)]
-    fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
-        let access = self.access.as_ref();
-        access.is_none_or(|access| access.allows(action, resource))
-    }
-
-    /// Why a message that its client may not read is dropped.
-    pub(crate) fn cause_of_denial(&self, topic: &[u8]) -> LossCause {
-        let could_read = |rights: &Rights| rights.allows(Action::Read, Resource::Topic(topic));
-        match self.taken_from.as_deref().is_some_and(could_read) {
-            true => LossCause::SessionTaken,
-            false => LossCause::ReadDenied,
-        }
-    }
-
-    /// Whether its client is told nothing of what it has no right to.
-    pub(crate) fn is_told_nothing(&self) -> bool {
-        self.access
-            .as_ref()
-            .is_some_and(|access| access.are_silent())
-    }
-
-    /// Adds a filter; says whether it is new.
-    pub(crate) fn subscribe(&mut self, filter: &Bytes) -> bool {
-        let is_new = self.filters.insert(filter.clone());
-        if is_new {
-            self.filter_bytes += filter.len();
-            self.subscription_bytes += text_bytes(filter);
-        }
-        is_new
-    }
-
-    /// Remembers how a client takes part in a group.
-    pub(crate) fn share(&mut self, subscription: &Subscription) {
-        let filter = &subscription.filter.filter;
-        self.shared.retain(|one| one.filter.filter != *filter);
-        self.shared.push(subscription.clone());
-    }
-
-    /// Removes a filter; says whether it was there.
-    pub(crate) fn unsubscribe(&mut self, filter: &Bytes) -> bool {
-        let was_there = self.filters.remove(filter);
-        if was_there {
-            self.filter_bytes -= filter.len();
-            self.subscription_bytes -= text_bytes(filter);
-            if self.filters.len() <= self.filters.capacity() / 4 {
-                self.shrink();
+    /// The session of a client that connects: the one that waits for it, or a new one. `None` =
+    /// another connection still has it.
+    pub(crate) async fn open(&self, client_id: &Bytes, asked: Asked) -> Option<Found> {
+        let found = match self.take(client_id) {
+            Taken::InUse => return None,
+            Taken::Nothing => self.open_new(client_id, asked, None),
+            Taken::Waiting(mailbox, session) if !asked.is_clean => {
+                self.resume(mailbox, *session, asked.expiry_s)
             }
-            self.shared.retain(|one| one.filter.filter != *filter);
-            self.wants_retained
-                .retain(|(one, _)| one.filter.filter != *filter);
+            Taken::Waiting(mailbox, mut session) => {
+                let cause = match asked.is_taken {
+                    true => LossCause::SessionTaken,
+                    false => LossCause::CleanStart,
+                };
+                self.end(&mailbox, &session, cause);
+                if !asked.is_claimed {
+                    self.store_end(client_id).await;
+                }
+                self.open_new(client_id, asked, session.take_will())
+            }
+        };
+        // In a site, other gateways close an older connection of it.
+        let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
+        if is_logged && !asked.is_claimed {
+            let kept = ClientChange::Kept(asked.expiry_s);
+            self.site.note_client(&text(client_id), kept);
         }
-        was_there
+        Some(found)
     }
 
-    /// Filters subscribed to.
-    pub(crate) fn filters(&self) -> impl ExactSizeIterator<Item = &Bytes> {
-        self.filters.iter()
-    }
-
-    /// False = no filter is for this topic. A quick look: with many filters it is always true.
-    pub(crate) fn may_want(&self, topic: &[u8]) -> bool {
-        let mut filters = self.filters.iter();
-        filters.len() > FILTERS_LOOKED_AT || filters.any(|filter| filter_matches(filter, topic))
-    }
-
-    /// The number and the bytes of all filters once this one is among them.
-    pub(crate) fn filters_with(&self, filter: &Bytes) -> (usize, usize) {
-        match self.filters.contains(filter) {
-            true => (self.filters.len(), self.filter_bytes),
-            false => (self.filters.len() + 1, self.filter_bytes + filter.len()),
+    fn open_new(&self, client_id: &Bytes, asked: Asked, will: Option<Will>) -> Found {
+        let mailbox = self.mailbox(client_id);
+        if asked.expiry_s > 0 {
+            self.make_room();
+            // A place of its predecessor may have been noted behind the claim.
+            let place = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
+            lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), place));
+        }
+        Found {
+            opened: Opened::new(Session::new(client_id.clone(), asked.expiry_s)),
+            mailbox,
+            will,
         }
     }
 
-    /// Forgets all subscriptions.
-    pub(crate) fn unsubscribe_all(&mut self) {
-        self.filters = HashSet::new();
-        (self.filter_bytes, self.subscription_bytes) = (0, 0);
-    }
-
-    /// Messages at QoS 2 that the client has not released: they count as long as it may send no
-    /// other in their place (MQTT 5 §4.9).
-    pub(crate) fn unreleased(&self) -> usize {
-        let known = self.marks.values().filter(|mark| **mark != Mark::Storing);
-        known.count()
-    }
-
-    /// The oldest frame of the log with something that the client has not acknowledged.
-    pub(crate) fn cursor(&self) -> Option<LogPosition> {
-        self.outbox.cursor()
-    }
-
-    /// The connection is over, the session waits: what was under way goes out again on the next.
-    pub(crate) fn park(&mut self) {
-        self.outbox.park();
-        self.taken_from = None;
-        self.shrink();
-        // Stored or not, the client says it again.
-        for mark in self
-            .marks
-            .values_mut()
-            .filter(|mark| **mark == Mark::Releasing)
-        {
-            *mark = Mark::Stored;
+    /// The client of a session is back.
+    fn resume(&self, mailbox: Arc<Mailbox>, mut session: Session, expiry_s: u32) -> Found {
+        session.expiry_s = expiry_s;
+        self.attach(&mailbox, Some(&session));
+        // It is back in time: its will is not sent.
+        session.take_will();
+        let opened = Opened {
+            session,
+            is_present: true,
+        };
+        Found {
+            opened,
+            mailbox,
+            will: None,
         }
+    }
+
+    fn mailbox(&self, client_id: &Bytes) -> Arc<Mailbox> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let held = self.site.memory().doors().clone();
+        Arc::new(Mailbox::new(id, client_id.clone(), held))
+    }
+
+    fn take(&self, client_id: &Bytes) -> Taken {
+        let mut known = lock(&self.known);
+        let Some(one) = known.get_mut(client_id) else {
+            return Taken::Nothing;
+        };
+        match one.away.take() {
+            Some(away) => Taken::Waiting(one.mailbox.clone(), Box::new(away.session)),
+            None => Taken::InUse,
+        }
+    }
+
+    /// A session is over: the messages that waited for it are counted. Returns how many are known.
+    fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
+        let waited = self.discard(mailbox, session, cause);
+        lock(&self.known).remove(&session.client_id);
+        waited
+    }
+
+    /// Nothing more is for a session that goes on at another gateway.
+    fn release(&self, mailbox: &Mailbox, session: &Session) {
+        mailbox.close();
+        self.leave_groups(mailbox.id, session.filters());
+        let filters = self.subscriptions.leave(mailbox.id, session.filters());
+        self.keep_cursor(mailbox, &filters);
+        lock(&self.known).remove(&session.client_id);
+    }
+
+    /// The log learns that a session is over, before its client is told that it has a new one.
+    async fn store_end(&self, client_id: &Bytes) {
+        let stored = self.say(vec![(text(client_id), vec![ClientChange::Ended])]);
+        let stored = door::within(END_TIMEOUT, stored).await;
+        if !matches!(stored, Some(Ok(_))) && self.monitor.may_say(client_id, "session end") {
+            let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);
+            let name = name(client_id);
+            log::warn!("client {name}: after a restart its old session may be back: {why}");
+        }
+    }
+
+    /// A client goes whose session is not kept: the other gateways know that it was here.
+    pub(crate) fn note_gone(&self, client_id: &Bytes) {
+        if self.are_shared() {
+            if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
+                self.claims.forget(client_id);
+            }
+            let gone = ClientChange::Ended;
+            self.site.note_client(&text(client_id), gone);
+        }
+    }
+
+    /// The client of a session goes: the session waits for it, or is over.
+    pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &TakenOut) {
+        let client_id = session.client_id.clone();
+        if !session.is_kept() {
+            self.end(mailbox, &session, session.cause_of_end());
+            return self
+                .site
+                .note_client(&text(&client_id), ClientChange::Ended);
+        }
+        session.park();
+        // The session charges its will from here on.
+        mailbox.note_held(0);
+        let unacknowledged = session.outbox.frames();
+        let earlier = taken.frames.iter().copied().chain(unacknowledged);
+        let dispatching = || self.subscriptions.dispatching();
+        mailbox.leave(earlier, taken.passed, dispatching);
+        let since_ms = self.monitor.now_ms() as i64;
+        if let Some(known) = lock(&self.known).get_mut(&client_id) {
+            known.away = Some(self.hold_away(session, since_ms));
+        }
+        self.site.note_client(&text(&client_id), ClientChange::Left);
+    }
+
+    /// One more than there may be: the session that waits for the longest time is over.
+    fn make_room(&self) {
+        let longest = {
+            let known = lock(&self.known);
+            if known.len() < self.count_max {
+                return;
+            }
+            let away = known
+                .iter()
+                .filter_map(|(id, one)| Some((one.away.as_ref()?.since_ms, id)));
+            away.min().map(|(_, id)| id.clone())
+        };
+        if let Some(client_id) = longest {
+            self.monitor.count_limit("mqtt.sessions_max", 1);
+            let why = "there are more sessions than mqtt.sessions_max";
+            self.end_away(&client_id, LossCause::QueueLimit, why);
+        }
+    }
+
+    /// Ends a session whose client is away; gives back its will.
+    pub(crate) fn end_away(&self, client_id: &Bytes, cause: LossCause, why: &str) -> Option<Will> {
+        // Its client is connecting, or it is about to move.
+        if self.claims.is_locked(client_id) {
+            return None;
+        }
+        let Taken::Waiting(mailbox, mut session) = self.take(client_id) else {
+            return None;
+        };
+        let waited = self.end(&mailbox, &session, cause);
+        log::info!(
+            "the session of client {} is over, {why}; {waited} messages waited for it",
+            name(client_id)
+        );
+        self.site.note_client(&text(client_id), ClientChange::Ended);
+        self.claims.forget(client_id);
+        session.take_will()
+    }
+
+    /// The oldest messages that waited for a client went, because there were too many.
+    pub(crate) fn count_dropped(&self, mailbox: &Mailbox, count: u64) {
+        self.router.dropped(LossCause::QueueLimit, None, count);
+        self.monitor.count_limit("mqtt.session_messages_max", count);
+        if self.monitor.may_say(&mailbox.client_id, "session full") {
+            let name = name(&mailbox.client_id);
+            log::warn!(
+                "client {name} is away, and more waits for it than mqtt.session_messages_max or \
+                 mqtt.session_bytes_max allow: the oldest messages go"
+            );
+        }
+    }
+
+    /// Once a second: sessions whose time is over end, places are noted. Gives back wills that are
+    /// due.
+    pub(crate) fn tick(&self) -> Vec<DueWill> {
+        let now_ms = self.monitor.now_ms() as i64;
+        let (mut wills, mut over) = (Vec::new(), Vec::new());
+        for (client_id, one) in lock(&self.known).iter_mut() {
+            let Some(away) = &mut one.away else { continue };
+            let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;
+            let will = away.session.take_will_after(away_s);
+            if will.is_some() {
+                away.charge();
+            }
+            wills.extend(will.map(|will| (client_id.clone(), will)));
+            if away.session.expiry_s < u32::MAX && away_s >= u64::from(away.session.expiry_s) {
+                over.push(client_id.clone());
+            }
+        }
+        for client_id in over {
+            let why = "its client was away for too long";
+            let will = self.end_away(&client_id, LossCause::SessionExpired, why);
+            wills.extend(will.map(|will| (client_id, will)));
+        }
+        self.forget_old_cursors();
+        self.note_places();
+        wills
+    }
+
+    /// The log learns how far the clients are. One that holds up the mark for a second gets a place
+    /// of its own.
+    pub(crate) fn note_places(&self) {
+        let before = self.mark.load(Ordering::Relaxed);
+        // Asked first: what the dispatcher is done with by now is in the mailboxes.
+        let mut mark = self.subscriptions.next_frame();
+        // A dispatcher that has not begun since the start is behind the mark.
+        if mark < before || !self.claims.are_settled() {
+            return;
+        }
+        let mut places = Vec::new();
+        let mut known = lock(&self.known);
+        for (client_id, one) in known.iter_mut() {
+            let first = one.mailbox.first_frame().filter(|first| *first < mark);
+            let place = first.filter(|first| *first <= before);
+            if let (Some(first), None) = (first, place) {
+                mark = first;
+            }
+            let place = place.max((one.floor > place.unwrap_or(before)).then_some(one.floor));
+            if place != std::mem::replace(&mut one.place, place) {
+                places.push((text(client_id), place));
+            }
+        }
+        let is_news = !places.is_empty() || (mark > before && !known.is_empty());
+        drop(known);
+        if is_news {
+            self.mark.fetch_max(mark, Ordering::Relaxed);
+            self.site.note_delivered(mark, places);
+        }
+    }
+
+    /// Kept sessions of clients, and how many of them are without their client.
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        let known = lock(&self.known);
+        let groups = known.keys().filter(|id| filter_of(id).is_some()).count();
+        let away = known.values().filter(|one| one.away.is_some());
+        (
+            known.len().saturating_sub(groups) as u64,
+            away.count() as u64,
+        )
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// The session that is there for a client that connects.
+enum Taken {
+    Nothing,
+    /// Another connection has it.
+    InUse,
+    Waiting(Arc<Mailbox>, Box<Session>),
+}
+
+/// A client id was found to be UTF-8 when it came.
+fn text(client_id: &Bytes) -> String {
+    String::from_utf8_lossy(client_id).into_owned()
+}

@@ -11,9 +11,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use door::lock;
 use edge_site::{Held, ReadError, Site, SpooledParcel};
-
-use crate::lock::lock;
 
 /// The newest parcels stay in memory up to this size, or one parcel.
 const RECENT_BYTES_MAX: usize = 1 << 20;

@@ -3,21 +3,21 @@
 //! The language is in `client`: `Door::open()`, `door.client("dev7")`, `client.publish(…)`.
 #![allow(clippy::unwrap_used)]
 
+mod backpressure;
 mod breaks;
 pub(crate) mod client;
 mod conformance;
 mod cuts;
 mod delivery;
 mod greeting;
+mod import;
 mod intake;
 mod levels;
 mod limits;
 mod memory;
-mod moving;
 mod order;
 mod produced;
 mod retained;
-mod room;
 mod sessions;
 mod site;
 mod topics;

@@ -97,7 +97,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return READ_BYTES;
         }
         let (received, missing) = (self.received.len(), self.missing_bytes());
-        let holds_packet = self.is_blocked() || self.conversation.owes_much();
+        let holds_packet = self.is_blocked() || self.protocol.owes_much();
         let permits = self.permits.get_or_insert_default();
         if is_full || received < PIECE_BYTES || missing == 0 {
             // A large packet keeps its permit until the site has taken it.
@@ -124,7 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// The bytes that the first packet still lacks.
     fn missing_bytes(&self) -> usize {
-        let (version, mqtt) = (self.conversation.version(), &self.hub.config.mqtt);
+        let (version, mqtt) = (self.protocol.version(), &self.hub.config.mqtt);
         match frame_bytes(&self.received, Some(version), mqtt.packet_bytes_max) {
             Ok(Some((_, length))) => length.saturating_sub(self.received.len()),
             _ => 0,
@@ -137,9 +137,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return true;
         }
         let reads = self.catch_up.is_some() || self.spool.is_some();
-        let is_behind = reads && self.conversation.has_window();
+        let is_behind = reads && self.protocol.has_window();
         let wants = is_behind || self.may_send_retained();
-        let is_sending = self.conversation.transmit_bytes() > 0;
+        let is_sending = self.protocol.transmit_bytes() > 0;
         let permit = &mut self.permits.get_or_insert_default().fetch;
         if !(wants || (is_sending && permit.is_held())) {
             *permit = Permit::None;

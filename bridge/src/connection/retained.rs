@@ -17,8 +17,8 @@ use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use crate::codec::packet::QoS;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord};
+use crate::protocol::Subscription;
 use crate::retained::{Moment, PageLimits, Source};
-use crate::session::Subscription;
 
 type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
 
@@ -224,7 +224,7 @@ impl RetainedStream {
         if first.message.is_some() || place != first.offset.map(Source::Logged) {
             return;
         }
-        if hub.notes.may_say(b"", "retained unreadable") {
+        if hub.monitor.may_say(b"", "retained unreadable") {
             let offset = first.offset.unwrap_or_default();
             let why = error.map_or("its batch is damaged".to_owned(), |e| e.to_string());
             log::warn!("a retained message (_retained@{offset}) cannot be read: {why}");
@@ -242,7 +242,7 @@ impl RetainedStream {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
         } else if place == Some(Source::Spooled(parcel)) {
-            if hub.notes.may_say(b"", "retained unreadable") {
+            if hub.monitor.may_say(b"", "retained unreadable") {
                 log::warn!("a retained message cannot be read from the spool");
             }
             self.pop();

@@ -17,11 +17,10 @@ use super::Connection;
 use crate::codec::packet::{
     Connect, ConnectProperties, Publish, PublishProperties, QoS, Version, Will,
 };
-use crate::conversation::{Conversation, Limits, Opened};
 use crate::message::unpinned;
+use crate::protocol::{Limits, Opened, Protocol, Session};
 use crate::retained::{Moment, Source};
-use crate::session::Session;
-use crate::sessions::Asked;
+use crate::session::Asked;
 use crate::tests::client::{Door, publish, subscribe};
 
 /// A stream that brings some bytes and then panics in its reader.
@@ -54,9 +53,9 @@ impl AsyncWrite for Broken {
     }
 }
 
-fn opened(connect: Connect, limits: Limits) -> Conversation {
+fn opened(connect: Connect, limits: Limits) -> Protocol {
     let session = Session::new(connect.client_id.clone(), 0);
-    Conversation::open(connect, Opened::new(session), false, limits, 0)
+    Protocol::open(connect, Opened::new(session), false, limits, 0)
 }
 
 /// A connection behind its CONNECT, on any stream.
@@ -71,10 +70,10 @@ where
     let registered = smol::block_on(registered).unwrap();
     let limits = Limits::of(&hub.config.mqtt);
     let found = smol::block_on(hub.sessions.open(&client_id, Asked::default())).unwrap();
-    let now_ms = hub.notes.now_ms();
-    let conversation = Conversation::open(connect, found.opened, false, limits, now_ms);
+    let now_ms = hub.monitor.now_ms();
+    let protocol = Protocol::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;
-    Connection::new(hub, stream, conversation, registered, mailbox, &[])
+    Connection::new(hub, stream, protocol, registered, mailbox, &[])
 }
 
 fn with_will(id: &'static str) -> Connect {
@@ -169,9 +168,9 @@ fn a_message_that_is_kept_is_a_copy() {
         will.publish.topic = read.slice(..5);
         will.publish.payload = read.slice(5..9);
     }
-    let mut conversation = opened(connect, Limits::of(&Default::default()));
+    let mut protocol = opened(connect, Limits::of(&Default::default()));
     assert!(read.is_unique());
-    assert_eq!(conversation.take_will().unwrap().publish.topic, "xxxxx");
+    assert_eq!(protocol.take_will().unwrap().publish.topic, "xxxxx");
 }
 
 /// A stream whose client is quiet until it is told to ping.

@@ -5,13 +5,12 @@
 use std::sync::{Arc, Mutex};
 
 use door::limits::Allowance;
-use door::{Place, Places};
+use door::{Place, Places, lock};
 
 use super::peer::Peer;
 use crate::codec::packet::{Limit, Violation};
 use crate::config::MqttConfig;
 use crate::hub::Hub;
-use crate::lock::lock;
 
 /// The limits, and who counts towards them.
 #[derive(Debug)]
@@ -36,7 +35,7 @@ impl Gate {
             return Ok(None);
         }
         let (address, mqtt) = (peer.address.ip(), &hub.config.mqtt);
-        if !lock(&self.arrivals).take(hub.notes.now_ms(), address) {
+        if !lock(&self.arrivals).take(hub.monitor.now_ms(), address) {
             let limit = Limit::of("mqtt.connects_per_s_max");
             let what = "too many new connections come from this address in a second";
             return Err(Violation::quota(what).by(limit));

@@ -4,13 +4,13 @@ use smol::future::poll_once;
 use smol::io::{AsyncRead, AsyncWrite};
 
 use super::{Admitted, CONNECT_BYTES_MAX, Guest};
-use crate::clients::{NoPlace, Registered};
+use crate::cluster::{Arrival, Claimed};
 use crate::codec::packet::{Reason, Violation};
 use crate::connection::{footprint, read_some};
-use crate::conversation::Limits;
 use crate::hub::Hub;
-use crate::roaming::{Arrival, Claimed};
-use crate::sessions::{Asked, ClientLock, Found};
+use crate::protocol::Limits;
+use crate::session::clients::{NoPlace, Registered};
+use crate::session::{Asked, ClientLock, Found};
 
 /// A claim fails only if the log knew more than this gateway, which has caught up by then.
 const CLAIMS_MAX: usize = 4;

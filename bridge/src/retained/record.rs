@@ -109,10 +109,10 @@ impl Retained {
         if bytes <= bytes_max {
             return record;
         }
-        self.notes.count_limit("max.message.bytes", 1);
+        self.monitor.count_limit("max.message.bytes", 1);
         self.site
             .count_dropped(LossCause::TooLarge, Some(topic.id), 1);
-        if self.notes.may_say(client_id, "retained too large") {
+        if self.monitor.may_say(client_id, "retained too large") {
             log::warn!(
                 "client {}: a retained message is delivered, but not kept, and the one before it \
                  is cleared: it takes {bytes} bytes, max.message.bytes of _retained is {bytes_max}",

@@ -10,12 +10,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use door::wall_ms;
 use edge_site::{AckLevel, AppendRequest, RecordParts, TopicPartition, Unpacked};
 
 use super::Retained;
 use super::index::Stamp;
 use crate::message::STAMP;
-use crate::notes::wall_ms;
 
 /// A cleared topic is forgotten when all gateways have been in contact for so long after that.
 const CLEARED_MS: i64 = 60_000;
@@ -27,7 +27,7 @@ const COPIES_BYTES_MAX: usize = 128 << 10;
 impl Retained {
     /// A frame has this site time. `is_fresh`: it was committed a moment ago.
     pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
-        let offset_ms = site_ms - self.notes.now_ms() as i64;
+        let offset_ms = site_ms - self.monitor.now_ms() as i64;
         match is_fresh {
             true => self.site_offset_ms.store(offset_ms, Ordering::Relaxed),
             false => _ = self.site_offset_ms.fetch_max(offset_ms, Ordering::Relaxed),
@@ -35,7 +35,7 @@ impl Retained {
     }
 
     fn site_ms(&self) -> i64 {
-        self.site_offset_ms.load(Ordering::Relaxed) + self.notes.now_ms() as i64
+        self.site_offset_ms.load(Ordering::Relaxed) + self.monitor.now_ms() as i64
     }
 
     /// The stamp of a message that is published now, if every gateway of a site reads stamps. It

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use edge_site::LossCause;
 
+use super::backpressure::soon;
 use super::client::{Client, Door, frame, publish, text};
 use super::intake::door_with_a_short_queue;
-use super::room::soon;
 
 /// The client has said everything, and the gateway has taken it.
 fn leave(mut client: Client) {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use door::accounts::{ANONYMOUS, Group};
 use door::rights::Rules;
 use edge_site::{Record, Site, SiteConfig};
+use test_support::mqtt;
+pub(crate) use test_support::mqtt::frame;
 
 use crate::{Bridge, BridgeConfig, ListenerConfig, start};
 
@@ -320,22 +322,6 @@ pub(crate) fn text(text: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A packet from its first byte and body.
-pub(crate) fn frame(first: u8, body: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![first];
-    let mut length = body.len();
-    loop {
-        let low = (length & 0x7f) as u8;
-        length >>= 7;
-        bytes.push(if length > 0 { low | 0x80 } else { low });
-        if length == 0 {
-            break;
-        }
-    }
-    bytes.extend_from_slice(body);
-    bytes
-}
-
 pub(crate) fn connect_v4(id: &str, keep_alive_s: u16) -> Vec<u8> {
     connect(4, 2, keep_alive_s, &[text(id.as_bytes())].concat())
 }
@@ -367,11 +353,5 @@ pub(crate) fn publish(version: u8, first: u8, topic: &str, pkid: u16, payload: &
 }
 
 pub(crate) fn subscribe(version: u8, pkid: u16, filter: &str, options: u8) -> Vec<u8> {
-    let mut body = pkid.to_be_bytes().to_vec();
-    if version == 5 {
-        body.push(0);
-    }
-    body.extend_from_slice(&text(filter.as_bytes()));
-    body.push(options);
-    frame(0x82, &body)
+    mqtt::subscribe(version, pkid, &[(filter, options)])
 }

@@ -8,21 +8,14 @@
 //! The clients keep a notebook, as those of the crash tests do. Time is real, so a seed repeats the
 //! events and not each interleaving: `EDGE_SEED=7 EDGE_WORLDS=1 cargo test --workspace --lib cuts`.
 
-#[path = "../../../tests/support/mqtt.rs"]
-#[allow(dead_code)]
-mod mqtt;
-#[path = "../../../tests/support/notebook.rs"]
-#[allow(dead_code)]
-mod notebook;
-
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use edge_log::sim::MemDisk;
 use edge_site::{Site, SiteConfig};
+use test_support::mqtt::{self, Client, End, Hello, Packet};
+use test_support::notebook::Notebook;
 
-use self::mqtt::{Client, End, Hello, Packet};
-use self::notebook::Notebook;
 use super::client::Door;
 use crate::RouteConfig;
 

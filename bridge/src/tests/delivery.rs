@@ -278,7 +278,7 @@ fn a_gap_that_retention_made_for_a_subscriber_is_in_the_ledger_with_its_topic() 
     device.publish("apart/a", "gone, too, but not for this one");
     let gone = ["mqtt", "apart"].map(|topic| door.site.topics().get(topic).unwrap().partition(0));
     let filters = ["b/#".into()];
-    assert!(door.bridge.hub.topics.count_gap(filters.iter(), &gone));
+    assert!(door.bridge.hub.router.count_gap(filters.iter(), &gone));
     let lines = ledger(&door, &mut device);
     assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
     assert_eq!(door.bridge.stats().shed, 0);

@@ -362,7 +362,7 @@ fn a_topic_that_is_deleted_takes_no_publish_to_another_one_with_it() {
     let bytes = topics.map(|(topic, pkid)| publish(5, 0x32, topic, pkid, &[b'0' + pkid as u8]));
     client.send(&bytes.collect::<Vec<_>>().concat());
     let doors = door.site.memory().doors().clone();
-    super::room::soon("they wait for room", || doors.bytes() > 0);
+    super::backpressure::soon("they wait for room", || doors.bytes() > 0);
     smol::block_on(door.site.delete_topic("new.1")).unwrap();
     let reasons: Vec<u8> = (0..3).map(|_| client.packet()[4]).collect();
     assert_eq!(reasons, [0, 0x87, 0]);
@@ -404,7 +404,7 @@ fn two_routes_with_two_levels_to_one_key_keep_the_order_of_its_messages() {
     for n in [1, 2, 3, 6, 7, 8] {
         client.expect(&[0x40, 2, 0, n]);
     }
-    super::room::soon("all are stored", || door.records("one").len() == 8);
+    super::backpressure::soon("all are stored", || door.records("one").len() == 8);
     let expected = ["1", "2", "3", "4", "5", "6", "7", "8"];
     assert_eq!(payloads(&door.records("one")), expected);
 }

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use door::Anonymous;
 
+use super::backpressure::soon;
 use super::client::{Client, Door, connect, connect_v4, connect_v5, publish, subscribe, text};
-use super::room::soon;
 use crate::listener::{Peer, let_in};
 
 #[test]

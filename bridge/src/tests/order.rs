@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use edge_log::sim::MemDisk;
 use edge_site::{Site, SiteConfig};
 
+use super::backpressure::soon;
 use super::client::{Client, Door, connect, connect_v5, publish, text};
-use super::room::soon;
 
 /// The next payloads, in the order in which they come.
 fn payloads<const N: usize>(client: &mut Client) -> [String; N] {
@@ -77,7 +77,7 @@ fn without_subscribers_nothing_is_held_for_long() {
     let begun = Instant::now();
     switch.send(&both.concat());
     assert_eq!(switch.packet()[0], 0x40);
-    soon("it went", || !door.bridge.hub.turns.is_holding());
+    soon("it went", || !door.bridge.hub.sequencer.is_holding());
     assert!(begun.elapsed() < Duration::from_millis(500));
 }
 

@@ -269,7 +269,7 @@ fn a_message_that_fits_into_a_frame_once_is_retained() {
         .bridge
         .publish("c", large("3").into(), Vec::new(), true);
     assert!(smol::block_on(published).is_ok());
-    super::room::soon("all are stored", || door.records("_retained").len() == 5);
+    super::backpressure::soon("all are stored", || door.records("_retained").len() == 5);
     assert_eq!(door.records("mqtt").len(), 5);
     let door = Door::reopen(door.close(), |_| {});
     let mut late = door.client("late");
@@ -302,7 +302,7 @@ fn a_message_too_large_to_be_kept_is_delivered_and_clears_what_was_kept() {
         goes_by(0x33, "a", "small");
         assert_eq!(door.bridge.stats().retained, 1);
         goes_by(first, "a", &"x".repeat(2000));
-        super::room::soon("it is cleared", || door.bridge.stats().retained == 0);
+        super::backpressure::soon("it is cleared", || door.bridge.stats().retained == 0);
     }
     // Not even what clears it would fit.
     goes_by(0x33, &"a".repeat(1100), "no room at all");

@@ -1,16 +1,12 @@
 //! Several gateways of one site, each with its door: clients may come to any of them.
 
-#[path = "../../../tests/support/site.rs"]
-#[allow(dead_code)]
-mod gateways;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use edge_site::SiteConfig;
+use test_support::site::{Gateways, PATIENCE};
 
-use self::gateways::Gateways;
 use super::client::{Client, Door, connect, publish, text};
 use crate::BridgeConfig;
 use crate::hub::Hub;
@@ -39,7 +35,7 @@ impl Plant {
             door.bridge.speak_live_by(move |to, message| {
                 let other = others.lock().unwrap().get(&to).cloned();
                 let other = other.filter(|_| passes(own, to));
-                other.map(|hub| hub.live.hear(message)).is_some()
+                other.map(|hub| hub.relay.hear(message)).is_some()
             });
             let hub = door.bridge.hub.clone();
             hubs.lock().unwrap().insert(own, hub);
@@ -267,7 +263,7 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
     hmi.leave();
     a.client("dev8").publish("a", "the topic is there");
     (0..3).for_each(|number| plant.gateways.cut(number));
-    let until = Instant::now() + gateways::PATIENCE;
+    let until = Instant::now() + PATIENCE;
     while a.site.lead().gateway.is_some() {
         assert!(Instant::now() < until, "it still believes in a leader");
         std::thread::sleep(Duration::from_millis(20));
@@ -302,10 +298,7 @@ fn one_client_id_at_two_gateways_ends_with_one_connection() {
         plant.gateways.heal();
         ends.into_iter().for_each(|end| end.join().unwrap());
         // An election may come between.
-        newer
-            .stream
-            .set_read_timeout(Some(2 * gateways::PATIENCE))
-            .unwrap();
+        newer.stream.set_read_timeout(Some(2 * PATIENCE)).unwrap();
         // At QoS 2 the answer says that the log has all that this gateway said.
         newer.throw(0x34, "a", "still here");
         assert_eq!(newer.packet()[0], 0x50, "round {round}");

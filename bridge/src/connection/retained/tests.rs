@@ -67,7 +67,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
     }
     let hub = &door.bridge.hub;
     // Gathered, and not handed in yet.
-    let append = InLine::new(&hub.turns.order, 0);
+    let append = InLine::new(&hub.sequencer.order, 0);
     for topic in ["b", "c"] {
         let publish = Publish {
             topic: topic.into(),
@@ -75,7 +75,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
             ..Publish::default()
         };
         let client_id = Bytes::new();
-        hub.turns
+        hub.sequencer
             .begin_retained(&publish, &client_id, append.number());
     }
     let (sizes, held_bytes_max) = take_all(hub);

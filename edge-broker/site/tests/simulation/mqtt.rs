@@ -7,7 +7,7 @@
 //! asynchronous part of the MQTT door, which the group `site` tests with real processes. The
 //! assertions are about what the clients see.
 
-#[path = "../../../../bridge/src/sessions/basis.rs"]
+#[path = "../../../../bridge/src/session/replica.rs"]
 #[allow(dead_code)]
 mod basis;
 mod client;

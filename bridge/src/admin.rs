@@ -1,0 +1,284 @@
+//! Administration: lists of clients, sessions, subscriptions and retained messages, and the
+//! commands that disconnect clients and clear retained messages.
+//!
+//! ```text
+//! a table ─▶ matching entries ─▶ details of each ─▶ the top rows, and the total
+//!   under its lock, in one pass    without the lock
+//! ```
+//! Lists are built on a thread for blocking work. Connections wait only for the pass over the
+//! table, and no more rows than were asked for are kept in memory.
+
+mod import;
+mod top_n;
+
+use std::cmp::{Ordering, Reverse};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{filter_matches, stands_for, within};
+use edge_site::{LossCause, TopicError};
+
+pub use self::import::{StoredMessage, TakenOver};
+pub use self::top_n::Listed;
+use self::top_n::TopN;
+use crate::codec::packet::{Publish, QoS};
+use crate::codec::topic::shared;
+use crate::hub::Hub;
+use crate::retained::{PAGE, RetainedInfo};
+use crate::session::clients::ClientInfo;
+use crate::session::{SessionInfo, SessionState};
+use crate::subscription::SubscriptionInfo;
+use crate::subscription::shared::filter_of;
+use crate::{Bridge, OWN_CLIENT_ID, publish};
+
+/// The clients that a list begins with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientOrder {
+    /// By their ids.
+    #[default]
+    Id,
+    /// Those that connected last.
+    Newest,
+    /// Those that sent the most messages.
+    In,
+    /// Those that got the most messages.
+    Out,
+    /// Those that the gateway holds the most bytes for.
+    Held,
+}
+
+settings::names!(ClientOrder {
+    Id = "id",
+    Newest = "newest",
+    In = "in",
+    Out = "out",
+    Held = "held",
+});
+
+/// Clients that an order is about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Concerned {
+    /// Those that are connected.
+    pub clients: u64,
+    /// Kept sessions, of connected clients and of others.
+    pub sessions: u64,
+}
+
+/// How long an order waits until the clients are gone.
+const KICK_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl ClientOrder {
+    fn compare(self, one: &ClientInfo, other: &ClientInfo) -> Ordering {
+        let figure = |client: &ClientInfo| match self {
+            ClientOrder::Id => Reverse(0),
+            ClientOrder::Newest => Reverse(u64::MAX - client.connected_ms),
+            ClientOrder::In => Reverse(client.messages_in),
+            ClientOrder::Out => Reverse(client.messages_out),
+            ClientOrder::Held => Reverse(client.held_bytes),
+        };
+        let by_figure = figure(one).cmp(&figure(other));
+        by_figure.then_with(|| one.client_id.cmp(&other.client_id))
+    }
+}
+
+impl Bridge {
+    /// Clients that are connected and whose ids fit: in a pattern `*` stands for any text.
+    pub async fn clients(
+        &self,
+        pattern: &str,
+        order: ClientOrder,
+        count_max: usize,
+    ) -> Listed<ClientInfo> {
+        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
+        smol::unblock(move || clients(&hub, &pattern, order, count_max)).await
+    }
+
+    /// Kept sessions whose clients or groups fit, those with the most messages waiting first.
+    pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
+        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
+        smol::unblock(move || sessions(&hub, &pattern, count_max)).await
+    }
+
+    /// Subscriptions whose filter or client fits. `topic`: only those that get its messages.
+    pub async fn subscriptions(
+        &self,
+        pattern: &str,
+        topic: Option<String>,
+        count_max: usize,
+    ) -> Listed<SubscriptionInfo> {
+        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
+        let list = move || subscriptions(&hub, &pattern, topic.as_deref(), count_max);
+        smol::unblock(list).await
+    }
+
+    /// Retained messages that match an MQTT filter.
+    pub async fn retained(&self, filter: &str, count_max: usize) -> Listed<RetainedInfo> {
+        let (rows, total) = self.hub.retained.list(filter.as_bytes(), count_max).await;
+        Listed { total, rows }
+    }
+
+    /// Clears retained messages that match an MQTT filter, as a client does; says how many.
+    ///
+    /// Dropped midway, or with an error, some are cleared.
+    pub async fn clear_retained(&self, filter: &str) -> Result<u64, TopicError> {
+        let hub = &self.hub;
+        let moment = hub.retained.now();
+        hub.retained.caught_up(moment).await;
+        let (mut cleared, mut after) = (0, None);
+        loop {
+            let filter = filter.as_bytes();
+            let page = hub
+                .retained
+                .index()
+                .page(filter, moment, after.as_ref(), &PAGE);
+            let topics = page.found.into_iter().map(|(topic, _)| topic);
+            // All of a page at once: they share few writes.
+            let clearing: Vec<_> = topics
+                .map(|topic| smol::spawn(clear(hub.clone(), topic)))
+                .collect();
+            for one in clearing {
+                one.await?;
+                cleared += 1;
+            }
+            after = page.rest_after;
+            if after.is_none() {
+                return Ok(cleared);
+            }
+        }
+    }
+
+    /// Clients and kept sessions that a pattern of `kick` stands for.
+    pub fn concerned(&self, pattern: &str) -> Concerned {
+        let hub = &self.hub;
+        let clients = hub
+            .clients
+            .select(|client_id| stands_for(pattern, client_id));
+        let is_meant =
+            |client_id: &[u8]| filter_of(client_id).is_none() && stands_for(pattern, client_id);
+        let sessions = hub.sessions.select(is_meant);
+        Concerned {
+            clients: clients.len() as u64,
+            sessions: sessions.len() as u64,
+        }
+    }
+
+    /// Sends clients away and waits until they are gone. With `forget` their sessions end, too,
+    /// also those of clients that are not connected.
+    ///
+    /// Dropped midway, the clients go, but a session may stay.
+    pub async fn kick(&self, pattern: &str, forget: bool) -> Concerned {
+        let hub = &self.hub;
+        let concerned = self.concerned(pattern);
+        let Concerned { clients, sessions } = concerned;
+        match forget {
+            true => {
+                log::info!("{pattern:?}: {clients} clients and {sessions} sessions end by command")
+            }
+            false => log::info!("{pattern:?}: {clients} clients are sent away by command"),
+        }
+        let is_meant = |client_id: &[u8]| stands_for(pattern, client_id);
+        let leaving = hub.clients.kick(is_meant, forget);
+        let all_gone = async {
+            for one in leaving {
+                one.given().await;
+            }
+        };
+        within(KICK_TIMEOUT, all_gone).await;
+        for client_id in hub.sessions.away(|client_id| forget && is_meant(client_id)) {
+            let (cause, why) = (LossCause::SessionDeleted, "it was ended by command");
+            let will = hub.sessions.end_away(&client_id, cause, why);
+            if let Some(will) = will {
+                let hub = hub.clone();
+                let work = async move { publish::send_will(&hub, will, &client_id).await };
+                smol::spawn(work).detach();
+            }
+        }
+        concerned
+    }
+}
+
+/// Clients that are connected.
+fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Listed<ClientInfo> {
+    let now_ms = hub.monitor.now_ms();
+    let mut first = TopN::new(count_max, |one, other| order.compare(one, other))
+        .sized_by(|one| one.client_id.len() + one.user.as_ref().map_or(0, String::len));
+    for client in hub
+        .clients
+        .select(|client_id| stands_for(pattern, client_id))
+    {
+        first.add(client.info(now_ms));
+    }
+    first.listed()
+}
+
+/// Kept sessions: those with the most messages waiting, then those away for the longest time.
+fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
+    let away_ms = |session: &SessionInfo| match session.state {
+        SessionState::Away { away_ms, .. } => away_ms,
+        _ => 0,
+    };
+    let mut first = TopN::new(count_max, |one: &SessionInfo, other: &SessionInfo| {
+        let figures = |session: &SessionInfo| (Reverse(session.waiting), Reverse(away_ms(session)));
+        let by_figures = figures(one).cmp(&figures(other));
+        by_figures.then_with(|| one.client_id.cmp(&other.client_id))
+    })
+    .sized_by(|one| one.client_id.len());
+    let found = hub
+        .sessions
+        .select(|client_id| stands_for(pattern, name_of(client_id)));
+    for session in found {
+        first.add(hub.sessions.info(&session));
+    }
+    first.listed()
+}
+
+/// The name of a session for people: a group has that of its filter.
+fn name_of(client_id: &[u8]) -> &[u8] {
+    filter_of(client_id).unwrap_or(client_id)
+}
+
+/// Subscriptions whose filter or client fits, by their filters; `topic` = only those that get its
+/// messages.
+fn subscriptions(
+    hub: &Hub,
+    pattern: &str,
+    topic: Option<&str>,
+    count_max: usize,
+) -> Listed<SubscriptionInfo> {
+    let wanted = |filter: &[u8], inner: &[u8], client_id: &[u8]| {
+        let is_theirs = stands_for(pattern, filter) || stands_for(pattern, client_id);
+        is_theirs && topic.is_none_or(|topic| filter_matches(inner, topic.as_bytes()))
+    };
+    let order = |one: &SubscriptionInfo, other: &SubscriptionInfo| {
+        (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
+    };
+    let size = |one: &SubscriptionInfo| one.filter.len() + one.client_id.len();
+    let mut first = TopN::new(count_max, order).sized_by(size);
+    // That of a group stands for those of its clients, which come below.
+    let of_client = |filter: &[u8], client_id: &Bytes| {
+        filter_of(client_id).is_none() && wanted(filter, filter, client_id)
+    };
+    let subscriptions = &hub.subscriptions;
+    subscriptions.each(of_client, |subscription| first.add(subscription));
+    hub.sessions.each_shared(|client_id, subscription| {
+        let filter = &subscription.filter.filter;
+        let name = String::from_utf8_lossy(filter);
+        let inner = shared(&name).map_or("", |(_, inner)| inner);
+        if wanted(filter, inner.as_bytes(), client_id) {
+            first.add(SubscriptionInfo::of_shared(client_id, subscription));
+        }
+    });
+    first.listed()
+}
+
+async fn clear(hub: Arc<Hub>, topic: Bytes) -> Result<(), TopicError> {
+    let empty = Publish {
+        qos: QoS::AtLeastOnce,
+        retain: true,
+        topic,
+        ..Publish::default()
+    };
+    let stored = publish::store(&hub, &empty, &Bytes::from_static(OWN_CLIENT_ID)).await;
+    stored.map(drop)
+}

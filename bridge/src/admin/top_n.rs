@@ -1,0 +1,110 @@
+//! Keeps the first rows of a large list in some order, and counts all of them.
+
+use std::cmp::Ordering;
+
+/// The first rows of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed<T> {
+    /// Rows that the whole list has.
+    pub total: u64,
+    /// The first of them.
+    pub rows: Vec<T>,
+}
+
+/// A list ends with the row that brings its texts to this size: clients choose their length.
+const TEXT_BYTES_MAX: usize = 4 << 20;
+
+/// Takes all rows and keeps the first ones. Twice as many as these are in memory at most.
+pub(super) struct TopN<T, F> {
+    count_max: usize,
+    compare: F,
+    total: u64,
+    rows: Vec<T>,
+    /// The length of a row's texts, and that of all rows.
+    bytes_of: fn(&T) -> usize,
+    bytes: usize,
+    /// No row behind this one may be listed, however short it is.
+    first_left_out: Option<T>,
+}
+
+impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
+    pub(super) fn new(count_max: usize, compare: F) -> TopN<T, F> {
+        TopN {
+            count_max,
+            compare,
+            total: 0,
+            rows: Vec::new(),
+            bytes_of: |_| 0,
+            bytes: 0,
+            first_left_out: None,
+        }
+    }
+
+    /// The same for rows whose texts can be long.
+    pub(super) fn sized_by(self, bytes_of: fn(&T) -> usize) -> TopN<T, F> {
+        TopN { bytes_of, ..self }
+    }
+
+    pub(super) fn add(&mut self, row: T) {
+        self.total += 1;
+        if self
+            .first_left_out
+            .as_ref()
+            .is_some_and(|out| (self.compare)(&row, out).is_ge())
+        {
+            return;
+        }
+        self.bytes += (self.bytes_of)(&row);
+        self.rows.push(row);
+        if self.rows.len() > 2 * self.count_max || self.bytes > 2 * TEXT_BYTES_MAX {
+            self.cut();
+        }
+    }
+
+    fn cut(&mut self) {
+        self.rows.sort_unstable_by(&self.compare);
+        self.bytes = 0;
+        let kept = self.rows.iter().take(self.count_max).take_while(|row| {
+            let has_room = self.bytes < TEXT_BYTES_MAX;
+            self.bytes += if has_room { (self.bytes_of)(row) } else { 0 };
+            has_room
+        });
+        let count = kept.count();
+        if let Some(row) = self.rows.drain(count..).next() {
+            self.first_left_out = Some(row);
+        }
+    }
+
+    pub(super) fn listed(mut self) -> Listed<T> {
+        self.cut();
+        Listed {
+            total: self.total,
+            rows: self.rows,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TopN;
+
+    #[test]
+    fn the_first_are_kept_and_all_are_counted() {
+        let mut first = TopN::new(3, Ord::cmp);
+        (0..100).rev().for_each(|number| first.add(number));
+        let listed = first.listed();
+        assert_eq!((listed.total, listed.rows), (100, vec![0, 1, 2]));
+        let mut none = TopN::new(0, Ord::cmp);
+        none.add(7);
+        assert_eq!(none.listed().total, 1);
+    }
+
+    #[test]
+    fn long_rows_end_a_list_early_and_leave_no_gap() {
+        let size = |number: &u32| if *number < 50 { 2 << 20 } else { 1 };
+        let mut first = TopN::new(100, Ord::cmp).sized_by(size);
+        (0..100).for_each(|number| first.add(number));
+        let listed = first.listed();
+        assert_eq!((listed.total, listed.rows), (100, vec![0, 1]));
+    }
+}

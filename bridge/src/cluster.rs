@@ -1,0 +1,274 @@
+//! Moves sessions between the gateways of a site when their clients move. If a gateway fails, the
+//! leader takes over its sessions and publishes its wills.
+//!
+//! ```text
+//! press-7 comes to B    A has its session ─▶ A closes the older connection, sends its will, and
+//!                                            hands the session over; B claims it
+//!                       A is silent       ─▶ B claims the session, as the log has it
+//!                       nobody leads      ─▶ B serves the client, but holds QoS 2 back until the
+//!                                            log has decided about its claim
+//! A is silent for long                    ─▶ the leader takes all sessions of A, and sends wills
+//! ```
+//! `claim` is the part of a gateway that a client comes to. `reconcile` compares the sessions in
+//! memory with the log, and is the only place where one is dropped because it has moved.
+
+mod claim;
+mod reconcile;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{lock, within};
+use edge_site::state::{ClientChange, SessionMove};
+use edge_site::{AckLevel, AppendRequest, Change};
+
+pub(crate) use self::claim::{Arrival, Claimed};
+pub(crate) use self::reconcile::reconcile;
+use crate::codec::packet::Will;
+use crate::hub::Hub;
+use crate::publish::{send_deferred_will, send_will};
+use crate::retained::Moment;
+use crate::session::clients::Signal;
+use crate::session::{Basis, Fetched, View, will};
+use crate::subscription::shared::filter_of;
+
+/// How long an older connection may take to end.
+const END_MAX: Duration = Duration::from_secs(5);
+/// A gateway that has just started looks this often whether the log has all that it said before.
+const SYNC_LOOK: Duration = Duration::from_millis(10);
+
+/// Acts on sessions that move, for good.
+pub(crate) async fn follow(hub: Arc<Hub>) {
+    let mut moves = hub.site.watch_sessions();
+    loop {
+        for (client, what) in moves.next().await {
+            let client_id = Bytes::from(client);
+            let was_awaited = hub.sessions.tell_awaited(&client_id);
+            match (what, filter_of(&client_id)) {
+                (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
+                    let group = lock(&hub.sessions.groups).get(filter).cloned();
+                    group.into_iter().for_each(|group| group.lose());
+                }
+                (_, Some(_)) => {}
+                (SessionMove::Given, _) if was_awaited => {}
+                (SessionMove::Wanted { by, ends }, _) => {
+                    smol::spawn(give(hub.clone(), client_id, by, ends)).detach();
+                }
+                _ => hub.sessions.claims.invalidate(&client_id),
+            }
+        }
+    }
+}
+
+/// The client is at another gateway: its connection here ends, and its session goes there.
+async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
+    let (sessions, client_id) = (&hub.sessions, &client_id);
+    // Only then does a gateway that has just started know which wills it owes.
+    if within(END_MAX, await_sync(&hub)).await.is_none() {
+        return sessions.claims.invalidate(client_id);
+    }
+    let locked = sessions.claims.lock(client_id).await;
+    let view = sessions.view(client_id).await;
+    let is_withdrawn = |by: u64| view.has_epochs && by != to;
+    // A client that has connected here since, or is about to, keeps its session.
+    if view
+        .logged
+        .is_some_and(|one| is_withdrawn(one.epoch.requested_by))
+        || hub.clients.is_connecting(client_id)
+    {
+        return sessions.claims.invalidate(client_id);
+    }
+    close(&hub, client_id, Signal::TakenOver).await;
+    hand_over(&hub, client_id, &view, to, ends).await;
+    sessions.claims.invalidate(client_id);
+    drop(locked);
+}
+
+async fn await_sync(hub: &Hub) {
+    while !hub.sessions.claims.is_in_sync() {
+        smol::Timer::after(SYNC_LOOK).await;
+    }
+}
+
+/// Sends the will of a connection that has ended before its session is handed over. The client may
+/// give up on its new connection, so a delayed will still has to go in its time.
+async fn settle_will(
+    hub: &Arc<Hub>,
+    client_id: &Bytes,
+    will: Option<Will>,
+    view: &View,
+    ends: bool,
+) {
+    let loaded = || hub.wills.take_loaded(client_id).filter(|_| view.has_epochs);
+    match will.or_else(loaded) {
+        Some(will) if ends || will.delay_s == 0 => return send_will(hub, will, client_id).await,
+        Some(will) => {
+            let expiry_s = view.logged.map_or(0, |logged| logged.expiry_s);
+            let wait_s = will.delay_s.min(expiry_s).into();
+            hub.wills.defer(client_id, will, wait_s, view.seen);
+        }
+        None => {}
+    }
+    hub.wills.keep(client_id, None).await;
+}
+
+/// Once a second: sends the deferred wills of clients that have not come back.
+pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
+    for (client_id, will, seen) in hub.wills.take_deferred() {
+        let hub = hub.clone();
+        let send = async move {
+            let is_unclaimed = hub.sessions.claimed_in(&client_id).await <= seen;
+            if is_unclaimed && !hub.clients.is_served(&client_id) {
+                send_deferred_will(&hub, will, &client_id).await;
+            } else if !hub.clients.is_connected(&client_id) {
+                hub.wills.forget(&client_id);
+            }
+        };
+        smol::spawn(send).detach();
+    }
+}
+
+async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends: bool) {
+    let sessions = &hub.sessions;
+    let (mut place, will) = sessions.prepare_handover(client_id);
+    let is_exact = view.is_confirmed() && view.basis.is_some();
+    if !is_exact || sessions.is_in_use(client_id) {
+        place = view.logged.map_or(place, |logged| logged.place);
+    }
+    settle_will(hub, client_id, will, view, ends).await;
+    // A request and no note, which could overtake the will.
+    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    let (client, handed_over) = (
+        String::from_utf8_lossy(client_id),
+        ClientChange::HandedOver { to, place },
+    );
+    request.changes = vec![Change::client(None, &client, handed_over)];
+    // If it is refused, the other gateway takes the session after a while.
+    within(END_MAX, hub.site.append(request)).await;
+}
+
+/// Closes the connection of a client, and waits until it has ended. False if there is none.
+async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
+    let Some(ended) = hub.clients.hand_on(client_id, signal) else {
+        return false;
+    };
+    within(END_MAX, ended.given()).await;
+    true
+}
+
+/// Reads a session from the log, and waits for the dispatcher. If that were behind the session's
+/// place, it would deliver messages that the client has from another gateway.
+async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
+    let fetched = hub.sessions.fetch(client_id).await?;
+    await_dispatcher(hub).await;
+    Some(fetched)
+}
+
+async fn await_dispatcher(hub: &Hub) {
+    let committed = Moment::after(hub.site.committed_index());
+    within(END_MAX, hub.retained.caught_up(committed)).await;
+}
+
+/// Replaces the copy of a session with the session as the log has it.
+async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
+    let fetched = fetch(hub, client_id).await;
+    hub.sessions.forget(client_id);
+    if let Some(fetched) = fetched.filter(|_| !hub.sessions.knows(client_id)) {
+        hub.sessions.restore_fetched(client_id, &fetched, basis);
+    }
+}
+
+/// The site is founded while clients are connected: the log learns of them, before other gateways
+/// join.
+pub(crate) async fn announce(hub: Arc<Hub>) {
+    let mut members = hub.site.watch_members();
+    if hub.sessions.are_shared() {
+        return;
+    }
+    while !hub.sessions.are_shared() {
+        members.changed().await;
+    }
+    create_topics(hub.clone()).await;
+    for client_id in hub.clients.ids() {
+        if !hub.sessions.knows(&client_id) {
+            let client = String::from_utf8_lossy(&client_id);
+            hub.site.note_client(&client, ClientChange::Kept(0));
+        }
+    }
+    let groups: Vec<_> = lock(&hub.sessions.groups).values().cloned().collect();
+    for group in groups.iter().filter(|group| group.counts().1 == 0) {
+        hub.sessions.give_back(group).await;
+    }
+}
+
+/// Creates the topics for retained messages and wills ahead of time, because that takes a leader.
+/// After an error, the first message creates its topic.
+pub(crate) async fn create_topics(hub: Arc<Hub>) {
+    let _ = hub.retained.create_topic().await;
+    let _ = hub.site.ensure_topic(will::TOPIC).await;
+}
+
+/// Gateways whose clients are taken care of here, each with the change of members since which.
+pub(crate) type Absent = BTreeSet<(u64, u64)>;
+
+/// Once a second: finds gateways that are gone, if this one leads.
+pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
+    let (members, own) = (hub.site.members(), hub.site.store_id());
+    if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
+        return known.clear();
+    }
+    let others = members.list.keys().copied().filter(|id| *id != own);
+    let silent = others.filter(|id| is_silent(hub, *id));
+    // 0: sessions of gateways that left the site.
+    let absent = silent.chain([0]).map(|id| (id, members.changed_index));
+    let absent: Absent = absent.collect();
+    for (gone, _) in absent.difference(known) {
+        smol::spawn(take_care(hub.clone(), *gone)).detach();
+    }
+    *known = absent;
+}
+
+fn is_silent(hub: &Hub, gateway: u64) -> bool {
+    hub.site.silent_for(gateway) >= Duration::from_secs(hub.config.mqtt.will_after_s)
+}
+
+/// Takes the sessions of a gateway that is gone, and sends the wills of its clients, but for those
+/// that came back elsewhere.
+async fn take_care(hub: Arc<Hub>, gone: u64) {
+    // A leader whose process stood still finds all others silent, and may not lead any more.
+    let _ = hub.sessions.say(Vec::new()).await;
+    if gone != 0 && !is_silent(&hub, gone) {
+        return;
+    }
+    let adopted = hub.sessions.adopt_from(gone).await;
+    reconcile::check_now(&hub, &adopted).await;
+    let wills = match gone {
+        0 => Vec::new(),
+        _ => hub.wills.of_gateway(gone).await,
+    };
+    if !adopted.is_empty() || !wills.is_empty() {
+        let gateway = edge_site::node_id(gone);
+        log::warn!(
+            "gateway {gateway} is gone: this one has {} sessions of its clients now, and {} wills",
+            adopted.len(),
+            wills.len()
+        );
+    }
+    for (client_id, will) in wills {
+        if is_elsewhere(&hub, &client_id).await || hub.clients.is_connected(&client_id) {
+            continue;
+        }
+        hub.wills.expect(&client_id);
+        if let Some(will) = hub.sessions.keep_will(&client_id, will) {
+            send_will(&hub, will, &client_id).await;
+        }
+    }
+}
+
+/// Whether a client went on at another gateway.
+pub(crate) async fn is_elsewhere(hub: &Hub, client_id: &Bytes) -> bool {
+    let view = hub.sessions.view(client_id).await;
+    view.foreign().is_some_and(|found| found.gateway != 0)
+}

@@ -1,0 +1,218 @@
+//! Claims a session in the log when its client connects to this gateway.
+//!
+//! ```text
+//! CONNECT ─▶ the owner hands over, if it lives ─▶ claim ─▶ committed ─▶ CONNACK
+//!                      ▲                            ├────▶ no answer ─▶ CONNACK, QoS 2 held back
+//!                      └── another one was faster ◀─┘
+//! ```
+//! So the last messages of the older connection come before the first ones of the newer, as with
+//! two connections at one gateway.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::within;
+use edge_site::state::{ClientChange, SessionStart};
+use edge_site::{AckLevel, AppendRequest, Change, Refused};
+use smol::future::or;
+
+use super::{await_dispatcher, fetch, reload};
+use crate::codec::packet::Will;
+use crate::hub::Hub;
+use crate::protocol::Session;
+use crate::session::{Basis, Logged, OpenClaim, View};
+
+/// How long a client waits for its session from another gateway: the older connection may have to
+/// finish, and its will comes first.
+const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+/// How long a client waits for its claim to be committed or spooled.
+const CLAIM_MAX: Duration = Duration::from_secs(2);
+/// The log and the other gateways are looked at this often while a client waits.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// A client that connects. The caller holds its lock.
+pub(crate) struct Arrival<'a> {
+    pub(crate) hub: &'a Hub,
+    pub(crate) client_id: &'a Bytes,
+    pub(crate) is_clean: bool,
+    pub(crate) expiry_s: u32,
+    pub(crate) will: Option<&'a Will>,
+}
+
+/// The outcome of a claim with which a client is served.
+#[derive(Clone, Copy)]
+pub(crate) struct Claimed {
+    /// The claim is committed.
+    is_confirmed: bool,
+    /// Of the session, once it is opened.
+    basis: Basis,
+    /// The will is stored with the claim.
+    pub(crate) has_will: bool,
+}
+
+impl Claimed {
+    /// The session that the client gets learns of the outcome.
+    pub(crate) fn apply(&self, hub: &Hub, session: &mut Session) {
+        hub.sessions.set_basis(&session.client_id, self.basis);
+        session.handle_claimed(hub.sessions.claims.has_epochs(), self.is_confirmed);
+    }
+}
+
+impl Arrival<'_> {
+    /// Gets the session from the gateway that has it, if that lives. Returns the view for the
+    /// claim, or `None` if another connection has claimed the session meanwhile.
+    pub(crate) async fn request(&self) -> Option<View> {
+        let (hub, sessions) = (self.hub, &self.hub.sessions);
+        let mut view = sessions.view(self.client_id).await;
+        if !hub.sessions.has_leader() && self.needs_log(&view) {
+            sessions.await_leader().await;
+            view = sessions.view(self.client_id).await;
+        }
+        let Some(logged) = view.foreign() else {
+            return Some(view);
+        };
+        let lives = logged.gateway != 0 && hub.sessions.lives(logged.gateway);
+        if lives && hub.sessions.has_leader() {
+            self.ask_owner(&view, logged).await;
+            view = sessions.view(self.client_id).await;
+        }
+        let is_overtaken = |now: Logged| now.epoch.claimed != logged.epoch.claimed;
+        (!view.foreign().is_some_and(is_overtaken)).then_some(view)
+    }
+
+    /// Whether a claim without an answer would cost the client a second connection.
+    fn needs_log(&self, view: &View) -> bool {
+        let is_kept = !self.is_clean || self.expiry_s > 0;
+        let is_here = view.basis.is_some() && view.is_copy_usable();
+        !self.hub.sessions.claims.is_in_sync() || is_kept && !is_here
+    }
+
+    async fn ask_owner(&self, view: &View, logged: Logged) {
+        let (hub, client_id) = (self.hub, self.client_id);
+        let (seen, ends) = (view.seen, self.is_clean);
+        let request = match view.has_epochs {
+            true => ClientChange::Requested { seen, ends },
+            false => ClientChange::Wanted { ends },
+        };
+        let given = async { drop(hub.sessions.ask_for(client_id, request).await) };
+        let in_vain = async {
+            let is_same = |now: Logged| now.epoch.claimed == logged.epoch.claimed;
+            while hub.sessions.lives(logged.gateway) && hub.sessions.has_leader() {
+                smol::Timer::after(LOOK).await;
+                let view = hub.sessions.view(client_id).await;
+                if !view.foreign().is_some_and(is_same) {
+                    break;
+                }
+            }
+        };
+        within(HAND_OVER_MAX, or(given, in_vain)).await;
+        hub.sessions.tell_awaited(client_id);
+    }
+
+    /// Claims the session, and leaves the copy in memory that the client is to get or replace.
+    /// `None` = the log knew more than the view.
+    pub(crate) async fn claim(&self, view: &View) -> Option<Claimed> {
+        let (hub, client_id, start) = (self.hub, self.client_id, view.start(self.is_clean));
+        if !view.is_copy_usable() {
+            hub.sessions.forget(client_id);
+        }
+        // The messages that wait for it are counted when it is replaced.
+        let is_replaced = start == SessionStart::Clean && !hub.sessions.knows(client_id);
+        let replaced = match view.logged.filter(|one| is_replaced && one.expiry_s > 0) {
+            Some(_) => fetch(hub, client_id).await,
+            None => None,
+        };
+        let (request, has_will) = self.append_request(view, start);
+        let claim = self.propose(request, view.seen).await.ok()?;
+        hub.sessions.claims.set_claim(client_id, claim);
+        hub.wills.cancel_deferred(client_id);
+        let basis = match claim {
+            None => self.confirmed_basis(start).await,
+            Some(_) => self.unconfirmed_basis(start).await,
+        };
+        if let Some(replaced) = replaced {
+            hub.sessions.restore_fetched(client_id, &replaced, basis);
+        }
+        Some(Claimed {
+            is_confirmed: claim.is_none(),
+            basis,
+            has_will: has_will && claim != Some(OpenClaim::Refused),
+        })
+    }
+
+    /// The claim, and whether the will goes with it. Then a leader that knows of the connection
+    /// can always send its will.
+    fn append_request(&self, view: &View, start: SessionStart) -> (AppendRequest, bool) {
+        let (seen, expiry_s) = (view.seen, self.expiry_s);
+        let kept = || ClientChange::Kept(expiry_s);
+        let changes = match start {
+            _ if view.has_epochs => vec![ClientChange::Claimed {
+                seen,
+                expiry_s,
+                start,
+            }],
+            SessionStart::Clean => vec![kept(), ClientChange::Ended, kept()],
+            _ => vec![kept()],
+        };
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        let client = String::from_utf8_lossy(self.client_id);
+        request.changes = vec![Change::client_in_order(&client, changes)];
+        let wills = &self.hub.wills;
+        if view.foreign().is_some() {
+            wills.expect(self.client_id);
+        }
+        let has_will =
+            (self.will).is_some_and(|will| wills.add(&mut request, self.client_id, will));
+        (request, has_will)
+    }
+
+    /// Returns the claim if it is not committed yet, and an error if the leader has refused it.
+    async fn propose(
+        &self,
+        mut request: AppendRequest,
+        seen: u64,
+    ) -> Result<Option<OpenClaim>, Refused> {
+        let (hub, in_log) = (self.hub, self.hub.sessions.has_leader());
+        request.in_log = in_log;
+        let stored = async { hub.site.append(request).await?.await };
+        let outcome = match in_log {
+            true => within(CLAIM_MAX, hub.sessions.while_led(stored))
+                .await
+                .flatten(),
+            false => within(CLAIM_MAX, stored).await,
+        };
+        match outcome {
+            Some(Ok(_)) if in_log => Ok(None),
+            Some(Ok(_)) | None => Ok(Some(OpenClaim::Proposed(seen))),
+            Some(Err(Refused::Fenced)) => Err(Refused::Fenced),
+            Some(Err(_)) => Ok(Some(OpenClaim::Refused)),
+        }
+    }
+
+    async fn confirmed_basis(&self, start: SessionStart) -> Basis {
+        let view = self.hub.sessions.view(self.client_id).await;
+        let basis = Basis::Held(view.logged.map_or(0, |logged| logged.epoch.since));
+        // A retained message of the client has to count as later than its last will.
+        self.hub.retained.note_site_time(view.site_ms, true);
+        await_dispatcher(self.hub).await;
+        let is_exact = view.basis.is_some() && view.is_confirmed();
+        if start == SessionStart::Resume && !is_exact {
+            reload(self.hub, self.client_id, basis).await;
+        }
+        basis
+    }
+
+    async fn unconfirmed_basis(&self, start: SessionStart) -> Basis {
+        let sessions = &self.hub.sessions;
+        if start == SessionStart::Resume && !sessions.knows(self.client_id) {
+            reload(self.hub, self.client_id, Basis::Provisional).await;
+        }
+        let copy = sessions.view(self.client_id).await.basis;
+        match start {
+            SessionStart::Resume => copy.unwrap_or(Basis::Provisional),
+            // The spool may have a session from before the start.
+            SessionStart::New if !sessions.claims.is_in_sync() => Basis::Provisional,
+            _ => Basis::Pending,
+        }
+    }
+}

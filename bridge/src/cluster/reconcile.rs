@@ -1,0 +1,134 @@
+//! Compares the sessions in memory with the log, and lets the log win.
+//!
+//! ```text
+//! the session is ours and its copy is right   the connection may go on at QoS 2
+//! otherwise, with a connection                it is closed, and its will waits for the client
+//! otherwise, without one                      the copy is dropped, and loaded anew if it is ours
+//! ```
+//! Each round first waits until the log has all that this gateway has said. That takes one request,
+//! however many clients have come while the gateway was cut off.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use edge_site::state::ClientChange;
+
+use super::{await_dispatcher, close, reload};
+use crate::hub::Hub;
+use crate::session::clients::Signal;
+use crate::session::{Basis, Logged, View};
+
+/// A log that takes nothing is asked again after this time.
+const RETRY: Duration = Duration::from_millis(100);
+/// A connection that is still ending is looked at again after this time.
+const ENDING: Duration = Duration::from_millis(50);
+/// Clients that are checked side by side.
+const CHECKED_AT_ONCE: usize = 1024;
+
+/// Checks all sessions after the start, and then each one that is invalidated. Runs for good.
+pub(crate) async fn reconcile(hub: Arc<Hub>) {
+    let claims = &hub.sessions.claims;
+    if !claims.is_in_sync() {
+        await_log(&hub).await;
+        hub.wills.load(true).await;
+        let all = hub.sessions.all_own().await;
+        all.iter()
+            .for_each(|client_id| claims.invalidate(client_id));
+        claims.note_in_sync();
+    }
+    loop {
+        let round = claims.next_round().await;
+        await_log(&hub).await;
+        check_all(&hub, &claims.invalidated_by(round), round).await;
+    }
+}
+
+/// Checks these clients without waiting for the next round.
+pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
+    if clients.is_empty() {
+        return;
+    }
+    let claims = &hub.sessions.claims;
+    clients.iter().for_each(|client| claims.invalidate(client));
+    let round = claims.last_invalidation();
+    await_log(hub).await;
+    check_all(hub, clients, round).await;
+}
+
+async fn await_log(hub: &Hub) {
+    // Without a leader the request would only go to the spool.
+    while !hub.sessions.has_leader() || hub.sessions.say(Vec::new()).await.is_err() {
+        smol::Timer::after(RETRY).await;
+    }
+}
+
+async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {
+    for some in clients.chunks(CHECKED_AT_ONCE) {
+        let spawn = |client_id: &Bytes| smol::spawn(check(hub.clone(), client_id.clone(), round));
+        for task in some.iter().map(spawn).collect::<Vec<_>>() {
+            task.await;
+        }
+    }
+}
+
+async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
+    let (sessions, client_id) = (&hub.sessions, &client_id);
+    let _locked = sessions.claims.lock(client_id).await;
+    if !sessions.claims.is_due(client_id, round) {
+        return;
+    }
+    let view = sessions.view(client_id).await;
+    let is_here = view.basis.is_some() || hub.clients.is_served(client_id);
+    match view.logged.filter(|_| is_here && view.is_confirmed()) {
+        Some(logged) => {
+            sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
+            if view.claim.is_some() {
+                // The connection looks at the retained messages.
+                await_dispatcher(&hub).await;
+                hub.clients.confirm(client_id);
+            }
+        }
+        None => replace(&hub, client_id, &view).await,
+    }
+    sessions.claims.note_checked(client_id, round);
+}
+
+/// The copy of a session is missing or out of date.
+async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
+    let sessions = &hub.sessions;
+    let has_moved_on = view.claim.is_none() && view.foreign().is_some_and(|one| !one.is_away);
+    let signal = match has_moved_on {
+        true => Signal::Elsewhere,
+        false => Signal::Outdated,
+    };
+    sessions.set_basis(client_id, Basis::Provisional);
+    if view.logged.is_none_or(|logged| !logged.is_ours) {
+        hub.wills.forget(client_id);
+    }
+    let was_connected = close(hub, client_id, signal).await;
+    if sessions.is_in_use(client_id) {
+        smol::Timer::after(ENDING).await;
+    }
+    sessions.forget(client_id);
+    if was_connected || sessions.knows(client_id) {
+        // The last changes of the connection have to reach the log first.
+        sessions.claims.set_claim(client_id, None);
+        return sessions.claims.invalidate(client_id);
+    }
+    if let Some(logged) = view.logged.filter(|logged| logged.is_ours) {
+        take_up(hub, client_id, logged).await;
+    }
+}
+
+/// The log says that this gateway has a session, and its client is not here.
+async fn take_up(hub: &Hub, client_id: &Bytes, logged: Logged) {
+    let client = String::from_utf8_lossy(client_id);
+    if logged.expiry_s == 0 {
+        return hub.site.note_client(&client, ClientChange::Ended);
+    }
+    reload(hub, client_id, Basis::Held(logged.epoch.since)).await;
+    if !logged.is_away {
+        hub.site.note_client(&client, ClientChange::Left);
+    }
+}

@@ -1,0 +1,462 @@
+//! Batches the publishes of one read into as few appends as their ack levels allow, usually one.
+//!
+//! The target of an MQTT topic is looked up once, and cached for the connection.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use bytes::Bytes;
+use edge_site::core::FRAME_BYTES_MAX;
+use edge_site::state::ClientChange;
+use edge_site::{
+    AckLevel, AppendRequest, Change, Goal, Items, Refused, TopicId, TopicPartition, TopicTable,
+    TopicWhenFull,
+};
+
+use crate::codec::packet::{Publish, QoS};
+use crate::hub::Hub;
+use crate::message::AsRecord;
+use crate::order::{InLine, TopicPlace};
+use crate::protocol::{PendingAck, Protocol, Queued, Session};
+use crate::retained::{RetainedRecord, level_of};
+use crate::router::Target;
+
+/// Publishes on their way to one append.
+pub(super) struct Batch {
+    pub(super) request: AppendRequest,
+    pub(super) sent: Sent,
+    class: Class,
+}
+
+/// Facts about an append that are needed when its outcome comes.
+pub(super) struct Sent {
+    /// Its number in the protocol; none if nobody waits for its outcome.
+    pub(super) append: Option<u64>,
+    pub(super) bytes: usize,
+    /// QoS 0 records in it by partition: counted if they are refused.
+    pub(super) sheddable: Vec<(TopicPartition, u64)>,
+    /// The topic of its retained records, each of which is right behind its publish.
+    pub(super) retained: Option<TopicId>,
+    /// The topics of its messages at QoS 1 and 2.
+    pub(super) in_line: Option<InLine>,
+    /// Packet ids that a kept session marks with it, each with the number of its record.
+    pub(super) marks: Vec<(u16, usize)>,
+    /// Its records whose routes want more than the disk.
+    pub(super) goal: Option<Box<Goal>>,
+    pub(super) since: Instant,
+}
+
+impl Sent {
+    pub(super) fn new(bytes: usize) -> Sent {
+        Sent {
+            append: None,
+            bytes,
+            sheddable: Vec::new(),
+            retained: None,
+            in_line: None,
+            marks: Vec::new(),
+            goal: None,
+            since: Instant::now(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Class {
+    level: AckLevel,
+    relaxed: bool,
+    /// Topics that refuse when the store is full do not go with others that do not.
+    when_full: TopicWhenFull,
+    /// Changes of the session go by themselves: a publish that is refused does not concern them.
+    is_session: bool,
+    /// The answer waits for the log of the site: any gateway may have to know what it said.
+    in_log: bool,
+}
+
+/// The target of the messages of one MQTT topic.
+struct CachedTarget {
+    mqtt_topic: Bytes,
+    target: Target,
+    place: TopicPlace,
+}
+
+impl CachedTarget {
+    /// Memory beside its texts: itself, its places in a map and on the heap.
+    const BYTES: usize = 300;
+
+    fn bytes(&self) -> usize {
+        CachedTarget::BYTES + self.mqtt_topic.len() + self.target.key.len()
+    }
+
+    /// Whether it is kept beyond its turn.
+    fn is_kept(&self) -> bool {
+        self.mqtt_topic.len().max(self.target.key.len()) <= KEPT_TOPIC_BYTES_MAX
+    }
+}
+
+/// The batches of the current read, and the cache of targets.
+#[derive(Default)]
+pub(super) struct Batcher {
+    /// The target of the publish that is gathered next.
+    next: Option<Arc<CachedTarget>>,
+    known: HashMap<Bytes, Arc<CachedTarget>>,
+    /// Memory of the known ones.
+    known_bytes: usize,
+    /// The topics for which they were found; weak, or quiet clients would keep old tables.
+    table: Weak<TopicTable>,
+    batches: Vec<Batch>,
+    bytes: usize,
+    /// Bytes that were read and may hold publishes.
+    read_bytes: usize,
+}
+
+/// A request to the site has to stay under a megabyte, unless one record is larger.
+const REQUEST_BYTES_MAX: usize = 900_000;
+/// A publish as it usually comes, and what its record has beside that: a key, names of headers.
+const PUBLISH_BYTES: usize = 256;
+const NAMES_BYTES: usize = 64;
+/// Topics whose target is kept per connection, and how long they and their keys may be.
+const KEPT_TOPICS_MAX: usize = 64;
+const KEPT_TOPIC_BYTES_MAX: usize = 256;
+/// More appends than this under way make relaxed ones urgent, so that their number stays small.
+const RELAXED_UNDER_WAY_MAX: usize = 32;
+
+impl Batcher {
+    /// Bytes gathered.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Gives back the batches that were gathered.
+    pub(super) fn take(&mut self) -> Vec<Batch> {
+        self.bytes = 0;
+        std::mem::take(&mut self.batches)
+    }
+
+    /// A new read of so many bytes: topics may have come, gone or changed since.
+    pub(super) fn refresh(&mut self, hub: &Hub, read_bytes: usize) {
+        self.read_bytes = read_bytes;
+        let table = hub.site.topics();
+        if self.table.as_ptr() != Arc::as_ptr(&table) {
+            self.table = Arc::downgrade(&table);
+            self.next = None;
+            self.forget_targets();
+        }
+    }
+
+    /// Gives memory back that a quiet connection does not need.
+    pub(super) fn rest(&mut self) {
+        if self.next.as_ref().is_some_and(|next| !next.is_kept()) {
+            self.next = None;
+        }
+    }
+
+    /// Forgets the targets that it found before, which only saved time.
+    pub(super) fn forget_targets(&mut self) {
+        (self.known, self.known_bytes) = (HashMap::new(), 0);
+    }
+
+    /// Memory that the targets of its topics take.
+    pub(super) fn remembered_bytes(&self) -> usize {
+        let long = self.next.as_ref().filter(|next| !next.is_kept());
+        self.known_bytes + long.map_or(0, |next| next.bytes())
+    }
+
+    /// Finds the target of a publish; false = a topic of the log has to be created first.
+    pub(super) fn find_target(&mut self, hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
+        let topic = &publish.topic;
+        if publish.retain && hub.retained.topic().is_none() {
+            return false;
+        }
+        if self
+            .next
+            .as_ref()
+            .is_some_and(|next| next.mqtt_topic == *topic)
+        {
+            return true;
+        }
+        if let Some(known) = self.known.get(topic) {
+            self.next = Some(known.clone());
+            return true;
+        }
+        let target = hub.router.target(topic, client_id);
+        target
+            .map(|target| self.set_target(hub, topic, target))
+            .is_some()
+    }
+
+    /// Takes the target of the publish that is gathered next.
+    pub(super) fn set_target(&mut self, hub: &Hub, mqtt_topic: &Bytes, target: Target) {
+        let known = Arc::new(CachedTarget {
+            // Copies: slices would keep all that was read with them.
+            mqtt_topic: Bytes::copy_from_slice(mqtt_topic),
+            target: Target {
+                key: Bytes::copy_from_slice(&target.key),
+                ..target
+            },
+            place: hub.sequencer.order.place(mqtt_topic),
+        });
+        if known.is_kept() {
+            self.keep(&known);
+        }
+        self.next = Some(known);
+    }
+
+    fn keep(&mut self, known: &Arc<CachedTarget>) {
+        if self.known.len() >= KEPT_TOPICS_MAX {
+            self.known.clear();
+            self.known_bytes = 0;
+        }
+        let name = known.mqtt_topic.clone();
+        if self.known.insert(name, known.clone()).is_none() {
+            self.known_bytes += known.bytes();
+        }
+    }
+
+    /// Gathers a publish whose target was found, and stands it in line for its acknowledgement;
+    /// gives it back if it is too large for its topic.
+    pub(super) fn add(
+        &mut self,
+        hub: &Hub,
+        protocol: &mut Protocol,
+        publish: Publish,
+        wall_ms: i64,
+    ) -> Result<(), (Publish, Refused)> {
+        let Some(known) = self.next.clone() else {
+            debug_assert!(
+                false,
+                "the target of a publish is found before it is gathered"
+            );
+            return Ok(());
+        };
+        let target = &known.target;
+        let client_id = protocol.client_id().clone();
+        let record = AsRecord::new(&publish, &client_id, &target.key, &target.topic.config);
+        let bytes_max = target.topic.config.max_message_bytes as usize;
+        let mut bytes = record.bytes_at_most();
+        if bytes > bytes_max {
+            bytes = record.bytes();
+            if bytes > bytes_max {
+                return Err((publish, Refused::TooLarge { bytes, bytes_max }));
+            }
+        }
+        let log = publish.retain.then(|| hub.retained.topic()).flatten();
+        let retained = log.map(|log| {
+            let record = hub.retained.record(&log, &publish, &client_id);
+            (log.partition(0), record)
+        });
+        let retained_bytes = retained.as_ref().map_or(0, |(_, record)| record.bytes());
+        self.bytes += bytes + retained_bytes;
+        let class = Class::of(target, &publish, protocol);
+        let mut apart = None;
+        let (batch, retained) = match retained {
+            Some(retained) if bytes + retained_bytes > FRAME_BYTES_MAX => {
+                let batch = self.new_batch(class, retained_bytes);
+                apart = Some(*batch.sent.append.insert(protocol.open_append()));
+                batch.push_retained(hub, &client_id, &publish, wall_ms, &retained);
+                (self.new_batch(class, bytes), None)
+            }
+            retained => (self.batch(class, bytes + retained_bytes), retained),
+        };
+        batch.push(hub, protocol, &known, &publish, apart);
+        let items = &mut batch.request.items;
+        items.push(target.partition, wall_ms, record.parts());
+        if let Some(retained) = retained {
+            batch.push_retained(hub, &client_id, &publish, wall_ms, &retained);
+        }
+        Ok(())
+    }
+
+    /// Gathers changes of the session; the answer is owed until they are stored.
+    pub(super) fn change(
+        &mut self,
+        protocol: &mut Protocol,
+        changes: Vec<ClientChange>,
+        pending: PendingAck,
+    ) {
+        let is_subscription = matches!(pending, PendingAck::SubAck(..) | PendingAck::UnsubAck(..));
+        let class = Class {
+            level: AckLevel::Disk,
+            // Nobody waits for an answer.
+            relaxed: matches!(pending, PendingAck::Free(_)),
+            when_full: TopicWhenFull::Inherit,
+            is_session: true,
+            // The log merges a subscription from the spool, wherever the session is by then.
+            in_log: !(is_subscription && protocol.session().is_fenced),
+        };
+        let client = String::from_utf8_lossy(protocol.client_id()).into_owned();
+        let batch = self.batch(class, 0);
+        let append = batch.number(protocol);
+        let changes = changes.into_iter();
+        let changes = changes.map(|change| Change::client(None, &client, change));
+        batch.request.changes.extend(changes);
+        protocol.handle_pending_ack(append, pending);
+    }
+
+    /// The batch that a publish rides in: the newest of its kind, or a new one behind it.
+    ///
+    /// Never an older one: two routes may lead to one key with different levels, and its messages
+    /// are stored in the order of the batches. A new one is at the stronger of both levels, so a
+    /// read has as many batches as there are levels below `central`, however they alternate.
+    fn batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
+        let kind = |class: Class| (class.when_full, class.is_session);
+        let same = |batch: &Batch| kind(batch.class) == kind(class);
+        let Some(at) = self.batches.iter().rposition(same) else {
+            return self.new_batch(class, bytes);
+        };
+        let newest = &self.batches[at];
+        // An append names one level to all: central gets only what is meant for it.
+        if newest.class.level == AckLevel::Central && class.level < AckLevel::Central {
+            return self.new_batch(class, bytes);
+        }
+        let joined = newest.class.joined(class);
+        if newest.class != joined {
+            return self.new_batch(joined, bytes);
+        }
+        if newest.sent.bytes + bytes > REQUEST_BYTES_MAX {
+            return self.new_batch(class, bytes);
+        }
+        let batch = &mut self.batches[at];
+        batch.sent.bytes += bytes;
+        batch
+    }
+
+    /// The first one mostly takes all that was read, and its records are alike.
+    fn new_batch(&mut self, class: Class, bytes: usize) -> &mut Batch {
+        let bytes_left = std::mem::take(&mut self.read_bytes);
+        let records = 1 + bytes_left / PUBLISH_BYTES.max(bytes / 2);
+        let mut batch = Batch::new(class, bytes);
+        batch.request.items = Items::with_capacity(records, bytes_left + records * NAMES_BYTES);
+        self.batches.push_mut(batch)
+    }
+}
+
+impl Class {
+    fn of(target: &Target, publish: &Publish, protocol: &Protocol) -> Class {
+        let under_way = protocol.appends_under_way();
+        let is_fenced = protocol.marks(publish.qos) && protocol.session().is_fenced;
+        let (level, relaxed) = match (publish.qos, publish.retain) {
+            (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
+            // A state that is to be kept: without room it waits, and is not shed.
+            (QoS::AtMostOnce, true) => (AckLevel::Disk, under_way < RELAXED_UNDER_WAY_MAX),
+            // The leader may leave it out, so it cannot be acknowledged from memory.
+            _ if is_fenced => (target.ack.max(AckLevel::Disk), false),
+            (_, retain) => (level_of(target.ack, retain), false),
+        };
+        Class {
+            level,
+            relaxed,
+            when_full: target.topic.config.when_full,
+            is_session: false,
+            in_log: publish.qos == QoS::ExactlyOnce,
+        }
+    }
+
+    /// A class that suits both: the stronger level, and no waiting if one of them does not wait.
+    fn joined(self, other: Class) -> Class {
+        Class {
+            level: self.level.max(other.level),
+            relaxed: self.relaxed && other.relaxed,
+            in_log: self.in_log || other.in_log,
+            ..self
+        }
+    }
+}
+
+impl Batch {
+    fn new(class: Class, bytes: usize) -> Batch {
+        let request = AppendRequest {
+            relaxed: class.relaxed,
+            in_log: class.in_log,
+            apart: true,
+            ..AppendRequest::records(Vec::new(), class.level)
+        };
+        let sent = Sent::new(bytes);
+        Batch {
+            request,
+            sent,
+            class,
+        }
+    }
+
+    /// Notes a publish whose record is the next item.
+    fn push(
+        &mut self,
+        hub: &Hub,
+        protocol: &mut Protocol,
+        known: &CachedTarget,
+        publish: &Publish,
+        apart: Option<u64>,
+    ) {
+        let CachedTarget { target, place, .. } = known;
+        if publish.qos == QoS::AtMostOnce {
+            self.count_sheddable(target.partition);
+            if publish.retain {
+                self.number(protocol);
+            }
+            return;
+        }
+        let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
+        let in_line = self.sent.in_line.get_or_insert_with(in_line);
+        in_line.add(*place);
+        let is_told = protocol.wants_places();
+        let queued = Queued {
+            append: self.number(protocol),
+            item: self.request.items.len(),
+            apart,
+            place: is_told.then(|| (target.topic.name.clone(), target.partition.partition)),
+        };
+        if target.ack > AckLevel::Disk {
+            let goal = self.sent.goal.get_or_insert_with(|| hub.site.goal().into());
+            goal.add(queued.item, target.partition, target.ack);
+        }
+        if protocol.marks(publish.qos) {
+            self.mark(protocol.session(), publish, queued.item);
+        }
+        protocol.handle_queued(publish.pkid, publish.qos, queued);
+    }
+
+    /// The session has this packet id once the log has this record.
+    fn mark(&mut self, session: &Session, publish: &Publish, item: usize) {
+        let (client, pkid) = (String::from_utf8_lossy(&session.client_id), publish.pkid);
+        if session.outbox.is_on_hold() && !publish.dup {
+            // The log may have this id from a session that the client was told is gone.
+            let released = Change::client(Some(item), &client, ClientChange::Released(pkid));
+            self.request.changes.push(released);
+        }
+        let change = Change::client(Some(item), &client, ClientChange::Received(pkid));
+        self.request.changes.push(change);
+        self.sent.marks.push((pkid, item));
+    }
+
+    /// The number of the append: somebody waits for its outcome.
+    fn number(&mut self, protocol: &mut Protocol) -> u64 {
+        let append = &mut self.sent.append;
+        *append.get_or_insert_with(|| protocol.open_append())
+    }
+
+    /// Adds the second record of a retained publish.
+    fn push_retained(
+        &mut self,
+        hub: &Hub,
+        client_id: &Bytes,
+        publish: &Publish,
+        wall_ms: i64,
+        (partition, record): &(TopicPartition, RetainedRecord),
+    ) {
+        let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
+        let number = self.sent.in_line.get_or_insert_with(in_line).number();
+        hub.sequencer.begin_retained(publish, client_id, number);
+        self.sent.retained = Some(partition.topic);
+        let items = &mut self.request.items;
+        items.push(*partition, wall_ms, record.parts());
+    }
+
+    fn count_sheddable(&mut self, partition: TopicPartition) {
+        match self.sent.sheddable.last_mut() {
+            Some((last, count)) if *last == partition => *count += 1,
+            _ => self.sent.sheddable.push((partition, 1)),
+        }
+    }
+}

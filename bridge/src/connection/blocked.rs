@@ -1,0 +1,211 @@
+//! Publishes that cannot be appended yet, because the site's queue is full or their topic does not
+//! exist, and publishes that are refused.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use door::wall_ms;
+use edge_site::{LossCause, Refused, Ticket, TopicError};
+use smol::channel::Receiver;
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::batcher::Sent;
+use super::{Connection, Polled};
+use crate::codec::frame_bytes;
+use crate::codec::packet::{Publish, QoS, Version};
+use crate::message::Outcome;
+use crate::order::InLine;
+use crate::router::{Target, cause_of};
+
+/// Reasons not to take the next publish. Several at once are possible: a publish has no target yet,
+/// and for those before it the site has no room.
+#[derive(Default)]
+pub(super) struct Blocked {
+    pub(super) room: Option<Box<AwaitedRoom>>,
+    pub(super) target: Option<Box<AwaitedTarget>>,
+    /// A subscriber has to work off messages at QoS 0 first.
+    pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
+
+/// An append for which the site has no room; `batches` come after it.
+pub(super) struct AwaitedRoom {
+    pub(super) append: Pin<Box<dyn Future<Output = Result<Ticket, Refused>> + Send>>,
+    pub(super) sent: Sent,
+    /// The memory of its records.
+    pub(super) bytes: usize,
+}
+
+/// A publish whose turn has to come, or whose topic has to be created; it comes after `batches`.
+pub(super) struct AwaitedTarget {
+    found: Pin<Box<dyn Future<Output = Result<Found, TopicError>> + Send>>,
+    pub(super) publish: Publish,
+}
+
+/// A target, and the place in line that a publish has from its turn on.
+type Found = (Target, Option<InLine>);
+
+/// Not acknowledged bytes of one connection; beyond it its socket waits.
+const UNDER_WAY_BYTES_MAX: usize = 1 << 20;
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) fn is_blocked(&self) -> bool {
+        let Blocked {
+            room,
+            target,
+            subscriber,
+        } = &self.blocked;
+        room.is_some() || target.is_some() || subscriber.is_some() || !self.batches.is_empty()
+    }
+
+    /// Nothing more is taken off what was received.
+    pub(super) fn is_full(&self) -> bool {
+        self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX || self.protocol.owes_much()
+    }
+
+    /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.
+    pub(super) fn answer_pings_ahead(&mut self, now_ms: u64) -> bool {
+        let version = self.protocol.version();
+        let bytes_max = self.hub.config.mqtt.packet_bytes_max;
+        let mut answered = false;
+        while let Some(rest) = self.received.get(self.looked_ahead..)
+            && let Ok(Some((_, length))) = frame_bytes(rest, Some(version), bytes_max)
+            && length <= rest.len()
+        {
+            if rest[0] >> 4 == 12 && length == 2 {
+                self.protocol.handle_ping_ahead(now_ms);
+                answered = true;
+            }
+            self.looked_ahead += length;
+        }
+        answered
+    }
+
+    /// Waits for the turn of a publish, if it has to, and for its topics.
+    pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
+        let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
+        let (mqtt_topic, retain) = (publish.topic.clone(), publish.retain);
+        let found = Box::pin(async move {
+            let in_line = match turn {
+                Some(turn) => turn.recv().await.ok(),
+                None => None,
+            };
+            if retain {
+                hub.retained.create_topic().await?;
+            }
+            let target = hub
+                .router
+                .ensure_target(&mqtt_topic, &client_id, false)
+                .await?;
+            Ok::<_, TopicError>((target, in_line))
+        });
+        self.blocked.target = Some(Box::new(AwaitedTarget { found, publish }));
+    }
+
+    /// Room came, or a target. Room first: the batches that wait for it are older.
+    pub(super) fn poll_blocked(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+        let mut progress = self.poll_room(cx, now_ms)?;
+        progress |= self.append_batches(now_ms)?;
+        progress |= self.poll_way(cx, now_ms)?;
+        let subscriber = &mut self.blocked.subscriber;
+        progress |= subscriber
+            .take_if(|pause| pause.as_mut().poll(cx).is_ready())
+            .is_some();
+        Ok(progress)
+    }
+
+    fn poll_room(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+        let Some(mut waiting) = self.blocked.room.take() else {
+            return Ok(false);
+        };
+        match waiting.append.as_mut().poll(cx) {
+            Poll::Pending => {
+                self.blocked.room = Some(waiting);
+                return Ok(false);
+            }
+            Poll::Ready(Ok(ticket)) => self.under_way(ticket, waiting.sent),
+            Poll::Ready(Err(refused)) => {
+                self.handle_outcome(now_ms, &waiting.sent, Err(refused))?
+            }
+        }
+        Ok(true)
+    }
+
+    fn poll_way(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+        let Some(mut waiting) = self.blocked.target.take() else {
+            return Ok(false);
+        };
+        let Poll::Ready(found) = waiting.found.as_mut().poll(cx) else {
+            self.blocked.target = Some(waiting);
+            return Ok(false);
+        };
+        let publish = waiting.publish;
+        match found {
+            // Its place in line is given up only when the append has one.
+            Ok((target, _in_line)) => {
+                self.batcher.refresh(&self.hub, 0);
+                self.batcher.set_target(&self.hub, &publish.topic, target);
+                self.gather(now_ms, publish, wall_ms())?;
+                self.append_batches(now_ms)
+            }
+            Err(TopicError::Refused(refused)) => self.refuse(now_ms, &publish, &refused),
+            Err(error) => {
+                self.say_refused(Some(&publish), &error);
+                self.refuse(now_ms, &publish, &Refused::UnknownTopic)
+            }
+        }
+    }
+
+    /// Refuses one publish that never became part of an append.
+    pub(super) fn refuse(&mut self, now_ms: u64, publish: &Publish, refused: &Refused) -> Polled {
+        self.say_refused(Some(publish), refused);
+        if publish.qos == QoS::AtMostOnce {
+            let client_id = self.protocol.client_id();
+            if publish.retain {
+                self.hub.sequencer.deliver(publish, client_id);
+            }
+            let router = &self.hub.router;
+            router.lost_one(cause_of(refused), publish, client_id);
+            return Ok(true);
+        }
+        let before = self.protocol.in_line() + 1;
+        let (pkid, qos) = (publish.pkid, publish.qos);
+        let close = self.protocol.handle_refused(now_ms, pkid, qos, refused);
+        let left_line = (before - self.protocol.in_line()) as u64;
+        self.hub.monitor.counters.publishes_refused.add(left_line);
+        close.map_or(Ok(true), Err)
+    }
+
+    /// Counts a publish that the protocol refused. Nobody sends one at QoS 0 again.
+    pub(super) fn count_refused_one(&self, publish: &Publish) {
+        self.hub.monitor.counters.publishes_refused.add(1);
+        // MQTT 3.1.1 has no code for a refusal: a client that stays connected was acknowledged.
+        if publish.qos == QoS::AtMostOnce || self.protocol.version() == Version::V4 {
+            let cause = match self.protocol.session().may_publish(&publish.topic) {
+                true => LossCause::QueueLimit,
+                false => LossCause::NotPermitted,
+            };
+            let client_id = self.protocol.client_id();
+            self.hub.router.dropped_one(cause, publish, client_id);
+        }
+    }
+
+    /// Counts QoS 0 that rode with others; the site counts what went by itself.
+    pub(super) fn count_refused(&self, sent: &Sent, outcome: &Outcome) {
+        match outcome {
+            Err(refused) => self.lost(cause_of(refused), &sent.sheddable),
+            Ok(appended) if appended.refused.is_empty() => {}
+            Ok(appended) => {
+                for (partition, count) in &sent.sheddable {
+                    let refused = appended.refused.iter();
+                    let mut refused = refused.filter(|one| one.partition == *partition);
+                    if let Some(first) = refused.next() {
+                        let count = (*count).min(1 + refused.count() as u64);
+                        let cause = cause_of(&first.why);
+                        self.hub.router.lost(cause, Some(*partition), count);
+                    }
+                }
+            }
+        }
+    }
+}

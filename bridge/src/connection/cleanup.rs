@@ -1,0 +1,314 @@
+//! Releases everything that a connection holds elsewhere, however it ends.
+//!
+//! That is its subscriptions, its entry among the clients, its share of the memory budget, its
+//! retained publishes in flight and its will. `Drop` does the same if the task panics.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::Connection;
+use super::UnderWay;
+use super::blocked::{AwaitedRoom, Blocked};
+use super::retained::RetainedStream;
+use crate::codec::packet::{QoS, Will};
+use crate::delivery::catch_up::CatchUp;
+use crate::hub::Hub;
+use crate::message::{Outcome, name};
+use crate::protocol::{Mark, PendingAck, Session};
+use crate::publish::send_will;
+use crate::retained::refuse_together;
+use crate::session::TakenOut;
+use crate::session::clients::Registered;
+use crate::subscription::mailbox::Mailbox;
+
+/// Things left to do when a connection is over.
+pub(super) struct Cleanup {
+    hub: Arc<Hub>,
+    registered: Registered,
+    client_id: Bytes,
+    will: Option<Will>,
+    kept: Option<Box<Kept>>,
+    /// Appends that have no outcome yet.
+    under_way: Vec<UnderWay>,
+}
+
+/// A session that waits for its client from now on.
+struct Kept {
+    session: Session,
+    mailbox: Arc<Mailbox>,
+    taken: TakenOut,
+    /// Answers that the client did not get, and the appends that they waited for.
+    pending_acks: Vec<(u64, PendingAck)>,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// Nothing more is taken from the client and nothing more is for it. What was held for that
+    /// goes at once: the last appends and words may take seconds.
+    pub(super) fn let_go(&mut self) {
+        if !self.protocol.session().was_kept() {
+            self.unsubscribe();
+        }
+        (self.received, self.received_bytes) = (BytesMut::new(), 0);
+        self.permits = None;
+        if self.hub.site.memory().pressure() >= Pressure::CloseSlow {
+            self.give_up_appends();
+        }
+        self.mailbox.note_held(self.held_bytes());
+    }
+}
+
+impl<S> Connection<S> {
+    fn unsubscribe(&mut self) {
+        (self.catch_up, self.spool) = (None, None);
+        self.retained = RetainedStream::default();
+        let session = self.protocol.session();
+        self.hub
+            .sessions
+            .discard(&self.mailbox, session, session.cause_of_end());
+        self.protocol.let_go();
+    }
+
+    /// Takes everything back that others have of this connection; once.
+    pub(super) fn leave(&mut self) -> Option<Cleanup> {
+        let registered = self.registered.take()?;
+        self.give_up_appends();
+        let client_id = self.protocol.client_id().clone();
+        // A client that said good-bye has none any more. Also where the gateway stops: its clients
+        // may not be there when it comes back.
+        let will = self.protocol.take_will();
+        let will_bytes = will.as_ref().map_or(0, |will| will.publish.bytes());
+        let kept = self.take_kept();
+        if kept.is_none() {
+            self.unsubscribe();
+        }
+        self.mailbox.note_held(will_bytes);
+        let stored = self.ack_wait.drain(..).map(|one| one.stored);
+        Some(Cleanup {
+            hub: self.hub.clone(),
+            registered,
+            client_id,
+            will,
+            kept,
+            under_way: stored.chain(self.under_way.drain(..)).collect(),
+        })
+    }
+
+    /// A session that outlives its connection, and what was taken out of its mailbox in vain.
+    fn take_kept(&mut self) -> Option<Box<Kept>> {
+        if !self.protocol.session().was_kept() {
+            return None;
+        }
+        let catch_up = self.catch_up.take();
+        let found = catch_up.as_deref().map(CatchUp::frames).unwrap_or_default();
+        let taken = TakenOut {
+            frames: found,
+            passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
+        };
+        (self.retained, self.spool) = Default::default();
+        for subscription in &self.protocol.session().shared {
+            let filter = &subscription.filter.filter;
+            crate::delivery::shared::leave(&self.hub, filter, self.mailbox.id);
+        }
+        Some(Box::new(Kept {
+            pending_acks: self.protocol.take_pending_acks(),
+            session: self.protocol.take_session(),
+            mailbox: self.mailbox.clone(),
+            taken,
+        }))
+    }
+
+    /// Gives up appends that found no room in time: QoS 0 is counted, nobody sends that again.
+    pub(super) fn give_up_appends(&mut self) {
+        let Blocked { room, target, .. } = std::mem::take(&mut self.blocked);
+        if let Some(waiting) = room {
+            let AwaitedRoom { append, sent, .. } = *waiting;
+            drop(append);
+            self.lost(LossCause::QosZeroOverload, &sent.sheddable);
+        }
+        self.batches.extend(self.batcher.take());
+        for batch in std::mem::take(&mut self.batches) {
+            self.lost(LossCause::QosZeroOverload, &batch.sent.sheddable);
+        }
+        if let Some(waiting) = target
+            && waiting.publish.qos == QoS::AtMostOnce
+        {
+            let client_id = self.protocol.client_id();
+            // Retained, it waited to be delivered, too.
+            if waiting.publish.retain {
+                self.hub.sequencer.deliver(&waiting.publish, client_id);
+            }
+            let cause = LossCause::QosZeroOverload;
+            let router = &self.hub.router;
+            router.lost_one(cause, &waiting.publish, client_id);
+        }
+    }
+
+    /// Counts QoS 0 messages that nobody sends again.
+    pub(super) fn lost(&self, cause: LossCause, sheddable: &[(TopicPartition, u64)]) {
+        for (partition, count) in sheddable {
+            self.hub.router.lost(cause, Some(*partition), *count);
+        }
+    }
+}
+
+impl Cleanup {
+    /// Sends the will, hands the session on, and frees the id; then the index of retained messages
+    /// learns which of the last appends were refused.
+    pub(super) async fn settle(mut self) {
+        if let Some(will) = self.will.take() {
+            match &mut self.kept {
+                // The client may be back before it is due.
+                Some(kept) if kept.session.is_kept() && will.delay_s > 0 => {
+                    kept.session.set_will(Some(will));
+                }
+                _ => send_will(&self.hub, will, &self.client_id).await,
+            }
+        } else if !self.hub.wills.is_deferred(&self.client_id) {
+            self.hub.wills.keep(&self.client_id, None).await;
+        }
+        if let Some(mut kept) = self.kept.take() {
+            self.settle_session(&mut kept).await;
+            let Kept {
+                session,
+                mailbox,
+                taken,
+                ..
+            } = *kept;
+            self.hub.sessions.keep(session, &mailbox, &taken);
+        } else {
+            self.hub.sessions.note_gone(&self.client_id);
+        }
+        drop(self.registered);
+        let outcomes = async {
+            for last in self.under_way {
+                let _ = last.outcome().await;
+            }
+        };
+        door::within(OUTCOMES_MAX, outcomes).await;
+    }
+
+    /// A client that comes back sends everything again that it had no answer to. So the session has
+    /// to be as the log has it: what is stored, and which of its changes.
+    async fn settle_session(&mut self, kept: &mut Kept) {
+        if !kept.pending_acks.is_empty() {
+            // Some changes would wait for others to come; and they come before the session may end.
+            let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
+            let _ = self.hub.site.append(nothing).await;
+        }
+        let until = Instant::now() + SETTLE_MAX;
+        for last in std::mem::take(&mut self.under_way) {
+            let append = last.sent.append;
+            let is_for = |(number, _): &mut (u64, PendingAck)| Some(*number) == append;
+            let pending_acks: Vec<_> = kept.pending_acks.extract_if(.., is_for).collect();
+            if last.sent.marks.is_empty() && pending_acks.is_empty() {
+                self.under_way.push(last);
+                continue;
+            }
+            let marks = last.sent.marks.clone();
+            let outcome = kept.outcome_of(last, until).await;
+            kept.settle_marks(marks, &outcome);
+            for (_, pending) in pending_acks {
+                kept.settle(&self.hub, pending, outcome.is_ok());
+            }
+        }
+        // Their appends were given up.
+        for (_, pending) in std::mem::take(&mut kept.pending_acks) {
+            kept.settle(&self.hub, pending, false);
+        }
+        kept.session.marks.retain(|_, mark| *mark != Mark::Storing);
+    }
+}
+
+/// How long a session waits for the outcome of its last appends where the leader checks them.
+const SETTLE_MAX: Duration = Duration::from_secs(1);
+/// Nobody waits longer for the appends of a connection that is over. Then they leave the queue of
+/// a site without a leader.
+const OUTCOMES_MAX: Duration = Duration::from_secs(30);
+
+impl Kept {
+    /// The outcome of an append. Where the leader finds repeats, the next connection need not wait
+    /// for a log that stands still: its client sends everything again that had no answer.
+    async fn outcome_of(&self, last: UnderWay, until: Instant) -> Outcome {
+        if !self.session.is_fenced {
+            return last.outcome().await;
+        }
+        let left = until.saturating_duration_since(Instant::now());
+        let outcome = door::within(left, last.outcome()).await;
+        outcome.unwrap_or(Err(Refused::Unknown))
+    }
+
+    /// Messages that came at QoS 2, and their records in an append: some of them are stored.
+    fn settle_marks(&mut self, marks: Vec<(u16, usize)>, outcome: &Outcome) {
+        for (pkid, item) in marks {
+            let is_stored = |done: &Appended| done.refusal_of(item).is_none();
+            match outcome.as_ref().is_ok_and(is_stored) {
+                true => drop(self.session.marks.insert(pkid, Mark::Stored)),
+                false => drop(self.session.marks.remove(&pkid)),
+            }
+        }
+    }
+
+    /// The log has a change of the session, or it does not. The answer to it never left.
+    fn settle(&mut self, hub: &Hub, pending: PendingAck, is_stored: bool) {
+        let (session, mailbox) = (&mut self.session, &self.mailbox);
+        match pending {
+            PendingAck::SubAck(_, _, granted) if is_stored => {
+                let since = hub.site.committed_index();
+                for one in granted {
+                    let asked = one.wants_retained().then_some(since);
+                    let sessions = &hub.sessions;
+                    sessions.add_subscription(mailbox, session, one, since, asked);
+                }
+            }
+            PendingAck::SubAck(_, _, granted) => {
+                for one in granted.iter().filter(|one| one.is_new) {
+                    session.unsubscribe(&one.filter.filter);
+                }
+            }
+            PendingAck::UnsubAck(_, _, removed) if is_stored => {
+                hub.subscriptions.remove(mailbox.id, removed.iter());
+                hub.sessions.leave_groups(mailbox.id, removed.iter());
+            }
+            PendingAck::UnsubAck(_, _, removed) => {
+                for filter in &removed {
+                    session.subscribe(filter);
+                }
+            }
+            PendingAck::PubComp(pkid) if is_stored => drop(session.marks.remove(&pkid)),
+            PendingAck::PubRel(pkid) if is_stored => session.outbox.release(pkid),
+            PendingAck::Free(pkid) if is_stored => session.outbox.free(pkid),
+            PendingAck::PubComp(_) | PendingAck::PubRel(_) | PendingAck::Free(_) => {}
+        }
+    }
+}
+
+impl UnderWay {
+    /// The end of the append, for which nobody is here any more.
+    async fn outcome(self) -> Outcome {
+        let mut outcome = self.ticket.await;
+        if let Some(in_line) = self.sent.in_line
+            && !outcome.as_ref().is_ok_and(|done| done.refused.is_empty())
+        {
+            in_line.refused();
+        }
+        refuse_together(&mut outcome, self.sent.retained);
+        outcome
+    }
+}
+
+impl<S> Drop for Connection<S> {
+    fn drop(&mut self) {
+        if let Some(left) = self.leave() {
+            log::error!(
+                "the connection of client {} ended by an error of the gateway, the line about a \
+                 panic says where; what was not acknowledged has to be sent again",
+                name(&left.client_id)
+            );
+            smol::spawn(left.settle()).detach();
+        }
+    }
+}

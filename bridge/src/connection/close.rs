@@ -1,0 +1,135 @@
+//! Closes a connection in order: the last appends, their acknowledgements, and the DISCONNECT.
+
+use std::task::Poll;
+use std::time::Duration;
+
+use door::{linger, within};
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::Connection;
+use crate::codec::packet::Reason;
+use crate::protocol::{Cause, Close};
+use crate::publish::send_will;
+
+/// How long the last bytes may take to leave.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a closed connection's last appends may wait for room.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a stopping gateway waits for what is being stored.
+const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// The last words; then what is left of it is settled.
+    pub(super) async fn end(mut self: Box<Self>, close: Close) {
+        // It was not said yet if nothing came after the CONNECT.
+        self.say_refusals();
+        self.say_close(&close);
+        self.let_go();
+        self.finish_appends().await;
+        // An append in line for room must be polled. We stop polling, so it is given up, or all
+        // behind it would wait for ever.
+        self.give_up_appends();
+        let is_taken_over = close.why.reason == Reason::TAKEN_OVER;
+        let will = is_taken_over.then(|| self.begin_will()).flatten();
+        if !(matches!(close.cause, Cause::Client | Cause::ClientWithWill) || self.eof) {
+            // Before the good-bye: nothing may follow a DISCONNECT (MQTT 5 §3.14.4).
+            self.finish_acks().await;
+        }
+        if close.cause == Cause::Refused {
+            self.hold_for_repeating(&close).await;
+        }
+        self.protocol.handle_close(&close);
+        self.flush().await;
+        if close.cause != Cause::Client && !self.eof {
+            linger(&mut self.stream, b"").await;
+        }
+        if let Some(left) = self.leave() {
+            // The socket closes now, what is left may have to wait.
+            drop(self);
+            if let Some(will) = will {
+                will.await;
+            }
+            left.settle().await;
+        }
+    }
+
+    /// The will goes in line for room right behind the last appends: the successor does not wait
+    /// for the acknowledgements and the last words, and its messages come behind it.
+    fn begin_will(&mut self) -> Option<smol::Task<()>> {
+        // A delayed will stays with the session, in case the successor does not go on with that.
+        if self.protocol.session().delays_will() {
+            return None;
+        }
+        let will = self.protocol.take_will()?;
+        let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
+        Some(smol::spawn(async move {
+            send_will(&hub, will, &client_id).await;
+        }))
+    }
+
+    async fn hold_for_repeating(&mut self, close: &Close) {
+        let hold_ms = self.hub.monitor.hold_ms(self.protocol.client_id());
+        if hold_ms > 0 {
+            log::debug!(
+                "client {} held for {hold_ms} ms: {}",
+                self.name(),
+                close.why.what
+            );
+            if let Some(registered) = &self.registered {
+                within(
+                    Duration::from_millis(hold_ms),
+                    registered.signal_slot.heard(),
+                )
+                .await;
+            }
+        }
+    }
+
+    /// Hands publishes to the site that were taken off the socket, though their client is gone.
+    async fn finish_appends(&mut self) {
+        let work = std::future::poll_fn(|cx| {
+            let now_ms = self.hub.monitor.now_ms();
+            // Again while something moves: only what was polled to no avail wakes us.
+            while self.poll_blocked(cx, now_ms).unwrap_or(true) {}
+            if self.is_blocked() {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        });
+        within(APPEND_TIMEOUT, work).await;
+    }
+
+    /// Acknowledges publishes that are being stored, if that takes a moment only.
+    async fn finish_acks(&mut self) {
+        let timeout_after = match self.hub.clients.is_stopping() {
+            true => STOP_TIMEOUT,
+            false => FLUSH_TIMEOUT,
+        };
+        let work = std::future::poll_fn(|cx| {
+            let _ = self.poll_tickets(cx, self.hub.monitor.now_ms());
+            self.poll_write(cx);
+            // Appends that were given up will never be acknowledged.
+            if self.protocol.unacked() == 0 || self.under_way.is_empty() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
+        within(timeout_after, work).await;
+    }
+
+    /// Lets the last bytes leave.
+    async fn flush(&mut self) {
+        let work = std::future::poll_fn(|cx| {
+            self.poll_write(cx);
+            match self.protocol.transmit().is_empty() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        });
+        within(FLUSH_TIMEOUT, work).await;
+    }
+}

@@ -1,0 +1,69 @@
+//! Log messages about a connection. Each appears at most once per client and `log.repeat_s`.
+
+use std::fmt;
+
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::Connection;
+use crate::codec::packet::Publish;
+use crate::message::name;
+use crate::protocol::{Cause, Close, MEMORY_BYTES_MAX};
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) fn name(&self) -> String {
+        name(self.protocol.client_id())
+    }
+
+    /// Whether this may be said about the client now, or was said lately.
+    pub(super) fn may_say(&self, what: &'static str) -> bool {
+        let client_id = self.protocol.client_id();
+        self.hub.monitor.may_say(client_id, what)
+    }
+
+    /// Refusals that left the client connected.
+    pub(super) fn say_refusals(&mut self) {
+        for refusal in self.protocol.take_refusals() {
+            if let Some(limit) = &refusal.limit {
+                self.hub.monitor.count_limit(limit.key, refusal.count);
+                if limit.key == MEMORY_BYTES_MAX {
+                    self.hub.site.memory().note_refusal("a subscription");
+                }
+            }
+            if self.may_say(refusal.what) {
+                log::warn!("client {}: {refusal}", self.name());
+            }
+        }
+    }
+
+    /// `publish`: the first one refused, where it is known which.
+    pub(super) fn say_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
+        if self.may_say("refused") {
+            let to = publish.map(|publish| format!(" to {}", name(&publish.topic)));
+            let (client, to) = (self.name(), to.unwrap_or_default());
+            log::warn!("client {client}: publish{to} refused: {why}");
+        }
+    }
+
+    pub(super) fn say_close(&self, close: &Close) {
+        match close.cause {
+            Cause::Client | Cause::ClientWithWill => {
+                return log::debug!("client {} disconnected", self.name());
+            }
+            Cause::Gateway if close.why.limit.is_none() => {
+                return log::debug!("client {} closed: {}", self.name(), close.why);
+            }
+            Cause::Gateway => {}
+            Cause::Violation | Cause::Refused => self.hub.monitor.counters.protocol_errors.add(1),
+        }
+        if let Some(limit) = &close.why.limit {
+            self.hub.monitor.count_limit(limit.key, 1);
+            if limit.key == MEMORY_BYTES_MAX {
+                self.hub.site.memory().note_refusal("a connected client");
+            }
+        }
+        if self.may_say(close.why.what) {
+            let (name, reason) = (self.name(), close.why.reason);
+            log::warn!("client {name} closed ({reason:?}): {}", close.why);
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Accounts for the memory of one client. Each part of it has a bound.
+//!
+//! | what | bound for one client | counted |
+//! |---|---|---|
+//! | what it sent and we did not take yet | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
+//! | publishes that wait for room or for a topic | `GATHER_BYTES_MAX` and one packet | yes |
+//! | publishes under way | `UNDER_WAY_BYTES_MAX` and one append | by the site, as its queue |
+//! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
+//! | what is to be written to it | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
+//! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
+//! | what it reads of the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
+//! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
+//! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
+//! | targets of its topics | `KEPT_TOPICS_MAX` short ones; a long one while it is used | yes |
+//! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
+//! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as kept |
+//! | its subscriptions | `subscription_bytes_max` | as kept |
+//! | ids at QoS 2 that it did not release | 65,535 | as kept |
+//!
+//! The first parts are the doors' buffers. Near their end clients wait, then QoS 0 goes, then new
+//! clients are refused, then the client that holds the most is closed. Connections and kept things
+//! are refused before they are made, and never close anybody.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+use door::rights::Rights;
+use door::{Layers, Stream};
+use edge_site::heap::block_bytes;
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::{Connection, READ_BYTES, UnderWay};
+use crate::delivery::catch_up::{CatchUp, SpoolReader};
+use crate::session::clients::Footprint;
+use crate::subscription::mailbox::Mailbox;
+
+/// The task of a connection, its socket and timer in the reactor, and its entry among the clients.
+/// The test `memory` measures this.
+const SURROUNDINGS_BYTES: usize = 1000;
+
+/// Bytes that may stay allocated for a connection that is quiet.
+const IDLE_BYTES_MAX: usize = 1024;
+
+/// The memory that a connection through these layers takes by itself.
+pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
+    let own = block_bytes(size_of::<Connection<Stream>>()) + block_bytes(size_of::<Mailbox>());
+    Footprint {
+        bytes: own + SURROUNDINGS_BYTES + rights.held_bytes() + layers.held_bytes(),
+        layers: usize::from(layers.tls.is_some()) + usize::from(layers.websocket),
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// Notes the memory that this client takes beside its mailbox, and what is under way. If memory
+    /// is nearly used, the client that holds the most is closed.
+    pub(super) fn note_held(&mut self) {
+        let (metrics, session) = (&self.mailbox.metrics, self.protocol.session());
+        metrics.subscriptions.set(session.filters().len() as u64);
+        metrics.under_way.set(self.protocol.under_way() as u64);
+        self.note_kept();
+        if self.mailbox.note_held(self.held_bytes()) {
+            self.hub.clients.relieve();
+        }
+    }
+
+    /// Charges the session, and tells the protocol how much more may be kept.
+    pub(super) fn note_kept(&mut self) {
+        self.kept.set(self.protocol.session().remembered_bytes());
+        let room = self.hub.site.memory().kept_room();
+        self.protocol.set_room(room);
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        let protocol = &self.protocol;
+        let in_flight = protocol.line_bytes()
+            + protocol.owed_bytes()
+            + self.under_way.capacity() * size_of::<UnderWay>();
+        self.received_bytes
+            + self.sending_bytes()
+            + in_flight
+            + self.blocked_bytes()
+            + self.reaching_bytes()
+            + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
+            + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
+            + self.retained.held_bytes()
+            + protocol.alias_bytes()
+            + self.batcher.remembered_bytes()
+    }
+
+    /// The bytes for the socket. Each layer has its own copy of the piece that it is sending.
+    fn sending_bytes(&self) -> usize {
+        let waiting = self.protocol.transmit_bytes();
+        let layers = self.registered.as_ref().map_or(0, |one| one.layers);
+        waiting.max(self.transmit_bytes) + layers * waiting.min(READ_BYTES)
+    }
+
+    /// Publishes that wait for room or for a topic. The one that waits for a topic is a slice of a
+    /// read, which stays in memory with it.
+    fn blocked_bytes(&self) -> usize {
+        if !self.is_blocked() {
+            return 0;
+        }
+        let room = self.blocked.room.as_ref();
+        let target = self.blocked.target.as_ref();
+        let batches: usize = self
+            .batches
+            .iter()
+            .map(|batch| batch.request.items.held_bytes())
+            .sum();
+        let read_bytes = self.read_together_bytes;
+        batches
+            + room.map_or(0, |waiting| waiting.bytes)
+            + target.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))
+    }
+
+    /// Gives memory back that a quiet connection does not need.
+    pub(super) fn rest(&mut self) {
+        if self.received.len() < self.received_bytes.div_ceil(4) {
+            // The beginning of a packet would keep the whole read that it came with.
+            self.received = BytesMut::from(&self.received[..]);
+            self.received_bytes = self.received.len();
+        }
+        if self.permits.is_some() {
+            self.batcher.forget_targets();
+        }
+        if self.batches.is_empty() {
+            self.batches = VecDeque::new();
+        }
+        if self.under_way.is_empty() {
+            self.under_way = VecDeque::new();
+        }
+        if self.ack_wait.is_empty() {
+            self.ack_wait = VecDeque::new();
+        }
+        self.batcher.rest();
+        self.protocol.rest();
+        let transmit = self.protocol.transmit();
+        if transmit.is_empty() && self.transmit_bytes > IDLE_BYTES_MAX {
+            (*transmit, self.transmit_bytes) = (BytesMut::new(), 0);
+        }
+        self.note_held();
+    }
+}

@@ -1,0 +1,386 @@
+//! Delivers queued messages to the client, as fast as it takes them.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use edge_site::LossCause;
+use edge_site::state::ClientChange;
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::{Connection, Polled};
+use crate::codec::packet::{Limit, Reason, Version};
+use crate::codec::text::is_accepted;
+use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
+use crate::delivery::shared;
+use crate::message::{Delivery, Message, name};
+use crate::protocol::{Close, Subscription, TooLarge};
+use crate::retained::Moment;
+use crate::session::clients::Signal;
+use crate::subscription::mailbox::Contents;
+
+/// While retained messages wait, so many live ones may come one after the other…
+const LIVE_IN_A_ROW_MAX: u32 = 4;
+/// …and so many retained ones.
+const RETAINED_IN_A_ROW_MAX: usize = 16;
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) fn subscribe(&mut self, granted: &[Subscription]) {
+        for subscription in granted {
+            let hub = &self.hub;
+            if subscription.is_shared() {
+                shared::join(hub, &self.mailbox, subscription, &self.protocol);
+                continue;
+            }
+            let moment = hub
+                .subscriptions
+                .add(&self.mailbox, subscription, &hub.retained);
+            hub.sys.greet(&self.mailbox, subscription);
+            if subscription.wants_retained() {
+                let client_id = self.protocol.client_id();
+                self.retained.add(subscription, client_id, moment);
+                self.protocol.begin_retained(subscription, moment.frame);
+            }
+        }
+    }
+
+    /// A session goes on: its client takes part in its groups again, and retained messages that it
+    /// did not get before come now.
+    pub(super) fn resume(&mut self) {
+        let session = self.protocol.session();
+        for subscription in &session.shared {
+            shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
+        }
+        for (subscription, since) in &session.wants_retained {
+            let moment = match self.hub.spool.is_ahead() {
+                // Nobody knows which messages of the spool were retained by then.
+                true => Moment::before_next(*since),
+                false => Moment::after(*since),
+            };
+            self.retained.add(subscription, &session.client_id, moment);
+        }
+    }
+
+    /// The log learns that the client has its retained messages.
+    fn note_retained(&mut self) {
+        for (subscription, _) in self.protocol.take_retained_done() {
+            let client = String::from_utf8_lossy(self.protocol.client_id());
+            let filter = String::from_utf8_lossy(&subscription.filter.filter).into_owned();
+            let change = ClientChange::HasRetained(filter);
+            self.hub.site.note_client(&client, change);
+        }
+    }
+
+    /// Whether somebody wants the connection to end.
+    fn poll_ear(&mut self, cx: &Context) -> Result<(), Close> {
+        let Some(Poll::Ready(signal)) =
+            self.registered.as_ref().map(|one| one.signal_slot.poll(cx))
+        else {
+            return Ok(());
+        };
+        match signal {
+            // The will would say that the client is gone.
+            Signal::Elsewhere => drop(self.protocol.take_will()),
+            Signal::Outdated => self.defer_will(),
+            Signal::Forgotten => self.protocol.forget(),
+            _ => {}
+        }
+        Err(close_for(signal))
+    }
+
+    /// The client is expected to connect again. If it does not, it gets its will after all.
+    fn defer_will(&mut self) {
+        if let Some(will) = self.protocol.take_will() {
+            let (hub, client_id) = (&self.hub, self.protocol.client_id());
+            let wait_s = hub.config.mqtt.will_after_s.max(will.delay_s.into());
+            let seen = hub.site.committed_index();
+            hub.wills.defer(client_id, will, wait_s, seen);
+        }
+    }
+
+    /// Messages at QoS 2 go out once the log has confirmed the connection's claim. But if another
+    /// gateway has published the client's will meanwhile, the client has to announce itself again.
+    fn look_at_claim(&mut self) -> Result<(), Close> {
+        let registered = self.registered.as_ref();
+        if !registered.is_some_and(|one| one.signal_slot.take_confirmed()) {
+            return Ok(());
+        }
+        let session = self.protocol.session();
+        let will_topic = session.retained_will_topic();
+        if will_topic.is_some_and(|topic| self.hub.retained.is_of_another_gateway(topic)) {
+            // That message may as well be the client's last status, so its will is still owed.
+            self.defer_will();
+            return Err(close_for(Signal::Outdated));
+        }
+        if session.outbox.is_on_hold() {
+            self.protocol.handle_confirmed();
+        }
+        Ok(())
+    }
+
+    pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
+        self.poll_ear(cx)?;
+        self.protocol.renew_rights()?;
+        self.withhold_held_back();
+        self.look_at_claim()?;
+        let mailbox = self.mailbox.clone();
+        let mut contents = mailbox.lock();
+        contents.register(cx);
+        SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
+        let is_in_parcel = SpoolReader::is_delivering(self.spool.as_deref());
+        let mut progress = !is_in_parcel && self.deliver_queued(&mut contents);
+        if self.protocol.session().was_kept() {
+            // Under the lock: what left the queue is under way, for those who ask for its place.
+            contents.cursor = self.cursor();
+        }
+        let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
+        if is_idle && contents.next_qos(None).is_none() {
+            let from = mailbox.reads_from(&mut contents);
+            drop(contents);
+            if from.is_none() {
+                self.protocol.handle_caught_up();
+            }
+            self.catch_up = from.map(|from| Box::new(CatchUp::new(&self.hub, from)));
+            progress |= self.catch_up.is_some();
+        }
+        Ok(progress)
+    }
+
+    /// Delivers from the mailbox's queue as far as the client has room; says whether it did.
+    fn deliver_queued(&mut self, contents: &mut Contents) -> bool {
+        let mut progress = false;
+        let delivered = self.catch_up.as_deref().map(CatchUp::delivered);
+        self.protocol.expect(contents.queued_bytes());
+        while self.is_live_turn()
+            && let Some(qos) = contents.next_qos(delivered)
+            && self.protocol.has_place_for(qos)
+            && let Some(mail) = contents.pop()
+        {
+            if !contents.is_repeat(&mail) {
+                self.deliver_live_one(mail);
+            }
+            progress = true;
+        }
+        progress
+    }
+
+    /// The oldest frame of the log with something that was taken out of the mailbox, or read, and
+    /// that the client does not have.
+    fn cursor(&self) -> Option<u64> {
+        let found = self
+            .catch_up
+            .as_deref()
+            .map(CatchUp::frames)
+            .unwrap_or_default();
+        found.into_iter().chain(self.protocol.cursor()).min()
+    }
+
+    /// Retained messages that could go have their share of the window and of the room.
+    fn is_live_turn(&self) -> bool {
+        self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained()
+    }
+
+    fn deliver_live_one(&mut self, mail: Delivery) {
+        self.live_in_a_row = self.live_in_a_row.saturating_add(1);
+        self.deliver(mail);
+    }
+
+    pub(super) fn may_send_retained(&self) -> bool {
+        let next = self.retained.next_qos();
+        next.is_some_and(|qos| self.protocol.has_place_for(qos)) && !self.retained.is_empty()
+    }
+
+    fn deliver(&mut self, mut mail: Delivery) {
+        let hub = &self.hub;
+        if !self
+            .protocol
+            .session()
+            .may_read(&mail.message.publish.topic)
+        {
+            // That of a group goes back, to somebody who may.
+            if mail.lease.is_none() {
+                self.withhold(&mail);
+            }
+            return;
+        }
+        if !hub.expiry.apply(&hub.site, &hub.monitor, &mut mail) {
+            return self.lost_for_client(LossCause::Expired, &mail);
+        }
+        if !mail.message.publish.is_accepted() && !self.make_acceptable(&mut mail) {
+            return self.lost_for_client(LossCause::ControlCharacters, &mail);
+        }
+        match self.protocol.deliver(&mail) {
+            Ok(()) => {
+                self.hub.monitor.counters.publishes_out.add(1);
+                self.mailbox.metrics.sent.add_one();
+            }
+            Err(TooLarge) => self.lost_for_client(LossCause::TooLarge, &mail),
+        }
+    }
+
+    /// Counts a message that the client may not read.
+    pub(super) fn withhold(&self, mail: &Delivery) {
+        let session = self.protocol.session();
+        let cause = session.cause_of_denial(&mail.message.publish.topic);
+        if cause == LossCause::SessionTaken && self.may_say("dropped") {
+            log::warn!(
+                "client {}: messages are dropped: {}",
+                self.name(),
+                cause.words()
+            );
+        }
+        self.lost_for_client(cause, mail);
+    }
+
+    /// Drops the message that waits for its packet id, if the client may no longer read it.
+    fn withhold_held_back(&mut self) {
+        if let Some(mail) = self.protocol.take_denied_held_back() {
+            self.withhold(&mail);
+        }
+    }
+
+    /// Leaves out the properties that the client might close its connection for. False if the topic
+    /// itself has such characters, so that the message has to be withheld.
+    #[cold]
+    fn make_acceptable(&self, mail: &mut Delivery) -> bool {
+        let topic = &mail.message.publish.topic;
+        let is_deliverable = is_accepted(topic);
+        if is_deliverable && self.protocol.version() == Version::V4 {
+            return true;
+        }
+        let outcome = match is_deliverable {
+            true => "is sent without the properties that have control characters",
+            false => "is withheld, because its topic has control characters",
+        };
+        if self.may_say(outcome) {
+            log::warn!(
+                "client {}: the message of {} on {} {outcome}; correct the sender, or set \
+                 mqtt.refuse_control_characters",
+                self.name(),
+                name(&mail.message.client_id),
+                name(topic)
+            );
+        }
+        if is_deliverable {
+            let properties = &mut Arc::make_mut(&mut mail.message).publish.properties;
+            properties.iter_mut().for_each(|all| all.keep_accepted());
+        }
+        is_deliverable
+    }
+
+    fn lost_for_client(&self, cause: LossCause, mail: &Delivery) {
+        // The group would give it out again, for ever.
+        mail.lease.iter().for_each(|lease| lease.done());
+        let Message {
+            publish, client_id, ..
+        } = &*mail.message;
+        self.hub.router.dropped_one(cause, publish, client_id);
+    }
+
+    pub(super) fn poll_catch_up(&mut self, cx: &mut Context) -> bool {
+        let mut progress = false;
+        while self.protocol.has_window()
+            && self.is_live_turn()
+            && let Some(catch_up) = &mut self.catch_up
+        {
+            let cursor = self.protocol.cursor();
+            let session = self.protocol.session();
+            let may_want = |topic: &[u8]| session.may_want(topic);
+            match catch_up.poll_next(&self.hub, &self.mailbox, cursor, may_want, cx) {
+                Poll::Pending => break,
+                Poll::Ready(Caught::Delivery(mail)) => self.deliver_live_one(mail),
+                Poll::Ready(Caught::Live) => {
+                    self.catch_up = None;
+                    self.protocol.handle_caught_up();
+                }
+                Poll::Ready(Caught::MailFirst) => return true,
+                Poll::Ready(Caught::Gap { partitions }) => {
+                    let filters = self.protocol.session().filters();
+                    if self.hub.router.count_gap(filters, &partitions) {
+                        log::warn!(
+                            "client {}: messages are gone by retention, it was too slow; \
+                             raise retention or speed it up",
+                            self.name()
+                        );
+                    }
+                }
+                Poll::Ready(Caught::Failed(what)) => {
+                    if self.may_say("behind") {
+                        log::warn!("client {}: cannot catch up: {what}", self.name());
+                    }
+                }
+            }
+            progress = true;
+        }
+        progress
+    }
+
+    /// Takes one step in the spool, and delivers what is found.
+    pub(super) fn poll_spool(&mut self, cx: &mut Context) -> bool {
+        let Some(mut reader) = self.spool.take_if(|_| self.catch_up.is_none()) else {
+            return false;
+        };
+        let session = self.protocol.session();
+        let may_want = |topic: &[u8]| session.may_want(topic);
+        let step = reader.poll_step(&self.hub, &self.mailbox, may_want, cx);
+        let mut progress = step.is_ready();
+        while self.is_live_turn()
+            && let Some(qos) = reader.next_qos()
+            && self.protocol.has_place_for(qos)
+            && let Some(mail) = reader.pop()
+        {
+            let session = self.protocol.session();
+            match session.may_read(&mail.message.publish.topic) {
+                true => self.deliver_live_one(mail),
+                false => self.withhold(&mail),
+            }
+            progress = true;
+        }
+        self.spool = Some(reader);
+        progress
+    }
+
+    pub(super) fn poll_retained(&mut self, cx: &mut Context) -> bool {
+        let held_back = !self.is_live_turn();
+        for _ in 0..RETAINED_IN_A_ROW_MAX {
+            if !self.may_send_retained() {
+                break;
+            }
+            self.live_in_a_row = 0;
+            match self.retained.poll_next(&self.hub, cx) {
+                // It is read first: the live ones go on meanwhile.
+                Poll::Pending => return held_back,
+                Poll::Ready(Some(mail)) => self.deliver(mail),
+                Poll::Ready(None) => {}
+            }
+        }
+        if self.retained.is_empty() {
+            self.note_retained();
+        }
+        held_back || self.may_send_retained()
+    }
+}
+
+fn close_for(signal: Signal) -> Close {
+    let (reason, what) = match signal {
+        Signal::TakenOver => (
+            Reason::TAKEN_OVER,
+            "another connection came with the same client id",
+        ),
+        Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
+        Signal::Outdated => (
+            Reason::SERVER_BUSY,
+            "the site changed its session while this gateway was cut off",
+        ),
+        Signal::HoldsMost => {
+            let what = "the gateway's memory is nearly used, and this client holds the most";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return close.by(Limit::of("memory.bytes_max"));
+        }
+        Signal::Stop => (Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
+        Signal::Kicked | Signal::Forgotten => (
+            Reason::ADMINISTRATIVE_ACTION,
+            "somebody sent it away by command",
+        ),
+    };
+    Close::gateway(reason, what)
+}

@@ -1,0 +1,65 @@
+//! The rate limits of one client. While it is above them, its socket is not read.
+
+use door::limits::Pace;
+
+use super::Connection;
+use crate::config::MqttConfig;
+
+/// Messages and bytes that a client may send in a second.
+pub(super) struct RateLimits {
+    messages: Pace,
+    bytes: Pace,
+    /// Nothing more is taken until then.
+    pub(super) until_ms: u64,
+}
+
+impl RateLimits {
+    /// None without a limit: ten thousand idle connections pay one word each.
+    pub(super) fn of(mqtt: &MqttConfig) -> Option<Box<RateLimits>> {
+        let (messages, bytes) = (mqtt.messages_per_s_max, mqtt.bytes_per_s_max);
+        (messages > 0 || bytes > 0).then(|| {
+            Box::new(RateLimits {
+                messages: Pace::new(messages),
+                bytes: Pace::new(bytes),
+                until_ms: 0,
+            })
+        })
+    }
+}
+
+impl<S> Connection<S> {
+    /// The client sent so much.
+    pub(super) fn note_pace(&mut self, now_ms: u64, messages: u64, bytes: u64) {
+        let Some(rate_limits) = &mut self.rate_limits else {
+            return;
+        };
+        let waits = [
+            (
+                "mqtt.messages_per_s_max",
+                rate_limits.messages.take(now_ms, messages),
+            ),
+            (
+                "mqtt.bytes_per_s_max",
+                rate_limits.bytes.take(now_ms, bytes),
+            ),
+        ];
+        let Some((key, wait_ms)) = waits.into_iter().max_by_key(|(_, wait_ms)| *wait_ms) else {
+            return;
+        };
+        if wait_ms > 0 {
+            rate_limits.until_ms = now_ms + wait_ms;
+            self.hub.monitor.count_limit(key, 1);
+            let client_id = self.protocol.client_id();
+            if self.hub.monitor.may_say(client_id, "pace") {
+                let name = crate::message::name(client_id);
+                log::warn!("client {name} has to wait, it sends more than {key} allows");
+            }
+        }
+    }
+
+    /// Whether the client has to wait now.
+    pub(super) fn is_paced(&self, now_ms: u64) -> bool {
+        let rate_limits = self.rate_limits.as_ref();
+        rate_limits.is_some_and(|rate_limits| now_ms < rate_limits.until_ms)
+    }
+}

@@ -1,0 +1,54 @@
+//! The timer of a connection, for the keep-alive, the rate limits and blocked publishes.
+
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+use smol::io::{AsyncRead, AsyncWrite};
+
+use super::Connection;
+use crate::codec::packet::Reason;
+use crate::protocol::Close;
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
+        // Not while the gateway makes the client wait.
+        let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
+        if let Some(deadline) = self.protocol.deadline_ms()
+            && now_ms >= deadline
+            && let Some(close) = self.protocol.handle_tick(now_ms, is_read)
+        {
+            if close.why.reason == Reason::KEEP_ALIVE_TIMEOUT {
+                self.hub.monitor.counters.keep_alive_expired.add(1);
+            }
+            return Err(close);
+        }
+        Ok(())
+    }
+
+    pub(super) fn poll_timer(&mut self, cx: &mut Context, now_ms: u64) {
+        let paced = self
+            .rate_limits
+            .as_ref()
+            .map(|rate_limits| rate_limits.until_ms);
+        let paced = paced.filter(|until_ms| *until_ms > now_ms);
+        let deadline = self.protocol.deadline_ms().into_iter().chain(paced).min();
+        let Some(deadline) = deadline else {
+            return;
+        };
+        // The timer is not moved for each packet: it goes off early and is set again.
+        if self
+            .timer_ms
+            .is_none_or(|set| set > deadline || set <= now_ms)
+        {
+            self.timer_ms = Some(deadline);
+            self.timer.set_after(Duration::from_millis(
+                deadline.saturating_sub(now_ms).max(1),
+            ));
+        }
+        if Pin::new(&mut self.timer).poll(cx).is_ready() {
+            self.timer_ms = None;
+            cx.waker().wake_by_ref();
+        }
+    }
+}

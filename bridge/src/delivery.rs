@@ -1,0 +1,11 @@
+//! Delivers messages from the log and the spool to subscribers.
+//!
+//! ```text
+//! committed frames ─▶ dispatcher ─▶ mailbox ─────────────▶ connection
+//!         │                            └─▶ shared ─▶ mailbox of one member of the group
+//!         └─▶ catch_up, for a session that is behind ────▶ connection
+//! ```
+
+pub(crate) mod catch_up;
+pub(crate) mod dispatcher;
+pub(crate) mod shared;

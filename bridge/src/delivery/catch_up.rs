@@ -1,0 +1,280 @@
+//! A session that fell behind reads committed frames itself, at its own pace.
+//!
+//! It starts at the first record it did not get and goes on until the live dispatcher is not
+//! further than itself; then it is live again. Nothing is skipped and nothing comes twice. Live
+//! messages that came meanwhile are in the mailbox, each behind its frame.
+//!
+//! Where the mailbox noted which frames have something, only those are read. Then it is a session
+//! that was away, or one that fell behind before it had caught up.
+//!
+//! QoS 0 comes from the mailbox and not from the log. A record cannot say who had its message live
+//! already, and a mark for that would go to central with it.
+
+mod spool;
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use edge_site::{
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicPartition,
+};
+
+pub(crate) use self::spool::{SpoolReader, open_from};
+use crate::hub::Hub;
+use crate::message::Delivery;
+use crate::subscription::mailbox::{Mailbox, Standing};
+
+type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
+
+/// Reading the log for one session.
+pub(crate) struct CatchUp {
+    /// Records before this one were delivered.
+    from: LogPosition,
+    reader: Option<FrameReader>,
+    reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
+    /// A piece of a frame.
+    found: VecDeque<Delivery>,
+    found_bytes: usize,
+    /// Everything up to this frame has been found.
+    passed: u64,
+    /// The store could not be read; the next try is when this is over.
+    pause: Option<smol::Timer>,
+}
+
+/// A reader takes about this much off the log at once, or one frame.
+const READ_BYTES: usize = 256 << 10;
+/// The same where the next frame that has something is known.
+const SPARSE_BYTES: usize = 16 << 10;
+/// Deliveries found at once; a frame that holds more is read again for the next piece.
+const PIECE_BYTES_MAX: usize = 256 << 10;
+/// The same while memory is short.
+const PIECE_BYTES_MIN: usize = 16 << 10;
+
+/// Between two tries to read a store that fails.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The next step of a session that catches up.
+pub(crate) enum Caught {
+    /// Here is one.
+    Delivery(Delivery),
+    /// The session is live again.
+    Live,
+    /// A message in the mailbox comes before the next frame.
+    MailFirst,
+    /// Retention took records of these partitions first.
+    Gap { partitions: Vec<TopicPartition> },
+    /// The store cannot be read now.
+    Failed(String),
+}
+
+fn piece_bytes_max(mailbox: &Mailbox) -> usize {
+    match mailbox.is_memory_short() {
+        true => PIECE_BYTES_MIN,
+        false => PIECE_BYTES_MAX,
+    }
+}
+
+/// Counts a message whose topic was deleted before the session had it.
+fn count_deleted(hub: &Hub, partition: TopicPartition) {
+    hub.router
+        .dropped(LossCause::RemovedUnread, Some(partition), 1);
+}
+
+impl CatchUp {
+    pub(crate) fn new(hub: &Hub, from: LogPosition) -> CatchUp {
+        CatchUp {
+            from,
+            reader: Some(hub.site.frames(Some(from.frame)).reading(READ_BYTES)),
+            reading: None,
+            found: VecDeque::new(),
+            found_bytes: 0,
+            passed: from.frame.saturating_sub(1),
+            pause: None,
+        }
+    }
+
+    /// The next delivery, or that there is none left.
+    ///
+    /// `cursor`: the oldest frame with something that is with the client and not acknowledged.
+    /// `may_want`: false for topics that the session has no filter for. Asking all subscriptions
+    /// takes ten times as long, and a frame may hold a thousand messages for a thousand clients.
+    pub(crate) fn poll_next(
+        &mut self,
+        hub: &Arc<Hub>,
+        mailbox: &Mailbox,
+        cursor: Option<u64>,
+        may_want: impl Fn(&[u8]) -> bool,
+        cx: &mut Context,
+    ) -> Poll<Caught> {
+        loop {
+            if let Some(delivery) = self.take_found() {
+                return Poll::Ready(Caught::Delivery(delivery));
+            }
+            if mailbox.lock().has_spooled_in_flight() {
+                return Poll::Pending;
+            }
+            if let Some(caught) = self.look_up(hub, mailbox, cursor) {
+                return Poll::Ready(caught);
+            }
+            if let Some(pause) = &mut self.pause {
+                std::task::ready!(Pin::new(pause).poll(cx));
+                self.pause = None;
+            }
+            match std::task::ready!(self.poll_frame(cx)) {
+                Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
+                Err(FrameReadError::Gone { mut partitions }) => {
+                    partitions.retain(|gone| !hub.sessions.has_counted(mailbox, gone.topic));
+                    return Poll::Ready(Caught::Gap { partitions });
+                }
+                Err(error) => {
+                    self.pause = Some(smol::Timer::after(PAUSE));
+                    return Poll::Ready(Caught::Failed(error.to_string()));
+                }
+            }
+        }
+    }
+
+    fn add_found(&mut self, delivery: Delivery) {
+        self.found_bytes += delivery.bytes();
+        self.found.push_back(delivery);
+    }
+
+    fn take_found(&mut self) -> Option<Delivery> {
+        let delivery = self.found.pop_front()?;
+        self.found_bytes -= delivery.bytes();
+        Some(delivery)
+    }
+
+    /// The deliveries of a frame, or as many of them as may be in memory at once.
+    fn take_piece(
+        &mut self,
+        hub: &Arc<Hub>,
+        mailbox: &Mailbox,
+        may_want: impl Fn(&[u8]) -> bool,
+        frame: &CommittedFrame,
+    ) {
+        let (bytes_max, table) = (piece_bytes_max(mailbox), hub.site.topics());
+        let is_open = |TopicPartition { topic, .. }| match table.by_id(topic) {
+            Some(known) => !known.is_internal(),
+            None => !hub.sessions.has_counted(mailbox, topic),
+        };
+        let parcel = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
+        for (first, batch) in frame.batches_from(self.from, is_open) {
+            let opened = hub.router.open(&table, frame, first, batch);
+            let opened = opened.of_parcel(parcel);
+            let is_deleted = table.by_id(first.partition.topic).is_none();
+            for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
+                if self.found_bytes >= bytes_max {
+                    self.from = at;
+                    return self.read_from(hub, frame.index);
+                }
+                match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
+                    Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
+                    Some(_) if is_deleted => count_deleted(hub, first.partition),
+                    Some(delivery) => self.add_found(delivery),
+                    None => {}
+                }
+            }
+        }
+        self.passed = frame.index;
+    }
+
+    fn read_from(&mut self, hub: &Hub, index: u64) {
+        self.reader = Some(hub.site.frames(Some(index)).reading(READ_BYTES));
+    }
+
+    /// Everything up to this frame was given to the session.
+    pub(crate) fn delivered(&self) -> u64 {
+        match self.found.is_empty() {
+            true => self.passed,
+            false => self.passed.saturating_sub(1),
+        }
+    }
+
+    /// Bytes that it holds in memory.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let read_ahead = match (&self.reader, &self.reading) {
+            (Some(reader), _) => reader.held_bytes(),
+            // As much as a read may bring.
+            (None, Some(_)) => READ_BYTES,
+            (None, None) => 0,
+        };
+        self.found_bytes + read_ahead
+    }
+
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context,
+    ) -> Poll<Result<Arc<CommittedFrame>, FrameReadError>> {
+        if let Some(reader) = &mut self.reader
+            && let Some(frame) = reader.try_next()
+        {
+            return Poll::Ready(Ok(frame));
+        }
+        if let Some(mut reader) = self.reader.take() {
+            self.reading = Some(Box::pin(async move {
+                let frame = reader.next().await;
+                (reader, frame)
+            }));
+        }
+        let Some(reading) = &mut self.reading else {
+            return Poll::Ready(Err(FrameReadError::Stopping));
+        };
+        let (reader, frame) = std::task::ready!(reading.as_mut().poll(cx));
+        self.reading = None;
+        self.reader = Some(reader);
+        Poll::Ready(frame)
+    }
+
+    /// Between two frames: whether something else is next.
+    ///
+    /// The dispatcher names its frame before it looks at a mailbox: what it has not begun yet
+    /// when we look under the mailbox's lock, it will deliver itself.
+    fn look_up(&mut self, hub: &Hub, mailbox: &Mailbox, cursor: Option<u64>) -> Option<Caught> {
+        let mut contents = mailbox.lock();
+        // First: a place that is noted from now on may not be behind what is under way.
+        (contents.cursor, contents.read_to) = (cursor, self.passed);
+        let is_live = match contents.standing {
+            Standing::Noted => {
+                contents.backlog.pass(self.passed);
+                contents.count_backlog();
+                let next = contents.backlog.first();
+                if let Some(next) = next.filter(|next| *next > self.passed + 1) {
+                    self.passed = next - 1;
+                    self.reader = Some(hub.site.frames(Some(next)).reading(SPARSE_BYTES));
+                }
+                next.is_none()
+            }
+            _ => hub.subscriptions.dispatching() <= self.passed,
+        };
+        if is_live {
+            mailbox.go_live(&mut contents, self.passed);
+            return Some(Caught::Live);
+        }
+        let mail = contents.next_qos(Some(self.passed));
+        mail.map(|_| Caught::MailFirst)
+    }
+
+    /// Everything up to this frame has been found.
+    pub(crate) fn passed(&self) -> u64 {
+        self.passed
+    }
+
+    /// Frames with messages that were found and did not leave yet, and the one that is read in
+    /// pieces.
+    pub(crate) fn frames(&self) -> Vec<u64> {
+        let found = self
+            .found
+            .iter()
+            .filter_map(|one| Some(one.position?.frame));
+        let begun = (self.from.frame > self.passed).then_some(self.from.frame);
+        found.chain(begun).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,227 @@
+//! A session reads the parcels of the spool that its mailbox has noted, at its own pace.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use edge_site::{LogPosition, ReadError, SpooledParcel};
+use smol::future::Boxed;
+
+use super::{PAUSE, SPARSE_BYTES, piece_bytes_max};
+use crate::codec::packet::QoS;
+use crate::hub::Hub;
+use crate::message::{Delivery, Lease};
+use crate::router::DecodedBatch;
+use crate::spool::{Parcels, bytes_of};
+use crate::subscription::mailbox::{InFlight, Mailbox};
+
+/// A dispatcher that has frames left to deliver is looked at again after this time.
+const DISPATCHING: Duration = Duration::from_millis(5);
+
+/// Reading the spool for one session.
+#[derive(Default)]
+pub(crate) struct SpoolReader {
+    reading: Option<Boxed<(u64, Result<Parcels, ReadError>)>>,
+    /// The spool has no other parcels from the one that was asked for up to `read_to`.
+    ahead: Parcels,
+    read_to: u64,
+    current: Option<Current>,
+    /// A piece of the current parcel.
+    found: VecDeque<Delivery>,
+    pause: Option<smol::Timer>,
+}
+
+/// The parcel that is being delivered.
+struct Current {
+    parcel: Arc<SpooledParcel>,
+    /// The first record that was not looked at.
+    from: LogPosition,
+    in_flight: Arc<InFlight>,
+    /// Stands for the rest of the parcel.
+    rest: Lease,
+}
+
+impl SpoolReader {
+    /// Whether a reader is in the middle of a parcel, so that nothing else may be delivered.
+    pub(crate) fn is_delivering(slot: Option<&SpoolReader>) -> bool {
+        slot.is_some_and(|reader| reader.current.is_some() || !reader.found.is_empty())
+    }
+
+    /// Keeps a reader in the slot for as long as the spool has something for its session.
+    pub(crate) fn keep_in(
+        slot: &mut Option<Box<SpoolReader>>,
+        has_spooled: impl FnOnce() -> bool,
+    ) -> Option<&mut SpoolReader> {
+        match SpoolReader::is_delivering(slot.as_deref()) || has_spooled() {
+            true => _ = slot.get_or_insert_default(),
+            false => *slot = None,
+        }
+        slot.as_deref_mut()
+    }
+
+    /// The quality of the delivery that `pop` gives.
+    pub(crate) fn next_qos(&self) -> Option<QoS> {
+        self.found.front().map(|delivery| delivery.qos)
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Delivery> {
+        self.found.pop_front()
+    }
+
+    /// Bytes that it holds in memory.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let current = self.current.iter().map(|current| &current.parcel);
+        let parcels = self.ahead.iter().chain(current).map(|one| bytes_of(one));
+        parcels.chain(self.found.iter().map(Delivery::bytes)).sum()
+    }
+
+    /// Takes one step towards the next deliveries, unless some are found. Pending also if it is
+    /// not the spool's turn; the mailbox wakes its owner then. `may_want` is as for the log.
+    pub(crate) fn poll_step(
+        &mut self,
+        hub: &Hub,
+        mailbox: &Mailbox,
+        may_want: impl Fn(&[u8]) -> bool,
+        cx: &mut Context,
+    ) -> Poll<()> {
+        if !self.found.is_empty() {
+            return Poll::Pending;
+        }
+        if let Some(current) = self.current.take() {
+            self.current = self.find_piece(hub, mailbox, may_want, current);
+            return Poll::Ready(());
+        }
+        if let Some(pause) = &mut self.pause {
+            ready!(Pin::new(pause).poll(cx));
+            self.pause = None;
+        }
+        if let Some(reading) = &mut self.reading {
+            let (dispatched, read) = ready!(reading.as_mut().poll(cx));
+            self.handle_read(hub, mailbox, dispatched, read);
+            return Poll::Ready(());
+        }
+        self.poll_parcel(hub, mailbox)
+    }
+
+    fn handle_read(
+        &mut self,
+        hub: &Hub,
+        mailbox: &Mailbox,
+        dispatched: u64,
+        read: Result<Parcels, ReadError>,
+    ) {
+        self.reading = None;
+        match read {
+            Ok(parcels) => {
+                self.read_to = parcels.back().map_or(dispatched, |last| last.number);
+                self.ahead = parcels;
+            }
+            Err(error) => {
+                if hub.monitor.may_say(&mailbox.client_id, "spool") {
+                    log::warn!("messages in the spool cannot be read for delivery: {error}");
+                }
+                self.pause = Some(smol::Timer::after(PAUSE));
+            }
+        }
+    }
+
+    /// Takes the parcel whose turn it is, or begins to read it.
+    fn poll_parcel(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
+        // Asked first. A parcel that the spool has forgotten is then among the logged ones.
+        let has_all_frames = hub.subscriptions.next_frame() > hub.site.committed_index();
+        let (logged, mut contents) = (hub.spool.logged(), mailbox.lock());
+        let first = contents.first_spooled();
+        contents.pass_spooled(logged);
+        if contents.first_spooled() != first {
+            // Live messages may have waited for those parcels.
+            return Poll::Ready(());
+        }
+        let Some(number) = contents.next_spooled() else {
+            return Poll::Pending;
+        };
+        self.ahead.retain(|parcel| parcel.number >= number);
+        if number > self.read_to {
+            self.read(hub, number);
+        } else if !has_all_frames {
+            self.pause = Some(smol::Timer::after(DISPATCHING));
+        } else if let Some(parcel) = self.ahead.pop_front_if(|first| first.number == number) {
+            self.current = Some(Current::new(parcel, contents.take_spooled(number, logged)));
+        } else {
+            contents.pass_spooled(
+                self.ahead
+                    .front()
+                    .map_or(self.read_to, |one| one.number - 1),
+            );
+        }
+        Poll::Ready(())
+    }
+
+    fn read(&mut self, hub: &Hub, number: u64) {
+        let (spool, dispatched) = (hub.spool.clone(), hub.spool.dispatched());
+        let read = async move { (dispatched, spool.read(number, SPARSE_BYTES).await) };
+        self.reading = Some(Box::pin(read));
+    }
+
+    /// Finds as many deliveries as may be in memory at once. Returns the parcel if it has more.
+    fn find_piece(
+        &mut self,
+        hub: &Hub,
+        mailbox: &Mailbox,
+        may_want: impl Fn(&[u8]) -> bool,
+        current: Current,
+    ) -> Option<Current> {
+        let (parcel, mut bytes) = (current.parcel.clone(), 0);
+        for opened in open_from(hub, &parcel, current.from) {
+            let messages = opened.spooled_messages();
+            for (from, record) in messages.filter(|(_, record)| may_want(&record.topic)) {
+                if bytes >= piece_bytes_max(mailbox) {
+                    return Some(Current { from, ..current });
+                }
+                if let Some(mut found) = hub.subscriptions.delivery_for(mailbox.id, from, &record) {
+                    let lease = current.in_flight.lease(parcel.number);
+                    (found.position, found.lease) = (None, Some(Arc::new(lease)));
+                    bytes += found.bytes();
+                    self.found.push_back(found);
+                }
+            }
+        }
+        current.rest.done();
+        None
+    }
+}
+
+impl Current {
+    fn new(parcel: Arc<SpooledParcel>, in_flight: Arc<InFlight>) -> Current {
+        Current {
+            rest: in_flight.lease(parcel.number),
+            from: LogPosition::start_of(u64::MAX),
+            parcel,
+            in_flight,
+        }
+    }
+}
+
+/// The batches of a parcel that may hold messages, from a position on.
+pub(crate) fn open_from<'p>(
+    hub: &Hub,
+    parcel: &'p SpooledParcel,
+    from: LogPosition,
+) -> Vec<DecodedBatch<'p>> {
+    let table = hub.site.topics();
+    let batches = parcel.batches.iter().filter(|(tp, _)| {
+        // The table does not know a provisional topic.
+        *tp >= from.partition && table.by_id(tp.topic).is_none_or(|one| !one.is_internal())
+    });
+    let open = |(partition, batch): &'p (_, _)| {
+        let first = LogPosition {
+            partition: *partition,
+            offset: 0,
+            ..from
+        };
+        DecodedBatch::spooled(parcel.number, first.max(from), batch)
+    };
+    batches.map(open).collect()
+}

@@ -1,0 +1,302 @@
+//! Dispatches committed frames, in log order, to the sessions that subscribed.
+//!
+//! One task. It decodes a batch only when somebody subscribed to something that may match, and
+//! leaves sessions that are too slow to `CatchUp`. Both read a batch by `Router::open`. The index
+//! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
+//! while there is a subscription, the headers of all of them are looked at.
+//!
+//! While nobody leads the site there are no new frames. Messages at QoS 1 are then acknowledged
+//! from the spool, and dispatched from there (`spool`).
+
+mod spool;
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use edge_site::{
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicPartition,
+    TopicTable,
+};
+
+use crate::hub::Hub;
+use crate::message::{MqttRecord, messages_of};
+use crate::router::DecodedBatch;
+use crate::subscription::Receiver;
+use crate::subscription::mailbox::{PUT_BYTES_MAX, Source};
+use door::{Signal, filters_overlap};
+use smol::future::or;
+
+/// A disk that cannot be read is tried again after this time.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Records, and mailboxes they were put into, before the connections have their turn.
+const DELIVERED_AT_ONCE: usize = 4096;
+
+/// Records that are only looked at, for the price of one that is delivered.
+const LOOKS_PER_DELIVERY: usize = 8;
+
+/// Delivers these frames and the spool, and runs until the site stops. `caught_up` is given when
+/// the spool that an earlier process left is dispatched.
+pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<Signal>) {
+    let committed = frames.next_index().saturating_sub(1);
+    hub.subscriptions.set_dispatching(committed);
+    hub.subscriptions.set_dispatched(committed);
+    hub.sequencer.frame_delivered(committed, 0);
+    hub.relay.frame_delivered(committed, 0);
+    let (mut dispatcher, mut spool) = (Dispatcher::default(), hub.site.watch_spool());
+    let mut goes_on = dispatcher.follow_spool(&hub, &mut frames, &spool).await;
+    caught_up.give();
+    while goes_on {
+        let grown = async {
+            spool.grown().await;
+            None
+        };
+        goes_on = match or(grown, async { Some(frames.next().await) }).await {
+            Some(read) => dispatcher.handle(&hub, read, frames.own_parcel()).await,
+            None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
+        };
+    }
+}
+
+/// Counts that records left the log before they were dispatched.
+fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
+    log::warn!("live delivery was too slow: retention removed messages first");
+    let mut filters = Vec::new();
+    hub.subscriptions.any_filter(|filter| {
+        filters.push(Bytes::copy_from_slice(filter));
+        false
+    });
+    hub.router.count_gap(filters.iter(), partitions);
+}
+
+#[derive(Default)]
+struct Dispatcher {
+    topics: HashMap<TopicId, Topic>,
+    /// The subscriptions for which `is_wanted` was found out.
+    subscriptions_version: u64,
+}
+
+/// A topic that messages may be in.
+struct Topic {
+    /// Filters that lead to it; `None` = anything may be in it.
+    filters: Option<Vec<Bytes>>,
+    /// Whether a subscription may match; unknown until asked.
+    is_wanted: Option<bool>,
+}
+
+impl Dispatcher {
+    /// Delivers a frame that holds this parcel of this gateway. False = the site stops.
+    async fn handle(
+        &mut self,
+        hub: &Hub,
+        read: Result<Arc<CommittedFrame>, FrameReadError>,
+        parcel: u64,
+    ) -> bool {
+        match read {
+            Ok(frame) => {
+                hub.retained.follow(&frame, parcel);
+                self.dispatch(hub, &frame, parcel).await;
+                hub.spool.note_logged(parcel);
+                hub.subscriptions.set_dispatched(frame.index);
+                // First, because the QoS 0 messages that go next name this frame to other gateways.
+                hub.relay.frame_delivered(frame.index, frame.last_append);
+                hub.sequencer
+                    .frame_delivered(frame.index, frame.last_append);
+                // Frames can follow each other without a pause; connections have to run, too.
+                smol::future::yield_now().await;
+            }
+            Err(FrameReadError::Gone { partitions }) => count_gap(hub, &partitions),
+            Err(FrameReadError::Storage(what)) => {
+                log::warn!("committed messages cannot be read for delivery, trying again: {what}");
+                smol::Timer::after(RETRY).await;
+            }
+            Err(FrameReadError::Stopping) => return false,
+        }
+        true
+    }
+
+    async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+        hub.subscriptions.set_dispatching(frame.index);
+        self.ask_again_on_change(hub);
+        let start = LogPosition::start_of(frame.index);
+        let mut burst = Burst::default();
+        let is_foreign = frame.gateway != hub.site.store_id();
+        let table = hub.site.topics();
+        let is_heard = hub.subscriptions.len() > 0;
+        for (first, batch) in frame.batches_from(start, |_| is_heard) {
+            if !self.wants(hub, &table, first.partition.topic, batch) {
+                continue;
+            }
+            let opened = hub.router.open(&table, frame, first, batch);
+            deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;
+            burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
+            if burst.is_over() {
+                burst = Burst::default();
+                smol::future::yield_now().await;
+            }
+        }
+    }
+
+    /// After a change of the subscriptions other topics may be wanted.
+    fn ask_again_on_change(&mut self, hub: &Hub) {
+        let version = hub.subscriptions.version();
+        if version != self.subscriptions_version {
+            self.subscriptions_version = version;
+            let topics = self.topics.values_mut();
+            topics.for_each(|topic| topic.is_wanted = None);
+        }
+    }
+
+    fn wants(&mut self, hub: &Hub, table: &TopicTable, id: TopicId, batch: &RecordBatch) -> bool {
+        let Some(known) = table.by_id(id) else {
+            // The topic was deleted after this batch was acknowledged, which is still delivered.
+            return batch.is_of_client() || self.topics.contains_key(&id);
+        };
+        if known.is_internal() {
+            return false;
+        }
+        if batch.is_of_client() {
+            return true;
+        }
+        let Topic { filters, is_wanted } = self.topics.entry(id).or_insert_with(|| Topic {
+            filters: hub.router.routes.filters_of(&known.name),
+            is_wanted: None,
+        });
+        *is_wanted.get_or_insert_with(|| {
+            hub.subscriptions.any_filter(|subscribed| match filters {
+                Some(filters) => filters.iter().any(|led| filters_overlap(led, subscribed)),
+                None => true,
+            })
+        })
+    }
+}
+
+async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, burst: &mut Burst) {
+    let mut run = Run::default();
+    for (position, record) in opened.messages(is_foreign) {
+        burst.count += 1;
+        if !run.takes(&record) {
+            run.deliver(hub, burst);
+            run = Run::of(hub, position.frame, &record);
+        }
+        run.add(position, record);
+        if run.is_long(burst) {
+            run.deliver(hub, burst);
+        }
+        if burst.is_over() {
+            run.deliver(hub, burst);
+            // Subscriptions may change meanwhile.
+            (run, *burst) = Default::default();
+            smol::future::yield_now().await;
+        }
+    }
+    run.deliver(hub, burst);
+}
+
+/// How much was delivered since the connections had their turn.
+#[derive(Default)]
+struct Burst {
+    /// Records, and mailboxes that they were put into.
+    count: usize,
+    bytes: usize,
+    is_crowded: bool,
+}
+
+impl Burst {
+    /// Whether the connections should have their turn now. They must not wait long, and at QoS 0
+    /// no mailbox may overflow while its client keeps up.
+    fn is_over(&self) -> bool {
+        self.count >= DELIVERED_AT_ONCE || (self.is_crowded && self.bytes >= PUT_BYTES_MAX)
+    }
+}
+
+/// Records of one topic and sender, for the same clients, that follow each other: their subscribers
+/// are found once, and get their messages together.
+#[derive(Default)]
+struct Run<'r> {
+    topic: Cow<'r, [u8]>,
+    client_id: &'r [u8],
+    only_for: Option<&'r [u8]>,
+    /// They are at QoS 0, of another gateway: nobody reads the log for them.
+    was_live: bool,
+    parcel: u64,
+    receivers: Vec<Receiver>,
+    records: Vec<(LogPosition, MqttRecord<'r>)>,
+    /// Memory that they take in each mailbox.
+    bytes: usize,
+}
+
+impl<'r> Run<'r> {
+    fn of(hub: &Hub, frame: u64, first: &MqttRecord<'r>) -> Run<'r> {
+        Run {
+            topic: first.topic.clone(),
+            client_id: first.client_id,
+            only_for: first.only_for,
+            was_live: first.was_live,
+            parcel: first.parcel,
+            receivers: hub.subscriptions.receivers_of_record(frame, first, None),
+            ..Run::default()
+        }
+    }
+
+    fn takes(&self, record: &MqttRecord) -> bool {
+        let same_way = record.topic == self.topic && record.client_id == self.client_id;
+        let same_kind = record.was_live == self.was_live && record.parcel == self.parcel;
+        same_way && same_kind && record.only_for == self.only_for
+    }
+
+    fn add(&mut self, position: LogPosition, record: MqttRecord<'r>) {
+        if !self.receivers.is_empty() {
+            self.bytes += record.delivery_bytes();
+            self.records.push((position, record));
+        }
+    }
+
+    fn deliveries(&self) -> usize {
+        self.receivers.len() * self.records.len()
+    }
+
+    /// Whether the run is delivered now, though more records may follow.
+    fn is_long(&self, burst: &Burst) -> bool {
+        self.bytes >= PUT_BYTES_MAX || burst.count + self.deliveries() >= DELIVERED_AT_ONCE
+    }
+
+    /// Delivers the records so far.
+    fn deliver(&mut self, hub: &Hub, burst: &mut Burst) {
+        if self.records.is_empty() {
+            return;
+        }
+        burst.count += self.deliveries();
+        burst.bytes += std::mem::take(&mut self.bytes);
+        let here: Vec<&Receiver> = self
+            .receivers
+            .iter()
+            .filter(|one| self.was_live || !self.note(hub, one))
+            .collect();
+        if !here.is_empty() {
+            let source = |at: LogPosition| match self.was_live {
+                true => Source::Live { behind: at.frame },
+                false => Source::Log(at),
+            };
+            let messages = messages_of(&self.records);
+            let messages = messages.map(|(at, message)| (source(at), Arc::new(message)));
+            let messages: Vec<_> = messages.collect();
+            burst.is_crowded |= hub.subscriptions.deliver(here, &messages);
+        }
+        self.records.clear();
+    }
+
+    /// Notes the records for a session that is away; false = its client is here.
+    fn note(&self, hub: &Hub, receiver: &Receiver) -> bool {
+        let records = self.records.iter();
+        let records = records.map(|(at, record)| (*at, record.delivery_bytes()));
+        let dropped = receiver.mailbox.note(records, &hub.sessions.limits);
+        if let Some(dropped) = dropped.filter(|dropped| *dropped > 0) {
+            hub.sessions.count_dropped(&receiver.mailbox, dropped);
+        }
+        dropped.is_some()
+    }
+}

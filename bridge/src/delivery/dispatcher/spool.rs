@@ -1,0 +1,91 @@
+//! Dispatches the spool: each new parcel is noted for the sessions that subscribed.
+
+use std::sync::Arc;
+
+use edge_site::{FrameReader, LogPosition, ReadError, SpoolWatch, SpooledParcel};
+use smol::future::yield_now;
+
+use super::{DELIVERED_AT_ONCE, Dispatcher, RETRY};
+use crate::delivery::catch_up::open_from;
+use crate::hub::Hub;
+
+/// About so much of the spool is read at once.
+const READ_BYTES: usize = 256 << 10;
+
+impl Dispatcher {
+    /// Dispatches the spool up to its present end, and the frames that come meanwhile. False = the
+    /// site stops.
+    pub(super) async fn follow_spool(
+        &mut self,
+        hub: &Hub,
+        frames: &mut FrameReader,
+        spool: &SpoolWatch,
+    ) -> bool {
+        let (end, mut after) = (spool.end(), hub.spool.dispatched());
+        loop {
+            after = after.max(hub.spool.logged());
+            let read = read_up_to(hub, after, end.parcel).await;
+            // Behind the read, so that no parcel is passed over which the spool has forgotten.
+            if !self.drain(hub, frames).await {
+                return false;
+            }
+            let Some(parcels) = read else { continue };
+            let Some(last) = parcels.last() else { break };
+            after = last.number;
+            let logged = hub.spool.logged();
+            for parcel in parcels.into_iter().filter(|one| one.number > logged) {
+                dispatch(hub, Arc::new(parcel)).await;
+            }
+        }
+        hub.retained.index().pass(0, end.append);
+        hub.sequencer.spool_delivered(end.append);
+        true
+    }
+
+    /// Delivers all frames that are committed. False = the site stops.
+    async fn drain(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
+        while let Some(read) = frames.next_committed().await.transpose() {
+            if !self.handle(hub, read, frames.own_parcel()).await {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// The next parcels behind one and up to another; `None` = it has to be tried again.
+async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledParcel>> {
+    if after >= last {
+        return Some(Vec::new());
+    }
+    match hub.site.read_spool(after, READ_BYTES).await {
+        Ok(mut parcels) => {
+            parcels.retain(|parcel| parcel.number <= last);
+            Some(parcels)
+        }
+        Err(ReadError::Stopping) => Some(Vec::new()),
+        Err(error) => {
+            log::warn!("the spool cannot be read for delivery, trying again: {error}");
+            smol::Timer::after(RETRY).await;
+            None
+        }
+    }
+}
+
+async fn dispatch(hub: &Hub, parcel: Arc<SpooledParcel>) {
+    hub.retained.follow_spool(&parcel);
+    let mut count = 0;
+    for opened in open_from(hub, &parcel, LogPosition::start_of(u64::MAX)) {
+        for (position, record) in opened.spooled_messages() {
+            let subscriptions = &hub.subscriptions;
+            let receivers = subscriptions.receivers_of_record(position.frame, &record, None);
+            (receivers.iter()).for_each(|one| one.mailbox.note_spooled(parcel.number));
+            count += 1 + receivers.len();
+            if count >= DELIVERED_AT_ONCE {
+                count = 0;
+                yield_now().await;
+            }
+        }
+    }
+    yield_now().await;
+}

@@ -1,0 +1,246 @@
+//! Distributes the messages of a shared subscription to the members of its group, round-robin.
+//!
+//! This task does for a group what a connection does for a client, and runs as long as a member is
+//! connected. Otherwise the group's mailbox keeps a backlog, like that of any offline session.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use door::lock;
+use edge_site::{Held, LossCause};
+
+use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
+use crate::hub::Hub;
+use crate::message::name;
+use crate::protocol::{Protocol, Subscription};
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared::Group;
+
+/// Messages given out before other tasks have their turn.
+const GIVEN_AT_ONCE: usize = 256;
+
+/// The memory of a distributor's task and of its list of members. The test `memory` measures it.
+const DISTRIBUTOR_BYTES: usize = 1700;
+
+/// Time between two reviews of the messages that no connected member may read.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A client that subscribed to a shared filter is here.
+pub(crate) fn join(
+    hub: &Arc<Hub>,
+    mailbox: &Arc<Mailbox>,
+    subscription: &Subscription,
+    protocol: &Protocol,
+) {
+    let filter = &subscription.filter.filter;
+    let group = hub.sessions.group(filter);
+    group.add_session(mailbox.id);
+    let access = protocol.session().access.clone();
+    if group.attach(mailbox, subscription, access, protocol.window()) {
+        hub.sessions.attach(&group.mailbox, None);
+        let work = distribute(hub.clone(), group);
+        hub.site.spawn("shared subscription", work).detach();
+    }
+}
+
+/// A client goes; its session may stay in the group.
+pub(crate) fn leave(hub: &Hub, filter: &[u8], session: u64) {
+    let group = lock(&hub.sessions.groups).get(filter).cloned();
+    if let Some(group) = group {
+        group.detach(session);
+    }
+}
+
+async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
+    let mut held = Held::of(hub.site.memory().kept());
+    held.set(DISTRIBUTOR_BYTES);
+    let _turn = group.turn.lock().await;
+    // Boxed, because the task would keep its memory for as long as the group is served.
+    while Box::pin(hub.sessions.claim(&group)).await {
+        distribute_here(&hub, &group).await;
+        hub.sessions.give_back(&group).await;
+        if !group.is_lost() {
+            return;
+        }
+    }
+}
+
+/// Distributes as long as a client is here, and no other gateway does.
+async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
+    let (mut catch_up, mut spool) = (None, None);
+    let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, &mut spool, cx));
+    smol::future::or(distribution, review_unreadable(hub, group)).await;
+    let found = catch_up.as_ref().map(CatchUp::frames).unwrap_or_default();
+    let frames = found.into_iter().chain(group.take_frames());
+    let frames = frames.chain(group.cursor());
+    let passed = catch_up.as_ref().map_or(0, CatchUp::passed);
+    let dispatching = || hub.subscriptions.dispatching();
+    group.mailbox.leave(frames, passed, dispatching);
+}
+
+/// Finds out again and again whether anybody may read the messages that were set aside.
+///
+/// It needs no waker: only the distribution sets messages aside, and that is polled right before.
+async fn review_unreadable(hub: &Hub, group: &Group) {
+    let when = |is_so: bool| {
+        if is_so {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    };
+    loop {
+        poll_fn(|_| when(group.has_unreadable())).await;
+        door::within(
+            REVIEW_INTERVAL,
+            poll_fn(|_| when(group.stall() == (true, true))),
+        )
+        .await;
+        Box::pin(review(hub, group)).await;
+        if hub.sessions.are_shared() && !group.has_reader() {
+            // Another gateway may have a member that can use them.
+            group.lose();
+        }
+        if group.stall().0 && hub.monitor.may_say(&group.filter, "unreadable") {
+            log::warn!(
+                "{}: its messages wait for a member that is away, because those that are \
+                 connected may not read the oldest ones",
+                name(&group.filter)
+            );
+        }
+    }
+}
+
+/// Drops and counts the messages that no member may read, whether it is here or away.
+async fn review(hub: &Hub, group: &Group) {
+    let arrivals = group.arrivals();
+    let Some(subscribers) = hub.sessions.subscribers_of(&group.filter).await else {
+        // The site stops.
+        return std::future::pending().await;
+    };
+    let with_rights = subscribers.into_iter().filter_map(|(client, owner)| {
+        let rights = match owner {
+            Some(owner) => Some(hub.config.accounts.rights_on_return(&owner, &client)?),
+            None => None,
+        };
+        Some((client, rights))
+    });
+    for unwanted in group.review(&with_rights.collect::<Vec<_>>(), arrivals) {
+        let message = &unwanted.message;
+        hub.router
+            .dropped_one(LossCause::ReadDenied, &message.publish, &message.client_id);
+    }
+}
+
+/// Ready when no member is here any more, or another gateway has the group.
+fn poll(
+    hub: &Arc<Hub>,
+    group: &Arc<Group>,
+    catch_up: &mut Option<CatchUp>,
+    spool: &mut Option<Box<SpoolReader>>,
+    cx: &mut Context,
+) -> Poll<()> {
+    group.mailbox.lock().cursor = group.cursor();
+    for _ in 0..GIVEN_AT_ONCE {
+        if group.is_over(cx) || group.is_lost() {
+            return Poll::Ready(());
+        }
+        if let Some(returned) = group.take_returned() {
+            if group.give(&returned) {
+                continue;
+            }
+            return Poll::Pending;
+        }
+        let is_in_parcel = SpoolReader::is_delivering(spool.as_deref());
+        let progress = !is_in_parcel && take_mail(hub, group, catch_up, cx)
+            || match catch_up {
+                Some(_) => read_on(hub, group, catch_up, cx),
+                None => read_spool(hub, group, spool, cx),
+            };
+        if !progress {
+            return Poll::Pending;
+        }
+    }
+    cx.waker().wake_by_ref();
+    Poll::Pending
+}
+
+/// Takes the next message out of the mailbox, or begins to read the log; false = neither is due.
+fn take_mail(
+    hub: &Arc<Hub>,
+    group: &Arc<Group>,
+    catch_up: &mut Option<CatchUp>,
+    cx: &Context,
+) -> bool {
+    let mailbox = &group.mailbox;
+    let mut contents = mailbox.lock();
+    contents.register(cx);
+    let delivered = catch_up.as_ref().map(CatchUp::delivered);
+    if contents.next_qos(delivered).is_some()
+        && let Some(mail) = contents.pop()
+    {
+        // Under the lock: what left the queue is with a member, for those who ask for its place.
+        let frame = mail.position.map(|position| position.frame);
+        contents.cursor = contents.cursor.or(frame);
+        let is_repeat = contents.is_repeat(&mail);
+        drop(contents);
+        if !is_repeat {
+            group.give(&mail);
+        }
+        return true;
+    }
+    contents.cursor = group.cursor();
+    if catch_up.is_some() || contents.has_spooled_in_flight() {
+        return false;
+    }
+    let from = mailbox.reads_from(&mut contents);
+    drop(contents);
+    *catch_up = from.map(|from| CatchUp::new(hub, from));
+    catch_up.is_some()
+}
+
+/// Takes the next message off the log; false = it is being read.
+fn read_on(
+    hub: &Arc<Hub>,
+    group: &Arc<Group>,
+    catch_up: &mut Option<CatchUp>,
+    cx: &mut Context,
+) -> bool {
+    let Some(reading) = catch_up else { return true };
+    match reading.poll_next(hub, &group.mailbox, group.cursor(), |_| true, cx) {
+        Poll::Pending => return false,
+        Poll::Ready(Caught::Delivery(mail)) => _ = group.give(&mail),
+        Poll::Ready(Caught::Live) => *catch_up = None,
+        Poll::Ready(Caught::MailFirst) => {}
+        Poll::Ready(Caught::Gap { partitions }) => {
+            hub.router
+                .count_gap([&group.topic_filter()].into_iter(), &partitions);
+        }
+        Poll::Ready(Caught::Failed(what)) => {
+            if hub.monitor.may_say(&group.filter, "behind") {
+                log::warn!("{}: the log cannot be read: {what}", name(&group.filter));
+            }
+        }
+    }
+    true
+}
+
+/// Takes one step in the spool; false = there is none to take now.
+fn read_spool(
+    hub: &Hub,
+    group: &Arc<Group>,
+    spool: &mut Option<Box<SpoolReader>>,
+    cx: &mut Context,
+) -> bool {
+    let has_spooled = || group.mailbox.lock().first_spooled().is_some();
+    let Some(reader) = SpoolReader::keep_in(spool, has_spooled) else {
+        return false;
+    };
+    match reader.pop() {
+        Some(mail) => _ = group.give(&mail),
+        None => return (reader.poll_step(hub, &group.mailbox, |_| true, cx)).is_ready(),
+    }
+    true
+}

@@ -1,0 +1,38 @@
+//! Authenticates a CONNECT against the accounts, and turns a denial into an MQTT reason code.
+
+use std::sync::Arc;
+
+use door::accounts::{Access, Accounts, Login, Why};
+use door::rights::{Action, Resource};
+
+use crate::codec::packet::{Limit, Reason, Violation, Will};
+use crate::protocol::RIGHTS;
+
+/// The rights of a client, or the reason for its CONNACK.
+pub(crate) async fn log_in(
+    accounts: &Arc<Accounts>,
+    login: Login<'_>,
+    will: Option<&Will>,
+) -> Result<Access, Violation> {
+    let access = Access::log_in(accounts, login).await;
+    let access = access.map_err(|denied| {
+        let limit = Limit::of(denied.why.decided_by());
+        Violation::new(reason(denied.why), denied.why.words()).by(limit)
+    })?;
+    let may_leave = |will: &Will| {
+        access.are_silent() || access.allows(Action::Write, Resource::Topic(&will.publish.topic))
+    };
+    if will.is_none_or(may_leave) {
+        return Ok(access);
+    }
+    let what = "the client may not publish its will";
+    Err(Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
+}
+
+fn reason(why: Why) -> Reason {
+    match why {
+        Why::NoName => Reason::NOT_AUTHORIZED,
+        why if why.is_temporary() => Reason::SERVER_BUSY,
+        _ => Reason::BAD_LOGIN,
+    }
+}

@@ -1,0 +1,77 @@
+//! Message expiry (MQTT 5 §3.3.2.3.3).
+//!
+//! The age of a message is the time since it was stored. Timestamps from a wrong clock are
+//! corrected by `Site::mends`. That correction is known only a moment after the clock jumps, so
+//! nothing expires right after a jump.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use door::wall_ms;
+use edge_site::{Site, mended_ms};
+
+use crate::message::Delivery;
+use crate::metrics::Monitor;
+
+/// The clock, as far as expiry has to know it.
+pub(crate) struct Expiry {
+    /// Wall clock minus running time when it was looked at last.
+    offset_ms: AtomicI64,
+    /// Running time until which nothing expires.
+    pause_until_ms: AtomicU64,
+}
+
+/// A clock that is off by more has leapt.
+const LEAP_MS: u64 = 500;
+
+/// How long nothing expires after that.
+const PAUSE_MS: u64 = 10_000;
+
+impl Expiry {
+    /// With the clock as it is now.
+    pub(crate) fn new(monitor: &Monitor) -> Expiry {
+        Expiry {
+            offset_ms: AtomicI64::new(offset_ms(monitor)),
+            pause_until_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Looks at the clock; called once a second.
+    pub(crate) fn watch(&self, monitor: &Monitor) {
+        if self.has_leapt(monitor) {
+            let until_ms = monitor.now_ms() + PAUSE_MS;
+            self.pause_until_ms.store(until_ms, Ordering::Relaxed);
+        }
+        self.offset_ms.store(offset_ms(monitor), Ordering::Relaxed);
+    }
+
+    fn has_leapt(&self, monitor: &Monitor) -> bool {
+        offset_ms(monitor).abs_diff(self.offset_ms.load(Ordering::Relaxed)) > LEAP_MS
+    }
+
+    /// Writes the seconds that a message has left into its delivery; false = it is expired.
+    pub(crate) fn apply(&self, site: &Site, monitor: &Monitor, delivery: &mut Delivery) -> bool {
+        let message = &delivery.message;
+        let properties = message.publish.properties.as_ref();
+        let Some(expiry_s) = properties.and_then(|properties| properties.expiry_s) else {
+            return true;
+        };
+        let now_ms = wall_ms();
+        let stored_ms = delivery.position.map_or(message.stored_ms, |at| {
+            mended_ms(&site.mends(at.partition), at.offset, message.stored_ms)
+        });
+        let age_s = (now_ms - stored_ms).max(0) / 1000;
+        let left_s = i64::from(expiry_s) - age_s;
+        delivery.expiry_s = Some(left_s.clamp(1, i64::from(u32::MAX)) as u32);
+        left_s > 0 || !self.is_steady(monitor)
+    }
+
+    /// Whether messages may expire now: the clock has not just leapt.
+    pub(crate) fn is_steady(&self, monitor: &Monitor) -> bool {
+        monitor.now_ms() >= self.pause_until_ms.load(Ordering::Relaxed) && !self.has_leapt(monitor)
+    }
+}
+
+/// Wall clock minus running time.
+fn offset_ms(monitor: &Monitor) -> i64 {
+    wall_ms() - monitor.now_ms() as i64
+}

@@ -1,0 +1,49 @@
+//! Observes clients: it holds the counters, throttles log messages, and delays repeated offenders.
+
+use std::sync::Mutex;
+use std::time::Instant;
+
+use door::limits::{Penalties, SaidLately};
+use door::lock;
+
+use super::Counters;
+use crate::config::BridgeConfig;
+
+/// Counters, log throttling and penalties, with the monotonic clock that they use.
+pub(crate) struct Monitor {
+    pub(crate) counters: Counters,
+    penalties: Mutex<Penalties>,
+    said: Mutex<SaidLately>,
+    started: Instant,
+}
+
+impl Monitor {
+    pub(crate) fn new(config: &BridgeConfig) -> Monitor {
+        Monitor {
+            counters: Counters::default(),
+            penalties: Mutex::new(Penalties::new(config.mqtt.hold_s_max * 1000)),
+            said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
+            started: Instant::now(),
+        }
+    }
+
+    /// Milliseconds of monotonic time.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    /// Counts what a setting refused to clients, for `status`.
+    pub(crate) fn count_limit(&self, key: &'static str, count: u64) {
+        *lock(&self.counters.limits).entry(key).or_default() += count;
+    }
+
+    /// Whether this may be said about this client now, or was said lately.
+    pub(crate) fn may_say(&self, client_id: &[u8], what: &'static str) -> bool {
+        lock(&self.said).may_say(self.now_ms(), client_id, what)
+    }
+
+    /// Notes one more refusal of what a client repeats; gives back how long to hold it for that.
+    pub(crate) fn hold_ms(&self, client: &[u8]) -> u64 {
+        lock(&self.penalties).hold_ms(self.now_ms(), client)
+    }
+}

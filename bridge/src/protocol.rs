@@ -1,0 +1,333 @@
+//! The MQTT state machine of one connection. It decides what each packet means, what may be
+//! acknowledged, and what may be sent.
+//!
+//! ```text
+//! packet ──handle_packet──▶ Step (append, subscribe, close…)     the shell acts on it
+//! ticket ──handle_outcome─▶ acks in order of arrival  ──┐
+//! message ─deliver────────▶ PUBLISH within the window ──┴─▶ transmit (bytes for the socket)
+//! ```
+//!
+//! It ends with its connection; `session_state` is the part that may outlive it.
+//!
+//! Pure: no clock (`now_ms` is an argument), no socket, no log.
+
+mod acks;
+mod connect;
+mod disconnect;
+mod outbound;
+mod pending_acks;
+mod quota;
+mod refusals;
+mod session_state;
+mod subscribe;
+mod timers;
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use edge_site::state::ClientChange;
+
+pub(crate) use self::acks::Queued;
+use self::acks::{AckQueue, Answer};
+pub(crate) use self::connect::{CLIENT_ID_BYTES_MAX, Limits, Opened, admit};
+pub(crate) use self::disconnect::{Cause, Close};
+use self::outbound::Aliases;
+pub(crate) use self::outbound::TooLarge;
+pub(crate) use self::pending_acks::PendingAck;
+pub(crate) use self::quota::MEMORY_BYTES_MAX;
+use self::quota::Quota;
+use self::refusals::Refusals;
+pub(crate) use self::session_state::{
+    GROUP_QOS, Mark, Progress, Receipt, Sending, Session, Subscription, text_bytes, will_bytes,
+};
+use crate::codec::encode_for;
+use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will};
+use crate::codec::topic::level_count;
+use crate::message::Delivery;
+
+/// The shell's part after a packet.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Nothing; perhaps there is something to transmit.
+    Idle,
+    /// Append it by the routes, and deliver it at once if it is QoS 0.
+    Append(Publish),
+    /// The log has this publish at QoS 2 already. Answer it once it is where its route wants it.
+    Again(Publish),
+    /// It is refused for ever; the client knows as far as its version can tell it. Count it.
+    Refused(Publish),
+    /// Add these subscriptions, then send their retained messages.
+    Subscribe(Vec<Subscription>),
+    /// Remove these subscriptions.
+    Unsubscribe(Vec<Bytes>),
+    /// Store these changes of the session; the answer is owed until then.
+    Change(Vec<ClientChange>, PendingAck),
+    /// Flush what there is to transmit, then close.
+    Close(Close),
+}
+
+/// The protocol state of one connection.
+pub(crate) struct Protocol {
+    session: Session,
+    version: Version,
+    is_bridge: bool,
+    limits: Limits,
+    problem_information: bool,
+    packet_bytes_max: usize,
+    /// How many messages at QoS 1 and 2 may be under way to the client.
+    window: usize,
+    /// A message whose packet id another one has; nothing at QoS 1 or 2 goes before it.
+    held_back: Option<Box<Delivery>>,
+    keep_alive_ms: u64,
+    last_packet_ms: u64,
+    held_since_ms: Option<u64>,
+    /// Something in the line had no answer: nothing behind it gets one, it comes again in order.
+    is_silent: bool,
+    aliases: Vec<Bytes>,
+    alias_bytes: usize,
+    /// Towards the client.
+    aliases_out: Aliases,
+    acks: AckQueue,
+    pending_acks: VecDeque<(u64, PendingAck)>,
+    ready: Vec<Step>,
+    pings_answered_ahead: u32,
+    refusals: Refusals,
+    room: Quota,
+    transmit: BytesMut,
+}
+
+/// The setting that bounds topics and filters.
+pub(crate) const TOPIC_LEVELS_MAX: &str = "mqtt.topic_levels_max";
+/// The command that decides what a client may do; the file of `mqtt.acl_file` may have a word, too.
+pub(crate) const RIGHTS: &str = "edge-broker user list";
+/// Topic aliases kept per client; announced.
+pub(crate) const TOPIC_ALIAS_MAX: u16 = 10;
+
+impl Protocol {
+    pub(crate) fn version(&self) -> Version {
+        self.version
+    }
+
+    pub(crate) fn client_id(&self) -> &Bytes {
+        &self.session.client_id
+    }
+
+    /// The part that may outlive the connection.
+    pub(crate) fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// The connection is over: the session goes where it waits, or ends.
+    pub(crate) fn take_session(&mut self) -> Session {
+        std::mem::take(&mut self.session)
+    }
+
+    /// Memory for the topic aliases of both directions.
+    pub(crate) fn alias_bytes(&self) -> usize {
+        self.alias_bytes + self.aliases_out.held_bytes()
+    }
+
+    /// Refusals since the last call.
+    pub(crate) fn take_refusals(&mut self) -> Refusals {
+        std::mem::take(&mut self.refusals)
+    }
+
+    /// Whether acknowledgements tell the place of a message.
+    pub(crate) fn wants_places(&self) -> bool {
+        self.version == Version::V5 && self.problem_information
+    }
+
+    /// The will; once.
+    pub(crate) fn take_will(&mut self) -> Option<Will> {
+        self.session.take_will()
+    }
+
+    /// Forgets what only packets and messages to come would need.
+    pub(crate) fn let_go(&mut self) {
+        self.session.unsubscribe_all();
+        self.aliases = Vec::new();
+        self.alias_bytes = 0;
+    }
+
+    /// Bytes for the socket; take from the front what was written.
+    pub(crate) fn transmit(&mut self) -> &mut BytesMut {
+        &mut self.transmit
+    }
+
+    /// How many bytes wait for the socket.
+    pub(crate) fn transmit_bytes(&self) -> usize {
+        self.transmit.len()
+    }
+
+    /// Takes a packet.
+    pub(crate) fn handle_packet(&mut self, now_ms: u64, packet: Packet) -> Step {
+        self.last_packet_ms = now_ms;
+        match packet {
+            Packet::Publish(publish) => self.handle_publish(publish),
+            Packet::PubAck(pkid, _) => self.handle_over(pkid),
+            Packet::PubRel(pkid) => self.handle_pubrel(pkid),
+            Packet::PubRec(pkid, reason) => self.handle_pubrec(pkid, reason),
+            Packet::PubComp(pkid) => self.handle_pubcomp(pkid),
+            Packet::Subscribe(subscribe) => self.handle_subscribe(subscribe),
+            Packet::Unsubscribe { pkid, filters } => self.handle_unsubscribe(pkid, filters),
+            Packet::PingReq => self.handle_ping(),
+            Packet::Disconnect {
+                reason,
+                session_expiry_s,
+            } => self.handle_disconnect(reason, session_expiry_s),
+        }
+    }
+
+    fn handle_publish(&mut self, mut publish: Publish) -> Step {
+        if self.held_since_ms.is_some() && publish.qos > QoS::AtMostOnce {
+            // It comes again after the held one, in order, on the client's next connection.
+            return Step::Idle;
+        }
+        if let Err(violation) = self.check_publish(&mut publish) {
+            return Step::Close(violation.into());
+        }
+        let levels_max = self.limits.topic_levels_max;
+        if publish.topic.len() > levels_max && level_count(&publish.topic) > levels_max {
+            return self.refuse_levels(publish);
+        }
+        if !self.session.may_publish(&publish.topic) {
+            return self.refuse_topic(publish);
+        }
+        if publish.qos == QoS::ExactlyOnce
+            && let Some(mark) = self.session.marks.get(&publish.pkid)
+        {
+            return self.handle_repeat(*mark, publish);
+        }
+        if publish.qos == QoS::ExactlyOnce && !self.has_room_for_mark() {
+            let what = "the gateway has no memory for more unreleased messages at QoS 2";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return Step::Close(close.by(Limit::of(MEMORY_BYTES_MAX)));
+        }
+        Step::Append(publish)
+    }
+
+    /// Takes a publish at QoS 2 that came before.
+    fn handle_repeat(&mut self, mark: Mark, publish: Publish) -> Step {
+        match mark {
+            // Being stored, it is answered when that is done.
+            Mark::Storing => {}
+            Mark::Stored => return Step::Again(publish),
+            Mark::Releasing => self.answer_again(publish.pkid),
+        }
+        Step::Idle
+    }
+
+    /// The rules whose violation ends the connection.
+    fn check_publish(&mut self, publish: &mut Publish) -> Result<(), Violation> {
+        if self.version == Version::V5 {
+            self.check_v5(publish)?;
+        }
+        self.limits.check_characters(publish)
+    }
+
+    /// Says once more that a publish at QoS 2 was received.
+    pub(crate) fn answer_again(&mut self, pkid: u16) {
+        self.reply(&Reply::PubRec(pkid, Reason::SUCCESS));
+    }
+
+    /// Rules that only MQTT 5 has; puts the topic of an alias in.
+    fn check_v5(&mut self, publish: &mut Publish) -> Result<(), Violation> {
+        let in_flight_max = usize::from(self.limits.in_flight_max);
+        let is_known = || self.session.marks.contains_key(&publish.pkid);
+        if publish.qos > QoS::AtMostOnce
+            && self.in_flight() >= in_flight_max
+            && !(publish.qos == QoS::ExactlyOnce && is_known())
+        {
+            let what = "more publishes without an acknowledgement than CONNACK announced";
+            let limit = Limit::passed("mqtt.in_flight_max", self.in_flight() + 1, in_flight_max);
+            return Err(Violation::new(Reason::RECEIVE_MAXIMUM_EXCEEDED, what).by(limit));
+        }
+        self.resolve_alias(publish)
+    }
+
+    fn resolve_alias(&mut self, publish: &mut Publish) -> Result<(), Violation> {
+        let Some(properties) = publish.properties.as_mut() else {
+            return Ok(());
+        };
+        let Some(alias) = properties.topic_alias.take() else {
+            return Ok(());
+        };
+        if alias > TOPIC_ALIAS_MAX {
+            let what = "topic alias is larger than announced";
+            return Err(Violation::new(Reason::TOPIC_ALIAS_INVALID, what));
+        }
+        let place = usize::from(alias) - 1;
+        if publish.topic.is_empty() {
+            let known = self.aliases.get(place).filter(|topic| !topic.is_empty());
+            let unknown = || Violation::protocol("topic alias is not set");
+            publish.topic = known.ok_or_else(unknown)?.clone();
+        } else {
+            if self.aliases.len() <= place {
+                self.aliases.resize(place + 1, Bytes::new());
+            }
+            // A copy: the slice would keep all that was read with it.
+            let topic = Bytes::copy_from_slice(&publish.topic);
+            self.alias_bytes += topic.len();
+            let before = std::mem::replace(&mut self.aliases[place], topic);
+            self.alias_bytes -= before.len();
+        }
+        if **properties == Default::default() {
+            publish.properties = None;
+        }
+        Ok(())
+    }
+
+    /// Refused for ever: MQTT 5 has a code for that, 3.1.1 only the end of the connection.
+    fn refuse_levels(&mut self, publish: Publish) -> Step {
+        let (levels, levels_max) = (level_count(&publish.topic), self.limits.topic_levels_max);
+        let what = "a publish is refused, its topic has too many levels";
+        let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
+        let reason = Reason::TOPIC_NAME_INVALID;
+        if self.version == Version::V4 {
+            return Step::Close(Close::refused(reason, what).by(limit));
+        }
+        self.refusals.add(what, &publish.topic, Some(limit));
+        if publish.qos > QoS::AtMostOnce {
+            self.answer(0, publish.pkid, publish.qos, Answer::Code(reason));
+        }
+        Step::Refused(publish)
+    }
+
+    /// The client has no right to it. MQTT 3.1.1 has no code for that: the connection ends, or the
+    /// client believes that all is well (§3.3.5.2 allows both).
+    fn refuse_topic(&mut self, publish: Publish) -> Step {
+        let what = "a publish is refused, the client may not write there";
+        let limit = Limit::of(RIGHTS);
+        self.refusals.add(what, &publish.topic, Some(limit));
+        let reason = match self.version {
+            Version::V5 => Reason::NOT_AUTHORIZED,
+            Version::V4 if self.session.is_told_nothing() => Reason::SUCCESS,
+            Version::V4 => {
+                let what = "it published where it may not write";
+                return Step::Close(Close::refused(Reason::NOT_AUTHORIZED, what));
+            }
+        };
+        if publish.qos > QoS::AtMostOnce {
+            self.answer(0, publish.pkid, publish.qos, Answer::Code(reason));
+        }
+        Step::Refused(publish)
+    }
+
+    /// Takes over changes of the client's rights; the end of the connection if it has none any
+    /// more.
+    pub(crate) fn renew_rights(&mut self) -> Result<(), Close> {
+        let access = self.session.access.as_mut();
+        if access.is_none_or(|access| access.renew()) {
+            return Ok(());
+        }
+        let what = "its user is gone or locked, or has another password";
+        Err(Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
+    }
+
+    fn reply(&mut self, reply: &Reply) {
+        encode_for(self.version, reply, &mut self.transmit);
+    }
+}
+
+#[cfg(test)]
+mod tests;

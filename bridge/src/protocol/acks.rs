@@ -1,0 +1,343 @@
+//! PUBACK and PUBREC, which are sent in the order in which the publishes arrived.
+//!
+//! One append carries many publishes, and a read may need more than one append (levels differ).
+//! Each publish stands in line with the number of its append; the head leaves once that has its
+//! outcome. A publish of two appends waits for both, and is refused with either.
+//!
+//! ```text
+//! line      p1→7  p2→7  p3→8  p4→7     appends  7: done   8: under way
+//! leaves    p1 p2                      p4 waits behind p3
+//! ```
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use edge_site::{Appended, Refused};
+
+use super::{Close, Protocol};
+use crate::codec::packet::{Limit, QoS, Reason, Reply, Version};
+use crate::message::Outcome;
+use crate::protocol::Mark;
+
+/// The records of a publish among the appends of its connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Queued {
+    /// Number of the append.
+    pub(crate) append: u64,
+    /// Number of the record in it.
+    pub(crate) item: usize,
+    /// An earlier append that has the record for the retained messages.
+    pub(crate) apart: Option<u64>,
+    /// Topic and partition, where the acknowledgement is to name them.
+    pub(crate) place: Option<(Arc<str>, u32)>,
+}
+
+/// The answer to a publish.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// It is where it should be. Texts for MQTT 5.
+    Done(Vec<(String, String)>),
+    /// Refused with this code, before it was appended.
+    Code(Reason),
+    /// There is no room now.
+    Later,
+    /// It will not be taken later either.
+    Never(Close),
+    /// Nobody knows; the client has to send it again.
+    Lost(Reason, &'static str),
+}
+
+/// One in line.
+struct Waiting {
+    pkid: u16,
+    qos: QoS,
+    stage: Stage,
+}
+
+enum Stage {
+    Queued(Queued),
+    Answered(Answer),
+}
+
+/// An append of this connection.
+#[derive(Default)]
+struct Append {
+    /// Publishes in line that wait for it.
+    waiting: u32,
+    outcome: Option<Outcome>,
+}
+
+/// The line, and the appends that it waits for.
+#[derive(Default)]
+pub(super) struct AckQueue {
+    line: VecDeque<Waiting>,
+    appends: VecDeque<Append>,
+    /// Number of the first of `appends`.
+    first_append: u64,
+}
+
+/// A PUBACK without user properties, both lengths at their longest.
+const PUBACK_BYTES_MAX: usize = 12;
+
+impl Protocol {
+    /// The number of a new append; `handle_outcome` has to come for each, also without publishes.
+    pub(crate) fn open_append(&mut self) -> u64 {
+        self.acks.appends.push_back(Append::default());
+        self.acks.first_append + self.acks.appends.len() as u64 - 1
+    }
+
+    /// A publish is in an append that is about to be handed to the site.
+    pub(crate) fn handle_queued(&mut self, pkid: u16, qos: QoS, queued: Queued) {
+        if qos == QoS::ExactlyOnce {
+            self.session.marks.insert(pkid, Mark::Storing);
+        }
+        for number in queued.appends() {
+            if let Some(append) = self.acks.append(number) {
+                append.waiting += 1;
+            }
+        }
+        self.acks.push(pkid, qos, Stage::Queued(queued));
+    }
+
+    /// A publish was refused before it was part of an append.
+    pub(crate) fn handle_refused(
+        &mut self,
+        now_ms: u64,
+        pkid: u16,
+        qos: QoS,
+        refused: &Refused,
+    ) -> Option<Close> {
+        self.answer(now_ms, pkid, qos, answer_of(refused))
+    }
+
+    /// An append came to its end: the head of the line is acknowledged as far as that is known.
+    pub(crate) fn handle_outcome(
+        &mut self,
+        now_ms: u64,
+        append: u64,
+        outcome: Outcome,
+    ) -> Option<Close> {
+        let close = self.settle_pending_acks(append, &outcome);
+        if let Some(append) = self.acks.append(append) {
+            append.outcome = Some(outcome);
+        }
+        self.acks.forget_done();
+        self.flush_acks(now_ms).or(close)
+    }
+
+    /// Stands a publish in line that has its answer already.
+    pub(super) fn answer(
+        &mut self,
+        now_ms: u64,
+        pkid: u16,
+        qos: QoS,
+        answer: Answer,
+    ) -> Option<Close> {
+        self.acks.push(pkid, qos, Stage::Answered(answer));
+        self.flush_acks(now_ms)
+    }
+
+    fn flush_acks(&mut self, now_ms: u64) -> Option<Close> {
+        let mut close = None;
+        while let Some((pkid, qos, answer)) = self.acks.next_answered() {
+            match answer {
+                // It comes again, and is known then.
+                Answer::Done(_) if self.is_silent && qos == QoS::ExactlyOnce => {
+                    self.session.marks.insert(pkid, Mark::Stored);
+                }
+                _ if self.is_silent => {}
+                Answer::Done(user) => self.acknowledge(pkid, qos, Reason::SUCCESS, user),
+                Answer::Code(reason) => self.acknowledge(pkid, qos, reason, Vec::new()),
+                Answer::Later if self.version == Version::V5 => {
+                    self.acknowledge(pkid, qos, Reason::QUOTA_EXCEEDED, Vec::new());
+                }
+                Answer::Later => {
+                    self.session.marks.remove(&pkid);
+                    self.is_silent = true;
+                    self.held_since_ms.get_or_insert(now_ms);
+                }
+                Answer::Never(because)
+                    if self.version == Version::V5
+                        && because.why.reason != Reason::PACKET_TOO_LARGE =>
+                {
+                    self.acknowledge(pkid, qos, because.why.reason, Vec::new());
+                }
+                Answer::Never(because) => close = Some(because),
+                Answer::Lost(reason, what) => close = Some(Close::gateway(reason, what)),
+            }
+            self.is_silent |= close.is_some();
+        }
+        close
+    }
+
+    fn acknowledge(&mut self, pkid: u16, qos: QoS, reason: Reason, user: Vec<(String, String)>) {
+        if qos == QoS::ExactlyOnce {
+            match self.session.marks.get_mut(&pkid) {
+                // It may come again under this id as another message (MQTT 5 §4.3.3).
+                Some(_) if reason.is_error() => drop(self.session.marks.remove(&pkid)),
+                Some(mark) => *mark = Mark::Stored,
+                None => {}
+            }
+            return self.reply(&Reply::PubRec(pkid, reason));
+        }
+        // Texts of ours may not make it larger than the client takes (MQTT 5 §3.4.2.2.3).
+        let user_bytes: usize = user.iter().map(|(k, v)| 5 + k.len() + v.len()).sum();
+        let fits = user_bytes + PUBACK_BYTES_MAX <= self.packet_bytes_max;
+        let user = if fits { user } else { Vec::new() };
+        self.reply(&Reply::PubAck(pkid, reason, user));
+    }
+
+    /// Gives memory back that a quiet connection does not need.
+    pub(crate) fn rest(&mut self) {
+        if self.acks.line.is_empty() {
+            self.acks.line = VecDeque::new();
+        }
+        if self.acks.appends.is_empty() {
+            self.acks.appends = VecDeque::new();
+        }
+        if self.session.marks.is_empty() {
+            self.session.marks = HashMap::new();
+        }
+        if self.pending_acks.is_empty() {
+            self.pending_acks = VecDeque::new();
+        }
+        self.session.outbox.rest();
+    }
+
+    /// The memory of the acknowledgements that wait in line.
+    pub(crate) fn line_bytes(&self) -> usize {
+        let AckQueue { line, appends, .. } = &self.acks;
+        line.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
+    }
+
+    /// Appends that have no outcome yet.
+    pub(crate) fn appends_under_way(&self) -> usize {
+        self.acks.appends.len()
+    }
+
+    /// Publishes that wait in line, whether they will be answered or not.
+    pub(crate) fn in_line(&self) -> usize {
+        self.acks.line.len()
+    }
+
+    /// Messages that count against the receive maximum that CONNACK announced.
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_line() + self.session.unreleased()
+    }
+
+    /// Publishes whose acknowledgement may still come.
+    pub(crate) fn unacked(&self) -> usize {
+        if self.is_silent { 0 } else { self.in_line() }
+    }
+}
+
+impl Queued {
+    /// The numbers of its appends, the earlier one first.
+    fn appends(&self) -> impl Iterator<Item = u64> {
+        self.apart.into_iter().chain([self.append])
+    }
+
+    /// The answer, once all its appends have their outcome: that of the last, or the first refusal.
+    fn answer(&self, line: &AckQueue) -> Option<Answer> {
+        let mut last = None;
+        for number in self.appends() {
+            let at = number.checked_sub(line.first_append)? as usize;
+            match line.appends.get(at)?.outcome.as_ref()? {
+                Ok(appended) => last = Some(appended),
+                Err(refused) => return Some(answer_of(refused)),
+            }
+        }
+        last.map(|appended| self.answer_in(appended))
+    }
+
+    /// The answer of an append that was taken, but perhaps without this record.
+    fn answer_in(&self, appended: &Appended) -> Answer {
+        match appended.refusal_of(self.item) {
+            Some(refused) => answer_of(refused),
+            None => Answer::Done(self.texts(appended)),
+        }
+    }
+
+    fn texts(&self, appended: &Appended) -> Vec<(String, String)> {
+        let Some((topic, partition)) = &self.place else {
+            return Vec::new();
+        };
+        let mut texts = vec![
+            ("edge-ack".to_owned(), appended.level.as_str().to_owned()),
+            ("edge-topic".to_owned(), topic.to_string()),
+            ("edge-partition".to_owned(), partition.to_string()),
+        ];
+        if let Some(offset) = appended.offsets.get(self.item) {
+            texts.push(("edge-offset".to_owned(), offset.to_string()));
+        }
+        texts
+    }
+}
+
+impl AckQueue {
+    fn push(&mut self, pkid: u16, qos: QoS, stage: Stage) {
+        self.line.push_back(Waiting { pkid, qos, stage });
+    }
+
+    fn append(&mut self, number: u64) -> Option<&mut Append> {
+        let at = number.checked_sub(self.first_append)?;
+        self.appends.get_mut(at as usize)
+    }
+
+    /// Takes the head off the line if its answer is known.
+    fn next_answered(&mut self) -> Option<(u16, QoS, Answer)> {
+        let answer = match &self.line.front()?.stage {
+            Stage::Queued(queued) => Some(queued.answer(self)?),
+            Stage::Answered(_) => None,
+        };
+        let Waiting { pkid, qos, stage } = self.line.pop_front()?;
+        let answer = match stage {
+            Stage::Queued(queued) => {
+                for number in queued.appends() {
+                    if let Some(append) = self.append(number) {
+                        append.waiting -= 1;
+                    }
+                }
+                self.forget_done();
+                answer?
+            }
+            Stage::Answered(answer) => answer,
+        };
+        Some((pkid, qos, answer))
+    }
+
+    /// Forgets the first appends, as far as they have their outcome and nobody waits for them.
+    fn forget_done(&mut self) {
+        let is_done = |append: &Append| append.waiting == 0 && append.outcome.is_some();
+        while self.appends.front().is_some_and(is_done) {
+            self.appends.pop_front();
+            self.first_append += 1;
+        }
+    }
+}
+
+/// Full and poisoned are temporary; too large and not permitted are permanent.
+fn answer_of(refused: &Refused) -> Answer {
+    match refused {
+        Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => Answer::Later,
+        Refused::TooLarge { bytes, bytes_max } => {
+            let what = "a message is too large for the topic it is routed to";
+            let limit = Limit::passed("max.message.bytes", *bytes, *bytes_max);
+            Answer::Never(Close::refused(Reason::PACKET_TOO_LARGE, what).by(limit))
+        }
+        Refused::UnknownTopic => {
+            let what =
+                "the topic that a message is routed to does not exist and may not be created";
+            Answer::Never(Close::refused(Reason::NOT_AUTHORIZED, what))
+        }
+        Refused::Stopping => Answer::Lost(Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
+        // The last two concern Kafka producers alone.
+        Refused::NoLeader
+        | Refused::Unknown
+        | Refused::OutOfOrder { .. }
+        | Refused::Fenced
+        | Refused::NoTransaction => {
+            Answer::Lost(Reason::SERVER_BUSY, "a message has to be sent again")
+        }
+    }
+}

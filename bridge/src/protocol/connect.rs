@@ -1,0 +1,198 @@
+//! CONNECT and CONNACK: whether a client is admitted, and the limits that it gets.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+
+use super::acks::AckQueue;
+use super::outbound::Aliases;
+use super::quota::Quota;
+use super::refusals::Refusals;
+use super::{Protocol, TOPIC_ALIAS_MAX};
+use crate::codec::encode_for;
+use crate::codec::packet::{
+    ConnAck, Connect, Granted, Limit, Publish, Reason, Reply, Version, Violation,
+};
+use crate::config::MqttConfig;
+use crate::protocol::Session;
+
+/// The longest client id. It is kept for as long as its client is there, and goes into every
+/// record, so the 65,535 bytes that MQTT allows would be 655 MB for ten thousand clients.
+pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
+/// Messages at QoS 1 and 2 under way to one client, whatever it says it takes. With 64, a fast
+/// client got a sixth less, because it waited for its own acknowledgements.
+const WINDOW_MAX: usize = 256;
+
+/// The limits of one connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) in_flight_max: u16,
+    pub(crate) packet_bytes_max: usize,
+    pub(crate) subscription_bytes_max: usize,
+    /// 0 = no limit.
+    pub(crate) subscriptions_max: usize,
+    pub(crate) topic_levels_max: usize,
+    pub(crate) hold_ms_max: u64,
+    pub(crate) keep_alive_s_max: u16,
+    pub(crate) session_expiry_s_max: u32,
+    pub(crate) puback_properties: bool,
+    pub(crate) refuse_control_characters: bool,
+}
+
+impl Limits {
+    /// As the configuration says.
+    pub(crate) fn of(mqtt: &MqttConfig) -> Limits {
+        Limits {
+            in_flight_max: mqtt.in_flight_max,
+            packet_bytes_max: mqtt.packet_bytes_max,
+            subscription_bytes_max: mqtt.subscription_bytes_max,
+            subscriptions_max: mqtt.subscriptions_max,
+            topic_levels_max: mqtt.topic_levels_max,
+            hold_ms_max: mqtt.hold_s_max * 1000,
+            keep_alive_s_max: mqtt.keep_alive_s_max,
+            session_expiry_s_max: mqtt.session_expiry_s_max,
+            puback_properties: mqtt.puback_properties,
+            refuse_control_characters: mqtt.refuse_control_characters,
+        }
+    }
+
+    /// Refuses a message or a will with control characters, if the configuration says so.
+    pub(crate) fn check_characters(&self, publish: &Publish) -> Result<(), Violation> {
+        if !self.refuse_control_characters || publish.is_accepted() {
+            return Ok(());
+        }
+        let what = "the topic or a property of a message has a control character or a noncharacter";
+        Err(Violation::malformed(what).by(Limit::of("mqtt.refuse_control_characters")))
+    }
+
+    /// The numbers that an MQTT 5 client is told.
+    fn granted(&self, connect: &Connect, session: &Session, assigned: bool) -> Granted {
+        let keep_alive_s = self.keep_alive_s(connect);
+        let is_as_wanted = session.expiry_s == connect.properties.session_expiry_s;
+        Granted {
+            receive_maximum: self.in_flight_max,
+            packet_bytes_max: self.packet_bytes_max as u32,
+            topic_alias_max: TOPIC_ALIAS_MAX,
+            assigned_client_id: assigned.then(|| text(&session.client_id)),
+            session_expiry_s: (!is_as_wanted).then_some(session.expiry_s),
+            keep_alive_s: (keep_alive_s != connect.keep_alive_s).then_some(keep_alive_s),
+        }
+    }
+
+    /// How long the session of a client is kept without it. MQTT 3.1.1 knows only "for good".
+    pub(crate) fn expiry_s(&self, connect: &Connect) -> u32 {
+        let wanted_s = match connect.version {
+            Version::V4 if connect.clean => 0,
+            Version::V4 => u32::MAX,
+            Version::V5 => connect.properties.session_expiry_s,
+        };
+        wanted_s.min(self.session_expiry_s_max)
+    }
+
+    /// The keep-alive of a client. Only MQTT 5 can be told another one than it wants; 0 = none.
+    fn keep_alive_s(&self, connect: &Connect) -> u16 {
+        let wanted_s = connect.keep_alive_s;
+        match connect.version {
+            Version::V5 if wanted_s == 0 && self.keep_alive_s_max < u16::MAX => {
+                self.keep_alive_s_max
+            }
+            Version::V5 => wanted_s.min(self.keep_alive_s_max),
+            Version::V4 => wanted_s,
+        }
+    }
+}
+
+/// The session of a client that connects.
+pub(crate) struct Opened {
+    pub(crate) session: Session,
+    /// It was there before.
+    pub(crate) is_present: bool,
+}
+
+impl Opened {
+    /// A new session.
+    pub(crate) fn new(session: Session) -> Opened {
+        Opened {
+            session,
+            is_present: false,
+        }
+    }
+}
+
+/// Whether a CONNECT is admitted; the reason for its CONNACK if not.
+pub(crate) fn admit(connect: &Connect) -> Result<(), Violation> {
+    if connect.properties.authentication_method {
+        let what = "enhanced authentication is not supported";
+        return Err(Violation::new(Reason::BAD_AUTHENTICATION_METHOD, what));
+    }
+    if connect.client_id.len() > CLIENT_ID_BYTES_MAX {
+        let what = "the client id is longer than 1024 bytes";
+        return Err(Violation::new(Reason::CLIENT_ID_INVALID, what));
+    }
+    if connect.client_id.is_empty() && connect.version == Version::V4 && !connect.clean {
+        let what = "no client id and clean_session = 0";
+        return Err(Violation::new(Reason::CLIENT_ID_INVALID, what));
+    }
+    Ok(())
+}
+
+impl Protocol {
+    /// Begins: the CONNACK is ready to transmit. `assigned`: the client had no id of its own.
+    pub(crate) fn open(
+        connect: Connect,
+        opened: Opened,
+        assigned: bool,
+        limits: Limits,
+        now_ms: u64,
+    ) -> Protocol {
+        let keep_alive_s = limits.keep_alive_s(&connect);
+        let Opened {
+            mut session,
+            is_present,
+        } = opened;
+        let granted = limits.granted(&connect, &session, assigned);
+        let mut transmit = BytesMut::new();
+        let connack = ConnAck {
+            reason: Reason::SUCCESS,
+            session_present: is_present,
+            granted: Some(granted),
+        };
+        encode_for(connect.version, &Reply::ConnAck(connack), &mut transmit);
+        session.set_will(connect.will);
+        let properties = connect.properties;
+        let mut protocol = Protocol {
+            session,
+            version: connect.version,
+            is_bridge: connect.is_bridge,
+            limits,
+            problem_information: properties
+                .problem_information
+                .unwrap_or(limits.puback_properties),
+            packet_bytes_max: properties
+                .packet_bytes_max
+                .map_or(usize::MAX, |b| b as usize),
+            window: usize::from(properties.receive_maximum).min(WINDOW_MAX),
+            held_back: None,
+            keep_alive_ms: u64::from(keep_alive_s) * 1500,
+            last_packet_ms: now_ms,
+            held_since_ms: None,
+            is_silent: false,
+            aliases: Vec::new(),
+            alias_bytes: 0,
+            aliases_out: Aliases::new(properties.topic_alias_max),
+            acks: AckQueue::default(),
+            pending_acks: VecDeque::new(),
+            ready: Vec::new(),
+            pings_answered_ahead: 0,
+            refusals: Refusals::default(),
+            room: Quota::default(),
+            transmit,
+        };
+        protocol.resume();
+        protocol
+    }
+}
+
+fn text(id: &Bytes) -> String {
+    String::from_utf8_lossy(id).into_owned()
+}

@@ -1,0 +1,99 @@
+//! DISCONNECT: which side closes the connection, why, and what the client is told.
+
+use super::{Protocol, Step};
+use crate::codec::packet::{Limit, Reason, Reply, Violation};
+
+/// The end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Close {
+    pub(crate) cause: Cause,
+    /// Reason code, words for the log, and the setting that decided it.
+    pub(crate) why: Violation,
+}
+
+/// The side that ended it, and why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The client said good-bye; no will.
+    Client,
+    /// The client said good-bye and wants its will sent.
+    ClientWithWill,
+    /// The client broke a rule of the protocol.
+    Violation,
+    /// The client sent something that is refused for ever; repeating it costs more each time.
+    Refused,
+    /// The gateway ends it: held too long, silent, taken over, stopping.
+    Gateway,
+}
+
+impl Close {
+    pub(crate) fn gateway(reason: Reason, what: &'static str) -> Close {
+        Close {
+            cause: Cause::Gateway,
+            why: Violation::new(reason, what),
+        }
+    }
+
+    pub(crate) fn refused(reason: Reason, what: &'static str) -> Close {
+        Close {
+            cause: Cause::Refused,
+            why: Violation::new(reason, what),
+        }
+    }
+
+    /// The same with the setting that decided it.
+    pub(crate) fn by(self, limit: Limit) -> Close {
+        let why = self.why.by(limit);
+        Close { why, ..self }
+    }
+}
+
+impl From<Violation> for Close {
+    fn from(why: Violation) -> Close {
+        let cause = match why.reason {
+            Reason::PACKET_TOO_LARGE => Cause::Refused,
+            _ => Cause::Violation,
+        };
+        Close { cause, why }
+    }
+}
+
+impl Protocol {
+    pub(super) fn handle_disconnect(
+        &mut self,
+        reason: Reason,
+        session_expiry_s: Option<u32>,
+    ) -> Step {
+        if self.session.expiry_s == 0 && session_expiry_s.is_some_and(|seconds| seconds > 0) {
+            let what = "DISCONNECT wants to keep a session that CONNECT wanted to end";
+            return Step::Close(Violation::protocol(what).into());
+        }
+        if let Some(seconds) = session_expiry_s {
+            self.session.expiry_s = seconds.min(self.limits.session_expiry_s_max);
+        }
+        let cause = if reason == Reason(0x00) {
+            Cause::Client
+        } else {
+            Cause::ClientWithWill
+        };
+        if cause == Cause::Client {
+            self.session.take_will();
+        }
+        Step::Close(Close {
+            cause,
+            ..Close::gateway(reason, "the client disconnected")
+        })
+    }
+
+    /// The session ends with this connection, whatever the client wants.
+    pub(crate) fn forget(&mut self) {
+        (self.session.expiry_s, self.session.is_deleted) = (0, true);
+    }
+
+    /// Tells the client why the connection ends, where its version can.
+    pub(crate) fn handle_close(&mut self, close: &Close) {
+        if !matches!(close.cause, Cause::Client | Cause::ClientWithWill) {
+            self.reply(&Reply::Disconnect(close.why.reason));
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Outbound PUBLISH packets, within the client's receive window and the transmit buffer.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use super::{Protocol, Step};
+use crate::codec::packet::{QoS, Reason, Reply};
+use crate::codec::{Alias, Delivered, encode_publish, publish_bytes};
+use crate::message::Delivery;
+use crate::protocol::Sending;
+
+/// Larger than the client said it takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TooLarge;
+
+/// Topic aliases towards one client, whatever it takes, and the topics that get one.
+const ALIASES_MAX: u16 = 16;
+const ALIAS_TOPIC_BYTES_MAX: usize = 256;
+
+/// Beyond this many bytes waiting for the socket nothing more is delivered.
+const TRANSMIT_BYTES_HIGH: usize = 64 << 10;
+
+/// Beyond this many bytes, all of them acknowledgements, the client is not read either.
+const TRANSMIT_BYTES_MAX: usize = 1 << 20;
+
+impl Protocol {
+    /// Whether the client reads its acknowledgements, so that it may be read, too.
+    pub(crate) fn is_read_by_client(&self) -> bool {
+        self.transmit.len() < TRANSMIT_BYTES_MAX
+    }
+
+    /// Whether a message of this quality may be written now. At QoS 0 it is no part of the window
+    /// (MQTT 5 §4.9).
+    pub(crate) fn has_place_for(&self, qos: QoS) -> bool {
+        match qos {
+            QoS::AtMostOnce => self.has_room(),
+            _ => self.has_window(),
+        }
+    }
+
+    /// Whether a QoS 0 message may be written now.
+    pub(super) fn has_room(&self) -> bool {
+        self.transmit.len() < TRANSMIT_BYTES_HIGH
+    }
+
+    /// Whether a message at QoS 1 or 2 may be written now.
+    pub(crate) fn has_window(&self) -> bool {
+        let has_place = self.session.outbox.under_way() < self.window_in_room();
+        self.has_room() && has_place && self.held_back.is_none()
+    }
+
+    /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
+    pub(crate) fn under_way(&self) -> usize {
+        self.session.outbox.under_way() + self.in_line()
+    }
+
+    /// Messages at QoS 1 and 2 that may be under way to the client.
+    pub(crate) fn window(&self) -> usize {
+        self.window
+    }
+
+    /// Makes room at once for messages that are about to be written, so many bytes of them.
+    pub(crate) fn expect(&mut self, bytes: usize) {
+        if self.has_window() {
+            let left = TRANSMIT_BYTES_HIGH - self.transmit.len();
+            self.transmit.reserve(bytes.min(left));
+        }
+    }
+
+    /// Writes a message towards the client; the caller asked `has_place_for`. A kept session does
+    /// not get one again that it has.
+    pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
+        let publish = &delivery.message.publish;
+        let alias = self.aliases_out.find(&publish.topic);
+        let mut how = Delivered {
+            qos: delivery.qos,
+            pkid: 1,
+            retain: delivery.retain,
+            dup: false,
+            subscription_ids: &delivery.subscription_ids,
+            expiry_s: delivery.expiry_s,
+            alias,
+        };
+        if publish_bytes(self.version, publish, how) > self.packet_bytes_max {
+            return Err(TooLarge);
+        }
+        let Some((pkid, dup)) = self.packet_id(delivery) else {
+            return Ok(());
+        };
+        (how.pkid, how.dup) = (pkid, dup);
+        if let Some(Alias {
+            number,
+            is_known: false,
+        }) = alias
+        {
+            self.aliases_out.know(&publish.topic, number);
+        }
+        encode_publish(self.version, publish, how, &mut self.transmit);
+        Ok(())
+    }
+
+    /// The packet id of a message, and whether it went out before; `None` = it does not go now.
+    fn packet_id(&mut self, delivery: &Delivery) -> Option<(u16, bool)> {
+        let Delivery { qos, position, .. } = *delivery;
+        let outbox = &mut self.session.outbox;
+        if qos == QoS::AtMostOnce {
+            delivery.lease.iter().for_each(|lease| lease.done());
+            return outbox.pass(position).then_some((0, false));
+        }
+        match outbox.send(position, qos, delivery.lease.as_ref()) {
+            Sending::Now { pkid, again } => return Some((pkid, again)),
+            Sending::Never => return None,
+            Sending::Later => {}
+            Sending::After(pkid) => self.reply(&Reply::PubRel(pkid, Reason::SUCCESS)),
+        }
+        self.held_back = Some(Box::new(delivery.clone()));
+        None
+    }
+
+    /// PUBACK, or a PUBREC that refuses: the packet id is free again.
+    pub(super) fn handle_over(&mut self, pkid: u16) -> Step {
+        self.session.outbox.acknowledge(pkid);
+        self.deliver_held_back();
+        Step::Idle
+    }
+
+    /// Some packet id is free again: perhaps the one that a message waits for.
+    pub(super) fn deliver_held_back(&mut self) {
+        if let Some(waiting) = self.held_back.take() {
+            // It was found small enough before.
+            let _ = self.deliver(&waiting);
+        }
+    }
+
+    /// Takes the message that waits for its packet id, if the client may no longer read it.
+    pub(crate) fn take_denied_held_back(&mut self) -> Option<Box<Delivery>> {
+        let session = &mut self.session;
+        let denied = self
+            .held_back
+            .take_if(|one| !session.may_read(&one.message.publish.topic))?;
+        session.outbox.give_up_held(denied.position);
+        Some(denied)
+    }
+
+    /// The oldest frame of the log with something that the client does not have, of what was taken
+    /// out of its mailbox.
+    pub(crate) fn cursor(&self) -> Option<u64> {
+        self.session.cursor().map(|at| at.frame)
+    }
+
+    /// Everything in the log up to now is with the client, or on its way.
+    pub(crate) fn handle_caught_up(&mut self) {
+        let held = self.held_back.as_ref().and_then(|one| one.position);
+        self.session.outbox.caught_up(held);
+    }
+}
+
+/// Topic aliases towards the client: the first topics get one each.
+#[derive(Default)]
+pub(super) struct Aliases {
+    count_max: u16,
+    by_topic: HashMap<Bytes, u16>,
+}
+
+impl Aliases {
+    /// For a client that takes so many; 0 = none.
+    pub(super) fn new(client_max: u16) -> Aliases {
+        Aliases {
+            count_max: client_max.min(ALIASES_MAX),
+            by_topic: HashMap::new(),
+        }
+    }
+
+    fn find(&self, topic: &Bytes) -> Option<Alias> {
+        if self.count_max == 0 || topic.len() > ALIAS_TOPIC_BYTES_MAX {
+            return None;
+        }
+        let next = self.by_topic.len() as u16 + 1;
+        match self.by_topic.get(topic) {
+            Some(&number) => Some(Alias {
+                number,
+                is_known: true,
+            }),
+            None => (next <= self.count_max).then_some(Alias {
+                number: next,
+                is_known: false,
+            }),
+        }
+    }
+
+    /// Memory that they take, at most.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.by_topic.len() * ALIAS_TOPIC_BYTES_MAX
+    }
+
+    fn know(&mut self, topic: &Bytes, number: u16) {
+        let topic = Bytes::copy_from_slice(topic);
+        self.by_topic.insert(topic, number);
+    }
+}

@@ -1,0 +1,260 @@
+//! Acknowledgements that are pending until a change of a persistent session is in the log.
+//!
+//! ```text
+//! client   SUBSCRIBE   UNSUBSCRIBE   PUBREL: it releases    PUBREC: it has    PUBCOMP
+//! log      subscribed  unsubscribed  the packet id is free  it has a message  the id is free
+//! answer   SUBACK      UNSUBACK      PUBCOMP                PUBREL
+//! ```
+//! After a power cut the gateway knows what it answered. A session that ends with its connection
+//! has no such changes, and is answered at once.
+
+use bytes::Bytes;
+use edge_site::state::{ClientChange, RetainedBy, Subscribed};
+
+use super::{Close, Protocol, Step};
+use crate::codec::packet::{QoS, Reason, Reply, SubscribeFilter};
+use crate::message::Outcome;
+use crate::protocol::{Mark, Receipt, Subscription};
+
+/// An answer that is owed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum PendingAck {
+    SubAck(u16, Vec<Reason>, Vec<Subscription>),
+    UnsubAck(u16, Vec<Reason>, Vec<Bytes>),
+    PubComp(u16),
+    PubRel(u16),
+    /// None: another message may have this packet id.
+    Free(u16),
+}
+
+/// The options of a subscription as SUBSCRIBE has them (MQTT 5 §3.8.3.1).
+fn options(filter: &SubscribeFilter) -> u8 {
+    filter.qos as u8
+        | (u8::from(filter.no_local) << 2)
+        | (u8::from(filter.retain_as_published) << 3)
+}
+
+/// The change that a subscription is.
+fn subscribed(subscription: &Subscription) -> ClientChange {
+    let filter = String::from_utf8_lossy(&subscription.filter.filter);
+    let subscribed = Subscribed {
+        options: options(&subscription.filter),
+        id: subscription.subscription_id,
+        since: 0,
+        wants_retained: subscription.wants_retained().then(RetainedBy::default),
+    };
+    ClientChange::Subscribed(filter.into_owned(), subscribed)
+}
+
+impl Protocol {
+    /// Whether the log has to know before the client is told.
+    fn is_kept(&self) -> bool {
+        self.session.is_kept()
+    }
+
+    pub(super) fn answer_subscribe(
+        &mut self,
+        pkid: u16,
+        reasons: Vec<Reason>,
+        granted: Vec<Subscription>,
+    ) -> Step {
+        if !self.is_kept() || granted.is_empty() {
+            self.reply(&Reply::SubAck(pkid, reasons));
+            return Step::Subscribe(granted);
+        }
+        let changes = granted.iter().map(subscribed);
+        Step::Change(
+            changes.collect(),
+            PendingAck::SubAck(pkid, reasons, granted),
+        )
+    }
+
+    pub(super) fn answer_unsubscribe(
+        &mut self,
+        pkid: u16,
+        reasons: Vec<Reason>,
+        removed: Vec<Bytes>,
+    ) -> Step {
+        if !self.is_kept() || removed.is_empty() {
+            self.reply(&Reply::UnsubAck(pkid, reasons));
+            return Step::Unsubscribe(removed);
+        }
+        let text = |filter: &Bytes| String::from_utf8_lossy(filter).into_owned();
+        let changes = removed
+            .iter()
+            .map(|one| ClientChange::Unsubscribed(text(one)));
+        Step::Change(
+            changes.collect(),
+            PendingAck::UnsubAck(pkid, reasons, removed),
+        )
+    }
+
+    /// PUBREL: the client will not send this message again.
+    pub(super) fn handle_pubrel(&mut self, pkid: u16) -> Step {
+        let is_kept = self.is_kept();
+        if is_kept && self.session.is_fenced {
+            self.session.marks.entry(pkid).or_insert(Mark::Stored);
+        }
+        match self.session.marks.get_mut(&pkid) {
+            None => self.reply(&Reply::PubComp(pkid, Reason::PACKET_ID_NOT_FOUND)),
+            // It cannot release what it has no PUBREC for.
+            Some(Mark::Storing | Mark::Releasing) => {}
+            Some(mark) if is_kept => {
+                *mark = Mark::Releasing;
+                return Step::Change(
+                    vec![ClientChange::Released(pkid)],
+                    PendingAck::PubComp(pkid),
+                );
+            }
+            Some(_) => self.complete(pkid),
+        }
+        Step::Idle
+    }
+
+    fn complete(&mut self, pkid: u16) {
+        self.session.marks.remove(&pkid);
+        self.reply(&Reply::PubComp(pkid, Reason::SUCCESS));
+    }
+
+    /// PUBREC: the client has a message at QoS 2, or refuses it.
+    pub(super) fn handle_pubrec(&mut self, pkid: u16, reason: Reason) -> Step {
+        if reason.is_error() {
+            return self.handle_over(pkid);
+        }
+        match self.session.outbox.receive(pkid) {
+            Receipt::Note(place) if self.is_kept() => {
+                let delivered = ClientChange::Delivered(place, pkid);
+                return Step::Change(vec![delivered], PendingAck::PubRel(pkid));
+            }
+            Receipt::Note(_) | Receipt::Release => self.release(pkid),
+            Receipt::Wait => {}
+            Receipt::Unknown => self.reply(&Reply::PubRel(pkid, Reason::PACKET_ID_NOT_FOUND)),
+        }
+        Step::Idle
+    }
+
+    /// PUBCOMP: the client has forgotten the packet id.
+    pub(super) fn handle_pubcomp(&mut self, pkid: u16) -> Step {
+        if self.session.outbox.finish(pkid) {
+            if self.is_kept() {
+                return Step::Change(vec![ClientChange::Finished(pkid)], PendingAck::Free(pkid));
+            }
+            self.session.outbox.free(pkid);
+        }
+        self.deliver_held_back();
+        Step::Idle
+    }
+
+    fn release(&mut self, pkid: u16) {
+        self.session.outbox.release(pkid);
+        self.reply(&Reply::PubRel(pkid, Reason::SUCCESS));
+    }
+
+    /// The change that this answer waits for is in an append that is about to be handed to the
+    /// site.
+    pub(crate) fn handle_pending_ack(&mut self, append: u64, pending: PendingAck) {
+        self.count_owed(&pending);
+        self.pending_acks.push_back((append, pending));
+    }
+
+    /// An append came to its end: the answers that waited for it leave.
+    pub(super) fn settle_pending_acks(&mut self, append: u64, outcome: &Outcome) -> Option<Close> {
+        let mut close = None;
+        while let Some((_, pending)) = self
+            .pending_acks
+            .pop_front_if(|(number, _)| *number == append)
+        {
+            match outcome {
+                Ok(_) => self.send_pending_ack(pending),
+                Err(_) => close = close.or(self.fail_pending_ack(pending)),
+            }
+        }
+        close
+    }
+
+    fn send_pending_ack(&mut self, pending: PendingAck) {
+        match pending {
+            PendingAck::SubAck(pkid, reasons, granted) => {
+                self.reply(&Reply::SubAck(pkid, reasons));
+                self.ready.push(Step::Subscribe(granted));
+            }
+            PendingAck::UnsubAck(pkid, reasons, removed) => {
+                self.reply(&Reply::UnsubAck(pkid, reasons));
+                self.ready.push(Step::Unsubscribe(removed));
+            }
+            PendingAck::PubComp(pkid) => self.complete(pkid),
+            PendingAck::PubRel(pkid) => self.release(pkid),
+            PendingAck::Free(pkid) => {
+                self.session.outbox.free(pkid);
+                self.deliver_held_back();
+            }
+        }
+    }
+
+    /// The log did not take the change. SUBACK can say so; otherwise the client has to come again.
+    fn fail_pending_ack(&mut self, pending: PendingAck) -> Option<Close> {
+        let PendingAck::SubAck(pkid, mut reasons, granted) = pending else {
+            let what = "a change of its session cannot be stored now";
+            return Some(Close::gateway(Reason::QUOTA_EXCEEDED, what));
+        };
+        let is_new = |one: &&Subscription| one.is_new;
+        for subscription in granted.iter().filter(is_new) {
+            self.session.unsubscribe(&subscription.filter.filter);
+        }
+        let granted = reasons.iter_mut().filter(|reason| !reason.is_error());
+        granted.for_each(|reason| *reason = Reason::QUOTA_EXCEEDED);
+        self.reply(&Reply::SubAck(pkid, reasons));
+        None
+    }
+
+    /// The connection is over: answers that are still owed, and the appends that they wait for.
+    pub(crate) fn take_pending_acks(&mut self) -> Vec<(u64, PendingAck)> {
+        std::mem::take(&mut self.pending_acks).into()
+    }
+
+    /// Steps for the shell that waited for an answer.
+    pub(crate) fn take_ready(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.ready)
+    }
+
+    /// A message that this client publishes at QoS 2 is stored together with its packet id.
+    pub(crate) fn marks(&self, qos: QoS) -> bool {
+        qos == QoS::ExactlyOnce && self.is_kept()
+    }
+
+    /// A connection of a kept session begins.
+    pub(super) fn resume(&mut self) {
+        self.session.outbox.resume();
+        if !self.session.outbox.is_on_hold() {
+            self.handle_confirmed();
+        }
+    }
+
+    /// The session is known to be up to date: PUBRELs without an answer go again.
+    pub(crate) fn handle_confirmed(&mut self) {
+        self.session.outbox.set_on_hold(false);
+        for pkid in self.session.outbox.released().collect::<Vec<_>>() {
+            self.reply(&Reply::PubRel(pkid, Reason::SUCCESS));
+        }
+        self.deliver_held_back();
+    }
+
+    /// The retained messages of a subscription begin to leave: a kept session remembers that until
+    /// the client has them.
+    pub(crate) fn begin_retained(&mut self, subscription: &Subscription, since: u64) {
+        if self.is_kept() {
+            let wanting = &mut self.session.wants_retained;
+            wanting.retain(|(one, _)| one.filter.filter != subscription.filter.filter);
+            wanting.push((subscription.clone(), since));
+        }
+    }
+
+    /// The client has all retained messages of its subscriptions; gives back whose they were, once.
+    pub(crate) fn take_retained_done(&mut self) -> Vec<(Subscription, u64)> {
+        if self.session.wants_retained.is_empty() || self.session.outbox.has_retained_under_way() {
+            return Vec::new();
+        }
+        self.session.outbox.forget_retained();
+        std::mem::take(&mut self.session.wants_retained)
+    }
+}

@@ -1,0 +1,495 @@
+//! The outbound messages of one session that are in flight, and the stage of each.
+//!
+//! ```text
+//! PUBLISH   QoS 1   sent ── PUBACK ──▶ over
+//!           QoS 2   sent ── PUBREC ──▶ received ── PUBREL ──▶ released ── PUBCOMP ──▶ over
+//! log                                  delivered                          finished
+//! ```
+//! Once a client has its PUBREL it forgets the packet id, and takes the message for a new one if it
+//! comes again. So a kept session says in the log that the client received it, before PUBREL
+//! leaves.
+//!
+//! After a start the PUBREL goes again, unless the log knows of the PUBCOMP. Until it does no other
+//! message has the packet id: that PUBREL would release the wrong one, which then came twice.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use edge_site::heap::{block_bytes, tree_bytes};
+use edge_site::{LogPosition, TopicPartition};
+
+use crate::codec::packet::QoS;
+use crate::message::Lease;
+
+/// The messages in the order in which they were sent.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    /// The session outlives its connection.
+    is_kept: bool,
+    line: VecDeque<Sent>,
+    /// Those in line that went out on this connection.
+    under_way: usize,
+    /// Packet ids that were given one after the other, or passed over.
+    numbered: u64,
+    /// Of a kept session: the place behind the last message of the log that came by here. The
+    /// client has all that is before it and not in line.
+    next: Option<LogPosition>,
+    /// Messages that a kept session has at QoS 2 and that may come again all the same: after a
+    /// start of the gateway, and retained ones.
+    has: BTreeSet<LogPosition>,
+    /// Messages that were under way to the client when it went are still being looked up.
+    is_behind: bool,
+    /// The client may have been at another gateway since, so nothing at QoS 2 goes out.
+    is_on_hold: bool,
+}
+
+/// How far a client has the messages of the log, at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// It has those before this place, but for the unacknowledged ones.
+    pub(crate) next: Option<LogPosition>,
+    unacknowledged: Vec<LogPosition>,
+    /// Messages in flight that were counted as dropped already, in the order of the log.
+    counted: Vec<LogPosition>,
+}
+
+impl Progress {
+    /// Whether the client still lacks the message at this place, and nobody has counted it.
+    pub(crate) fn lacks(&self, position: LogPosition) -> bool {
+        let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
+        lacks && self.counted.binary_search(&position).is_err()
+    }
+
+    /// Counts the messages in flight, so that a later pass over the log leaves them out.
+    pub(crate) fn count_in_flight(&mut self) -> u64 {
+        self.counted = std::mem::take(&mut self.unacknowledged);
+        self.counted.sort_unstable();
+        self.counted.len() as u64
+    }
+}
+
+/// A message on its way.
+#[derive(Debug)]
+struct Sent {
+    /// Counts messages whose packet id does not follow from their place.
+    number: u64,
+    pkid: u16,
+    qos: QoS,
+    stage: Stage,
+    /// Its place, as long as it may have to be sent again; that of a retained one has no frame.
+    position: Option<LogPosition>,
+    /// It belongs to a group.
+    lease: Option<Arc<Lease>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// It waits for its packet id, which another message has.
+    Held,
+    /// Its connection is over: it goes out again. Without a place it never does, but the client may
+    /// have it at QoS 2.
+    Parked,
+    Sent,
+    Received,
+    Released,
+    /// The log is about to know that it is over.
+    Finished,
+}
+
+impl Stage {
+    /// Whether it counts against the client's receive maximum.
+    fn counts(self) -> bool {
+        matches!(self, Stage::Sent | Stage::Received | Stage::Released)
+    }
+}
+
+/// The way of a message that is about to leave at QoS 1 or 2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sending {
+    /// Send it under this packet id. `again` = on an earlier connection it went out, too.
+    Now { pkid: u16, again: bool },
+    /// Another message has its packet id: when that is over.
+    Later,
+    /// The same, and that message never comes again: a PUBREL for this packet id ends it.
+    After(u16),
+    /// The client has it.
+    Never,
+}
+
+/// The answer to a PUBREC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receipt {
+    /// There is no such message.
+    Unknown,
+    /// PUBREL may leave.
+    Release,
+    /// First the log has to say that the client has this message.
+    Note(LogPosition),
+    /// It is being noted, or it is still looked up and comes again.
+    Wait,
+}
+
+/// Packet ids there are: 1 to 65,535.
+const PACKET_IDS: u64 = u16::MAX as u64;
+
+/// The first ones are for messages of the log, the others for retained messages. Both are sent side
+/// by side: with the same ids one could wait for another that has to wait for it.
+#[cfg(not(test))]
+const LOGGED_IDS: u64 = 57_344;
+/// In tests there are so few that messages meet.
+#[cfg(test)]
+const LOGGED_IDS: u64 = 97;
+
+/// The packet id of a message in kept sessions: neighbours in a partition have different ones.
+pub(crate) fn packet_id(position: LogPosition) -> u16 {
+    let offset = position.offset.unsigned_abs();
+    if position.frame == 0 {
+        let retained = offset % (PACKET_IDS - LOGGED_IDS);
+        return (LOGGED_IDS + retained + 1) as u16;
+    }
+    let TopicPartition { topic, partition } = position.partition;
+    let topic = topic.as_u128() % u128::from(LOGGED_IDS);
+    let spread = topic as u64 + u64::from(partition) * 7919 + offset % LOGGED_IDS;
+    (spread % LOGGED_IDS + 1) as u16
+}
+
+impl Outbox {
+    /// Nothing is under way.
+    pub(crate) fn new(is_kept: bool) -> Outbox {
+        Outbox {
+            is_kept,
+            ..Outbox::default()
+        }
+    }
+
+    /// Whether its session was made to outlive a connection.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+
+    /// Holds QoS 2 back until the log has confirmed a connection's claim, or lets it go on.
+    pub(crate) fn set_on_hold(&mut self, is_on_hold: bool) {
+        self.is_on_hold = is_on_hold;
+    }
+
+    pub(crate) fn is_on_hold(&self) -> bool {
+        self.is_on_hold
+    }
+
+    /// After a start of the gateway: the client has these messages at QoS 2, and perhaps not the
+    /// PUBRELs for these packet ids.
+    pub(crate) fn restore(
+        &mut self,
+        delivered: impl Iterator<Item = LogPosition>,
+        unfinished: impl Iterator<Item = u16>,
+    ) {
+        self.has.extend(delivered);
+        self.line.extend(unfinished.map(|pkid| Sent {
+            number: 0,
+            pkid,
+            qos: QoS::ExactlyOnce,
+            stage: Stage::Released,
+            position: None,
+            lease: None,
+        }));
+        self.is_behind = true;
+    }
+
+    /// A message is about to leave at QoS 1 or 2. `position`: its place, where it is to be sent
+    /// again after a break; none if somebody else cares for that, such as the group of its `lease`.
+    pub(crate) fn send(
+        &mut self,
+        position: Option<LogPosition>,
+        qos: QoS,
+        lease: Option<&Arc<Lease>>,
+    ) -> Sending {
+        let mut sent = Sent {
+            number: 0,
+            pkid: 0,
+            qos,
+            stage: Stage::Sent,
+            position,
+            lease: lease.cloned(),
+        };
+        if let Some(position) = position.filter(|_| self.is_kept) {
+            return self.send_by_place(position, sent);
+        }
+        let pkid = self.next_pkid();
+        (sent.number, sent.pkid) = (self.numbered, pkid);
+        self.under_way += 1;
+        self.line.push_back(sent);
+        Sending::Now { pkid, again: false }
+    }
+
+    fn send_by_place(&mut self, position: LogPosition, sent: Sent) -> Sending {
+        let pkid = packet_id(position);
+        let is_new = self.pass(Some(position));
+        let is_it = |one: &Sent| one.position == Some(position);
+        let at = match self.line.iter().position(is_it) {
+            Some(at) if self.line[at].stage.counts() => return Sending::Never,
+            Some(at) => at,
+            None if !is_new => return Sending::Never,
+            None => {
+                let stage = Stage::Held;
+                self.line.push_back(Sent {
+                    pkid,
+                    stage,
+                    ..sent
+                });
+                self.line.len() - 1
+            }
+        };
+        self.send_at(at, position)
+    }
+
+    /// Sends the message at this place of the line, if its packet id is free.
+    fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
+        let Sent { pkid, qos, .. } = self.line[at];
+        let other = self.place_of(pkid).filter(|other| *other != at);
+        if self.is_on_hold && (qos == QoS::ExactlyOnce || other.is_some()) {
+            return Sending::Later;
+        }
+        if let Some(other) = other {
+            return self.wait_for(other, position);
+        }
+        let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
+        self.under_way += 1;
+        let again = stage == Stage::Parked;
+        Sending::Now { pkid, again }
+    }
+
+    /// Another message has the packet id. What is sent again comes in its old order: if that one
+    /// did not come before, it never does.
+    fn wait_for(&mut self, other: usize, position: LogPosition) -> Sending {
+        let Sent { stage, qos, .. } = self.line[other];
+        match (stage, qos) {
+            (Stage::Parked, QoS::ExactlyOnce) => {
+                let other = &mut self.line[other];
+                (other.stage, other.position) = (Stage::Released, None);
+                self.under_way += 1;
+                Sending::After(other.pkid)
+            }
+            (Stage::Parked, _) => {
+                self.line.remove(other);
+                self.send(Some(position), qos, None)
+            }
+            _ => Sending::Later,
+        }
+    }
+
+    /// The message that waits for its packet id will not be sent.
+    pub(crate) fn give_up_held(&mut self, position: Option<LogPosition>) {
+        let is_it = |one: &Sent| one.stage == Stage::Held && one.position == position;
+        self.line.retain(|one| !is_it(one));
+    }
+
+    /// The message that the client means by a packet id.
+    fn place_of(&self, pkid: u16) -> Option<usize> {
+        let is_it = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;
+        self.line.iter().position(is_it)
+    }
+
+    /// A message comes by: says whether a kept session does not have it. At QoS 0 that is all.
+    pub(crate) fn pass(&mut self, position: Option<LogPosition>) -> bool {
+        let Some(position) = position.filter(|_| self.is_kept) else {
+            return true;
+        };
+        let is_passed = position.frame > 0 && Some(position) < self.next;
+        if position.frame > 0 {
+            self.next = self.next.max(Some(behind(position)));
+        }
+        !is_passed && !self.has.contains(&position)
+    }
+
+    /// The next packet id that no message under way has.
+    fn next_pkid(&mut self) -> u16 {
+        loop {
+            self.numbered += 1;
+            let number = self.numbered;
+            let pkid = ((number - 1) % PACKET_IDS + 1) as u16;
+            // An id comes again after a whole round: hardly a message is under way for so long.
+            let oldest = self.line.front().map_or(number, |sent| sent.number);
+            let is_new_round = self.is_kept || number - oldest >= PACKET_IDS;
+            if !is_new_round || !self.line.iter().any(|sent| sent.pkid == pkid) {
+                return pkid;
+            }
+        }
+    }
+
+    /// PUBACK, or an answer that refuses the message: it is over.
+    pub(crate) fn acknowledge(&mut self, pkid: u16) {
+        let is_open = |at: &usize| self.line[*at].stage < Stage::Released;
+        let at = self.place_of(pkid).filter(is_open);
+        if let Some(sent) = at.and_then(|at| self.line.remove(at)) {
+            self.under_way -= usize::from(sent.stage.counts());
+            sent.lease.inspect(|lease| lease.done());
+        }
+    }
+
+    /// PUBREC: the client has a message at QoS 2.
+    pub(crate) fn receive(&mut self, pkid: u16) -> Receipt {
+        let Some(at) = self.place_of(pkid) else {
+            return match self.is_behind {
+                true => Receipt::Wait,
+                false => Receipt::Unknown,
+            };
+        };
+        let sent = &mut self.line[at];
+        self.under_way += usize::from(sent.stage == Stage::Parked);
+        match (sent.stage, sent.position) {
+            (Stage::Released | Stage::Finished, _) => Receipt::Release,
+            (Stage::Received, _) => Receipt::Wait,
+            (_, Some(position)) if self.is_kept => {
+                sent.stage = Stage::Received;
+                Receipt::Note(position)
+            }
+            _ => {
+                sent.stage = Stage::Released;
+                Receipt::Release
+            }
+        }
+    }
+
+    /// The log says that the client has a message: its PUBREL leaves.
+    pub(crate) fn release(&mut self, pkid: u16) {
+        if let Some(at) = self.place_of(pkid) {
+            let sent = &mut self.line[at];
+            sent.stage = Stage::Released;
+            let retained = sent.position.take().filter(|at| at.frame == 0);
+            self.has.extend(retained);
+        }
+    }
+
+    /// PUBCOMP: the message is over. Says whether the log has to know before its packet id is free.
+    pub(crate) fn finish(&mut self, pkid: u16) -> bool {
+        let is_released = |at: &usize| self.line[*at].stage == Stage::Released;
+        let Some(at) = self.place_of(pkid).filter(is_released) else {
+            return false;
+        };
+        self.under_way -= 1;
+        self.line[at].stage = Stage::Finished;
+        if !self.is_kept {
+            self.free(pkid);
+        }
+        self.is_kept
+    }
+
+    /// The log knows that the message is over.
+    pub(crate) fn free(&mut self, pkid: u16) {
+        let is_over = |one: &Sent| one.pkid == pkid && one.stage == Stage::Finished;
+        self.line.retain(|one| !is_over(one));
+    }
+
+    /// Messages that count against the client's receive maximum.
+    pub(crate) fn under_way(&self) -> usize {
+        self.under_way
+    }
+
+    /// The oldest place in the log that the client did not acknowledge.
+    pub(crate) fn cursor(&self) -> Option<LogPosition> {
+        let positions = self.line.iter().filter_map(|sent| sent.position);
+        positions.filter(|at| at.frame > 0).min()
+    }
+
+    /// Frames of the log with messages that the client did not acknowledge.
+    pub(crate) fn frames(&self) -> impl Iterator<Item = u64> {
+        let frames = self
+            .line
+            .iter()
+            .filter_map(|sent| Some(sent.position?.frame));
+        frames.filter(|frame| *frame > 0)
+    }
+
+    /// How far the client is. A session that is not kept knows only its unacknowledged messages.
+    pub(crate) fn progress(&self) -> Progress {
+        let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
+        let places = open.filter_map(|sent| sent.position);
+        Progress {
+            next: self.next,
+            unacknowledged: places.filter(|at| at.frame > 0).collect(),
+            counted: Vec::new(),
+        }
+    }
+
+    /// The connection is over: what was under way goes out again on the next one.
+    pub(super) fn park(&mut self) {
+        (self.under_way, self.is_behind) = (0, true);
+        // Retained messages are looked up anew, and others without a place are not ours to repeat.
+        let is_ours = |sent: &Sent| match sent.position {
+            Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
+            None => !matches!(sent.stage, Stage::Sent | Stage::Received),
+        };
+        self.line.retain(is_ours);
+        self.line.shrink_to_fit();
+        for sent in &mut self.line {
+            sent.stage = match sent.stage {
+                Stage::Sent | Stage::Received => Stage::Parked,
+                // The log did not take that.
+                Stage::Finished => Stage::Released,
+                other => other,
+            };
+        }
+    }
+
+    /// A new connection begins.
+    pub(crate) fn resume(&mut self) {
+        self.under_way = self.released().count();
+    }
+
+    /// The packet ids whose PUBREL the client may lack.
+    pub(crate) fn released(&self) -> impl Iterator<Item = u16> {
+        let line = self.line.iter();
+        line.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
+    }
+
+    /// The log was read up to its end: what did not come again is gone from it, or not wanted any
+    /// more. `held`: the message that waits for its packet id.
+    pub(crate) fn caught_up(&mut self, held: Option<LogPosition>) {
+        if !std::mem::take(&mut self.is_behind) {
+            return;
+        }
+        self.has.retain(|at| at.frame == 0);
+        self.line.retain(|sent| match sent.stage {
+            Stage::Held => sent.position == held,
+            Stage::Parked => sent.qos == QoS::ExactlyOnce,
+            _ => true,
+        });
+        let parked = self.line.iter_mut();
+        for sent in parked.filter(|sent| sent.stage == Stage::Parked) {
+            sent.position.take_if(|at| at.frame > 0);
+        }
+    }
+
+    /// Whether a retained message is under way.
+    pub(crate) fn has_retained_under_way(&self) -> bool {
+        let retained = |sent: &Sent| sent.position.is_some_and(|at| at.frame == 0);
+        let mut line = self.line.iter();
+        line.any(|sent| retained(sent) && sent.stage != Stage::Parked)
+    }
+
+    /// No retained message comes again.
+    pub(crate) fn forget_retained(&mut self) {
+        self.has.retain(|at| at.frame > 0);
+    }
+
+    /// The memory that it points to.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let line = block_bytes(self.line.capacity() * size_of::<Sent>());
+        line + tree_bytes::<LogPosition>(self.has.len())
+    }
+
+    /// Gives memory back that a quiet session does not need.
+    pub(crate) fn rest(&mut self) {
+        if self.line.is_empty() && self.line.capacity() > 0 {
+            self.line = VecDeque::new();
+        }
+    }
+}
+
+/// The place right behind a message.
+fn behind(position: LogPosition) -> LogPosition {
+    LogPosition {
+        offset: position.offset + 1,
+        ..position
+    }
+}

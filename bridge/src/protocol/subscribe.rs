@@ -1,0 +1,116 @@
+//! SUBSCRIBE and UNSUBSCRIBE, within the client's limits.
+
+use bytes::Bytes;
+
+use super::{Limits, MEMORY_BYTES_MAX, Protocol, RIGHTS, Step, TOPIC_LEVELS_MAX};
+use crate::codec::packet::{Limit, Reason, Subscribe, SubscribeFilter, Violation};
+use crate::codec::topic::{check_filter, level_count, shared};
+use crate::protocol::{GROUP_QOS, Subscription};
+
+impl Limits {
+    /// The limits on one more filter of a session, for clients and for imported sessions. `count`
+    /// and `bytes` are the number and the length of all its filters with this one.
+    pub(crate) fn check_filter(
+        &self,
+        filter: &[u8],
+        count: usize,
+        bytes: usize,
+    ) -> Result<(), Violation> {
+        let (levels, levels_max) = (level_count(filter), self.topic_levels_max);
+        if levels > levels_max {
+            let what = "a subscription is refused, its filter has too many levels";
+            let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
+            return Err(Violation::new(Reason::TOPIC_FILTER_INVALID, what).by(limit));
+        }
+        if self.subscriptions_max > 0 && count > self.subscriptions_max {
+            let what = "a subscription is refused, the client has too many";
+            let limit = Limit::passed("mqtt.subscriptions_max", count, self.subscriptions_max);
+            return Err(Violation::new(Reason::QUOTA_EXCEEDED, what).by(limit));
+        }
+        let bytes_max = self.subscription_bytes_max;
+        if bytes > bytes_max {
+            let what = "a subscription is refused, the client's filters take too many bytes";
+            let limit = Limit::passed("mqtt.subscription_bytes_max", bytes, bytes_max);
+            return Err(Violation::new(Reason::QUOTA_EXCEEDED, what).by(limit));
+        }
+        Ok(())
+    }
+}
+
+impl Protocol {
+    pub(super) fn handle_subscribe(&mut self, subscribe: Subscribe) -> Step {
+        let mut reasons = Vec::with_capacity(subscribe.filters.len());
+        let mut granted = Vec::new();
+        for mut filter in subscribe.filters {
+            if let Err(reason) = self.check_subscription(&filter) {
+                reasons.push(reason);
+                continue;
+            }
+            let is_shared = filter.filter.starts_with(b"$share/");
+            if is_shared {
+                filter.qos = filter.qos.min(GROUP_QOS);
+            }
+            filter.no_local |= self.is_bridge;
+            filter.retain_as_published |= self.is_bridge;
+            reasons.push(Reason(filter.qos as u8));
+            // A copy: the filter may be a slice of what was read with it.
+            filter.filter = Bytes::copy_from_slice(&filter.filter);
+            let subscription = Subscription {
+                is_new: self.session.subscribe(&filter.filter),
+                subscription_id: subscribe.subscription_id,
+                filter,
+            };
+            if is_shared {
+                self.session.share(&subscription);
+            }
+            granted.push(subscription);
+        }
+        self.answer_subscribe(subscribe.pkid, reasons, granted)
+    }
+
+    fn check_subscription(&mut self, filter: &SubscribeFilter) -> Result<(), Reason> {
+        // In 3.1.1 the grammar of shared filters was not checked.
+        let text = std::str::from_utf8(&filter.filter).unwrap_or_default();
+        if check_filter(text).is_err() {
+            let what = "a shared subscription is refused, it is not $share/NAME/FILTER";
+            self.refusals.add(what, &filter.filter, None);
+            return Err(Reason::TOPIC_FILTER_INVALID);
+        }
+        let topics = shared(text).map_or(text, |(_, topics)| topics);
+        if !self.session.may_subscribe(topics.as_bytes()) {
+            let what = "a subscription is refused, the client may not read all of it";
+            let limit = Limit::of(RIGHTS);
+            self.refusals.add(what, &filter.filter, Some(limit));
+            return Err(Reason::UNSPECIFIED);
+        }
+        let (count, bytes) = self.session.filters_with(&filter.filter);
+        if let Err(violation) = self.limits.check_filter(&filter.filter, count, bytes) {
+            self.refusals
+                .add(violation.what, &filter.filter, violation.limit);
+            return Err(violation.reason);
+        }
+        let cost = self.session.cost_of(&filter.filter);
+        let Some(room) = self.room.bytes.checked_sub(cost) else {
+            let what = "a subscription is refused, the gateway has no memory for it";
+            let limit = Limit::of(MEMORY_BYTES_MAX);
+            self.refusals.add(what, &filter.filter, Some(limit));
+            return Err(Reason::QUOTA_EXCEEDED);
+        };
+        self.room.bytes = room;
+        Ok(())
+    }
+
+    pub(super) fn handle_unsubscribe(&mut self, pkid: u16, filters: Vec<Bytes>) -> Step {
+        let mut reasons = Vec::with_capacity(filters.len());
+        let mut removed = Vec::new();
+        for filter in filters {
+            if self.session.unsubscribe(&filter) {
+                reasons.push(Reason::SUCCESS);
+                removed.push(filter);
+            } else {
+                reasons.push(Reason::NO_SUBSCRIPTION_EXISTED);
+            }
+        }
+        self.answer_unsubscribe(pkid, reasons, removed)
+    }
+}

@@ -1,0 +1,59 @@
+//! PINGREQ, the keep-alive, and the deadline for publishes that are blocked.
+
+use super::{Close, Protocol, Step};
+use crate::codec::packet::{Limit, Reason, Reply};
+
+impl Protocol {
+    pub(super) fn handle_ping(&mut self) -> Step {
+        if self.pings_answered_ahead > 0 {
+            self.pings_answered_ahead -= 1;
+        } else {
+            self.reply(&Reply::PingResp);
+        }
+        Step::Idle
+    }
+
+    /// A PINGREQ lies behind publishes that wait for room: it is answered now, and not again.
+    pub(crate) fn handle_ping_ahead(&mut self, now_ms: u64) {
+        self.last_packet_ms = now_ms;
+        self.pings_answered_ahead += 1;
+        self.reply(&Reply::PingResp);
+    }
+
+    /// The keep-alive in seconds; 0 = none.
+    pub(crate) fn keep_alive_s(&self) -> u16 {
+        (self.keep_alive_ms / 1500) as u16
+    }
+
+    /// The next moment `handle_tick` has something to do.
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        let silent = (self.keep_alive_ms > 0).then_some(self.last_packet_ms + self.keep_alive_ms);
+        let held = self
+            .held_since_ms
+            .map(|since| since + self.limits.hold_ms_max);
+        match (silent, held) {
+            (Some(silent), Some(held)) => Some(silent.min(held)),
+            (one, other) => one.or(other),
+        }
+    }
+
+    /// Time passed. `is_read` = the socket is being read, so silence is the client's.
+    pub(crate) fn handle_tick(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
+        if !is_read {
+            self.last_packet_ms = now_ms;
+        }
+        if self
+            .held_since_ms
+            .is_some_and(|since| now_ms >= since + self.limits.hold_ms_max)
+        {
+            let what = "a publish waited too long for room in the store";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return Some(close.by(Limit::of("mqtt.hold_s_max")));
+        }
+        if self.keep_alive_ms > 0 && now_ms >= self.last_packet_ms + self.keep_alive_ms {
+            let what = "silent for 1.5 times its keep-alive";
+            return Some(Close::gateway(Reason::KEEP_ALIVE_TIMEOUT, what));
+        }
+        None
+    }
+}

@@ -1,0 +1,224 @@
+//! Appends the numbered messages of the device door to the log.
+//!
+//! Routes, headers and the order of each topic are those of MQTT, so subscribers see no difference.
+//! The numbers go with the records: one that is in the log already is not stored again.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use door::rights::{Action, Resource, Rights};
+use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket, TopicError, TopicPartition};
+use kafka_wire::partition_for_key;
+
+use crate::codec::packet::{Publish, QoS};
+use crate::codec::text::is_accepted;
+use crate::codec::topic::{check_name, level_count};
+use crate::hub::Hub;
+use crate::message::AsRecord;
+use crate::order::InLine;
+use crate::router::Target;
+
+/// The sender of numbered messages.
+#[derive(Clone, Debug)]
+pub struct Numbers {
+    /// Name of the device.
+    pub device: String,
+    /// Value that it numbers under; another one begins anew.
+    pub boot: u64,
+}
+
+/// One message.
+#[derive(Clone, Debug)]
+pub struct Numbered {
+    /// Its number.
+    pub number: u64,
+    /// Its MQTT topic.
+    pub topic: String,
+    /// Key of the record; none = by the route.
+    pub key: Option<Bytes>,
+    /// Wall clock of the moment in which it was made, milliseconds since 1970.
+    pub time_ms: i64,
+    /// Payload.
+    pub payload: Bytes,
+}
+
+/// Messages that the site has: they are stored together, or none of them.
+pub struct UnderWay {
+    ticket: Ticket,
+    in_line: Vec<InLine>,
+    partitions: Vec<TopicPartition>,
+    /// Messages that are refused for ever, by their numbers; they are not among the others.
+    pub refused: Vec<(u64, TopicError)>,
+    /// The numbers of messages whose key would replace a message that the device may not publish,
+    /// in a compacted topic. They are not among the others either.
+    pub not_permitted: Vec<u64>,
+}
+
+/// The offset behind the last new record of an append, in each of its partitions; none while only
+/// the spool has them.
+pub type Ends = BTreeMap<TopicPartition, i64>;
+
+/// An append while it is gathered.
+struct Batch {
+    client_id: Bytes,
+    request: AppendRequest,
+    partitions: Vec<TopicPartition>,
+    refused: Vec<(u64, TopicError)>,
+    not_permitted: Vec<u64>,
+    lines: BTreeMap<Bytes, InLine>,
+}
+
+/// Hands messages of one device to the site, in their order; waits for room. `in_log`: their
+/// offsets are wanted, so the spool of this gateway is not enough.
+///
+/// Dropped midway, none of them is stored.
+pub(crate) async fn append(
+    hub: &Hub,
+    numbers: &Numbers,
+    rights: Option<&Rights>,
+    messages: Vec<Numbered>,
+    in_log: bool,
+) -> Result<UnderWay, Refused> {
+    let mut batch = Batch::new(numbers, in_log);
+    for message in messages {
+        let number = message.number;
+        match batch.add(hub, numbers, rights, message).await {
+            Ok(()) => {}
+            Err(TopicError::Refused(why)) if why.is_retriable() => return Err(why),
+            Err(error) => batch.refused.push((number, error)),
+        }
+    }
+    let ticket = hub.site.append(batch.request).await?;
+    let mut in_line: Vec<InLine> = batch.lines.into_values().collect();
+    (in_line.iter_mut()).for_each(|line| line.handed_in(ticket.number()));
+    Ok(UnderWay {
+        ticket,
+        in_line,
+        partitions: batch.partitions,
+        refused: batch.refused,
+        not_permitted: batch.not_permitted,
+    })
+}
+
+impl Batch {
+    fn new(numbers: &Numbers, in_log: bool) -> Batch {
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.in_log = in_log;
+        Batch {
+            client_id: Bytes::copy_from_slice(numbers.device.as_bytes()),
+            request,
+            partitions: Vec::new(),
+            refused: Vec::new(),
+            not_permitted: Vec::new(),
+            lines: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a message, or says why it is refused.
+    async fn add(
+        &mut self,
+        hub: &Hub,
+        numbers: &Numbers,
+        rights: Option<&Rights>,
+        message: Numbered,
+    ) -> Result<(), TopicError> {
+        let publish = Publish {
+            qos: QoS::AtLeastOnce,
+            topic: Bytes::from(message.topic),
+            payload: message.payload,
+            ..Publish::default()
+        };
+        let rights = rights.filter(|_| message.key.is_some());
+        let target = self.target_of(hub, &publish.topic, message.key).await?;
+        if rights.is_some_and(|rights| replaces_foreign(hub, rights, &target)) {
+            self.not_permitted.push(message.number);
+            return Ok(());
+        }
+        let record = AsRecord::new(&publish, &self.client_id, &target.key, &target.topic.config);
+        check_size(
+            record.bytes(),
+            target.topic.config.max_message_bytes as usize,
+        )?;
+        line_up(&mut self.lines, hub, &publish.topic).await;
+        let (item, number) = (self.request.items.len(), message.number as i64);
+        let writer = (&*numbers.device, numbers.boot);
+        let change = Change::numbered((item, target.partition), writer, number);
+        self.request.changes.push(change);
+        let items = &mut self.request.items;
+        items.push(target.partition, message.time_ms, record.parts());
+        self.partitions.push(target.partition);
+        Ok(())
+    }
+
+    async fn target_of(
+        &self,
+        hub: &Hub,
+        topic: &Bytes,
+        key: Option<Bytes>,
+    ) -> Result<Target, TopicError> {
+        let is_deep = level_count(topic) > hub.config.mqtt.topic_levels_max;
+        let is_refused = hub.config.mqtt.refuse_control_characters && !is_accepted(topic);
+        if check_name(topic).is_err() || is_deep || is_refused {
+            let name = String::from_utf8_lossy(topic);
+            return Err(TopicError::InvalidName(name.into_owned()));
+        }
+        let needs_log = self.request.in_log;
+        let target = hub.router.ensure_target(topic, &self.client_id, needs_log);
+        let target = target.await?;
+        Ok(match key {
+            None => target,
+            Some(key) => Target {
+                partition: (target.topic)
+                    .partition(partition_for_key(&key, target.topic.partitions)),
+                key,
+                ..target
+            },
+        })
+    }
+}
+
+/// Whether a key that the device chose is that of an MQTT topic that it may not publish to, in a
+/// topic where the newest record of a key replaces the others.
+fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
+    let may_write = |what: Resource<'_>| rights.allows(Action::Write, what);
+    target.topic.config.cleanup_policy.compacts() && {
+        let ways = hub.router.routes.reverse(&target.topic.name);
+        ways.denied_key(Some(&target.key), true, &may_write)
+            .is_some()
+    }
+}
+
+/// Ends when they are stored, with the level that they have reached.
+///
+/// An error says that none of them is, or that nobody knows. Sent again, each is stored once.
+impl Future for UnderWay {
+    type Output = Result<(AckLevel, Ends), Refused>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let appended = ready!(Pin::new(&mut self.ticket).poll(cx));
+        let appended = appended.inspect_err(|_| self.in_line.iter().for_each(InLine::refused))?;
+        let mut ends = Ends::new();
+        for (partition, offset) in self.partitions.iter().zip(&appended.offsets) {
+            let end = ends.entry(*partition).or_insert(0);
+            *end = (*end).max(offset + 1);
+        }
+        Poll::Ready(Ok((appended.level, ends)))
+    }
+}
+
+/// Takes a place in the order of a topic, unless it has one.
+async fn line_up(lines: &mut BTreeMap<Bytes, InLine>, hub: &Hub, topic: &Bytes) {
+    if !lines.contains_key(topic) {
+        let in_line = hub.sequencer.line_up(topic).await;
+        lines.insert(topic.clone(), in_line);
+    }
+}
+
+fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Refused> {
+    match bytes > bytes_max {
+        true => Err(Refused::TooLarge { bytes, bytes_max }),
+        false => Ok(()),
+    }
+}

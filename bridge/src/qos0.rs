@@ -1,0 +1,243 @@
+//! Delivers QoS 0 messages from memory, as soon as `order` says that nothing is ahead of them.
+//!
+//! Lock order: the queue of messages that wait, the subscriptions, the index of retained messages.
+
+pub(crate) mod relay;
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{lock, wall_ms};
+use edge_site::Site;
+use smol::channel::{Receiver, Sender};
+
+use crate::codec::packet::{Publish, QoS};
+use crate::message::{Message, unpinned};
+use crate::metrics::Monitor;
+use crate::order::{
+    AppendNumber, Held, InLine, Next, PATIENCE_MS, TopicOrder, TopicPlace, Waiting,
+};
+use crate::qos0::relay::Relay;
+use crate::retained::{Moment, Retained};
+use crate::subscription::Subscriptions;
+use crate::subscription::mailbox::Relief;
+
+/// The queue is looked at again after this time, should no frame come.
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// Messages that wait for earlier ones of their topics.
+pub(crate) struct Sequencer {
+    site: Site,
+    monitor: Arc<Monitor>,
+    subscriptions: Arc<Subscriptions>,
+    retained: Arc<Retained>,
+    relay: Arc<Relay>,
+    pub(crate) order: Arc<TopicOrder>,
+    held: Mutex<Held<Sender<InLine>>>,
+    /// How much that is: with nothing in it nobody takes the lock.
+    count: AtomicUsize,
+    /// Rings when there is something in it.
+    bell: (Sender<()>, Receiver<()>),
+    /// The frame that was delivered last.
+    delivered: AtomicU64,
+}
+
+impl Sequencer {
+    pub(crate) fn new(
+        site: Site,
+        monitor: Arc<Monitor>,
+        subscriptions: Arc<Subscriptions>,
+        retained: Arc<Retained>,
+        relay: Arc<Relay>,
+    ) -> Sequencer {
+        Sequencer {
+            site,
+            monitor,
+            subscriptions,
+            retained,
+            relay,
+            order: Arc::default(),
+            held: Mutex::default(),
+            count: AtomicUsize::new(0),
+            bell: smol::channel::bounded(1),
+            delivered: AtomicU64::new(0),
+        }
+    }
+
+    /// Delivers a QoS 0 message: at once, or when earlier ones of its topic are delivered.
+    /// Returns the pause that its publisher should make for a subscriber.
+    pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
+        let topic = &publish.topic;
+        let place = self.order.place(topic);
+        let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
+        if self.is_free(place) && !self.holds(topic) {
+            let last = self.order.last_append(place);
+            self.relay.speak(publish, client_id, last);
+            let all = Moment::MAX;
+            return self.subscriptions.deliver_live(topic, client_id, all, make);
+        }
+        self.deliver_in_turn(make(), None)
+    }
+
+    /// A retained publish is about to be appended: at QoS 0 its subscribers get it now or in its
+    /// turn.
+    pub(crate) fn begin_retained(
+        &self,
+        publish: &Publish,
+        client_id: &Bytes,
+        append: AppendNumber,
+    ) {
+        self.retained.index().expect(&publish.topic, append.clone());
+        if publish.qos == QoS::AtMostOnce {
+            self.deliver_in_turn(
+                Arc::new(unpinned(publish, client_id, wall_ms())),
+                Some(append),
+            );
+        }
+    }
+
+    fn deliver_in_turn(
+        &self,
+        message: Arc<Message>,
+        retained: Option<AppendNumber>,
+    ) -> Option<Relief> {
+        let topic = message.publish.topic.clone();
+        self.take_turn(topic, Next::Message { message, retained })
+    }
+
+    /// A publish at QoS 1 or 2 is about to be gathered. Where a QoS 0 message of its topic is held,
+    /// it has to wait for its turn, and is in line from then on.
+    pub(crate) fn turn_behind(&self, topic: &Bytes) -> Option<Receiver<InLine>> {
+        if !self.holds(topic) {
+            return None;
+        }
+        let (turn, comes) = smol::channel::bounded(1);
+        let topic = Bytes::copy_from_slice(topic);
+        self.take_turn(topic, Next::Publish(turn));
+        Some(comes)
+    }
+
+    /// Waits for the turn of such a publish; in line from here on.
+    pub(crate) async fn line_up(&self, topic: &Bytes) -> InLine {
+        if let Some(turn) = self.turn_behind(topic)
+            && let Ok(in_line) = turn.recv().await
+        {
+            return in_line;
+        }
+        self.in_line(self.order.place(topic))
+    }
+
+    /// Whether anything waits; usually nothing does.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.count.load(Ordering::Acquire) > 0
+    }
+
+    fn in_line(&self, place: TopicPlace) -> InLine {
+        let mut in_line = InLine::new(&self.order, self.monitor.now_ms());
+        in_line.add(place);
+        in_line
+    }
+
+    fn holds(&self, topic: &Bytes) -> bool {
+        self.is_holding() && lock(&self.held).has(topic, self.order.place(topic))
+    }
+
+    /// Whether nothing of a topic is under way. What is not stored in time does not count, but once
+    /// it is stored it is on its way to the subscribers.
+    fn is_free(&self, place: TopicPlace) -> bool {
+        match self.order.busy_until_ms(place) {
+            None => true,
+            Some(until_ms) => until_ms <= self.monitor.now_ms() && !self.is_delivery_behind(),
+        }
+    }
+
+    /// Whether messages are committed that are not delivered.
+    fn is_delivery_behind(&self) -> bool {
+        self.delivered.load(Ordering::Acquire) < self.site.committed_index()
+    }
+
+    fn take_turn(&self, topic: Bytes, next: Next<Sender<InLine>>) -> Option<Relief> {
+        let place = self.order.place(&topic);
+        let waiting = Waiting {
+            topic,
+            place,
+            since_ms: self.monitor.now_ms(),
+            next,
+        };
+        let mut held = lock(&self.held);
+        let is_publish = matches!(waiting.next, Next::Publish(_));
+        if (is_publish || self.is_free(place)) && !held.has(&waiting.topic, place) {
+            return self.go(waiting);
+        }
+        held.push(waiting);
+        let mut relief = None;
+        while let Some(oldest) = held.take_excess() {
+            relief = self.go(oldest).or(relief);
+        }
+        self.count.store(held.len(), Ordering::Release);
+        // Full, it has been told already.
+        let _ = self.bell.0.try_send(());
+        relief
+    }
+
+    fn go(&self, waiting: Waiting<Sender<InLine>>) -> Option<Relief> {
+        match waiting.next {
+            Next::Message { message, retained } => {
+                let last = self.order.last_append(waiting.place);
+                self.relay.speak(&message.publish, &message.client_id, last);
+                let show = |append| self.retained.show(&message, append);
+                let since = retained.map_or(Moment::MAX, show);
+                let client_id = message.client_id.clone();
+                self.subscriptions
+                    .deliver_live(&waiting.topic, &client_id, since, || message)
+            }
+            // Given up meanwhile, it leaves the line with what is dropped here.
+            Next::Publish(turn) => {
+                drop(turn.try_send(self.in_line(waiting.place)));
+                None
+            }
+        }
+    }
+
+    /// A frame is with the subscribers, the whole of it: what waited for it goes.
+    pub(crate) fn frame_delivered(&self, index: u64, last_append: u64) {
+        self.order.delivered(last_append);
+        self.delivered.store(index, Ordering::Release);
+        self.release();
+    }
+
+    /// Subscribers can get all appends up to this one from the spool.
+    pub(crate) fn spool_delivered(&self, last_append: u64) {
+        self.order.delivered(last_append);
+        self.release();
+    }
+
+    /// Lets go what waited too long, or for an append that was refused; runs for good.
+    pub(crate) async fn release_overdue(&self) {
+        loop {
+            if !self.is_holding() {
+                let _ = self.bell.1.recv().await;
+            }
+            smol::Timer::after(LOOK_AGAIN).await;
+            self.release();
+        }
+    }
+
+    /// Messages that have to wait no longer go, under the lock: nobody slips past.
+    fn release(&self) {
+        if !self.is_holding() {
+            return;
+        }
+        let mut held = lock(&self.held);
+        let overdue_ms = match self.is_delivery_behind() {
+            true => 0,
+            false => (self.monitor.now_ms() + 1).saturating_sub(PATIENCE_MS),
+        };
+        for waiting in held.take_free(overdue_ms, |place| self.is_free(place)) {
+            self.go(waiting);
+        }
+        self.count.store(held.len(), Ordering::Release);
+    }
+}

@@ -1,0 +1,232 @@
+//! Relays QoS 0 messages directly to the other gateways of a site, without waiting for the log.
+//!
+//! ```text
+//! at A   ON  (QoS 1) ─▶ log, frame 812 ─▶ subscribers at A and B
+//!        OFF (QoS 0) ─▶ "behind 812" ──▶ at B it waits until frame 812 is delivered
+//! ```
+//! Nothing here has to arrive: what a slow link does not take is dropped and counted. Retained
+//! messages are states, which must not get lost on the way: they come by the log, a second later at
+//! most, and so do large ones.
+//!
+//! The program carries the bytes. They are a frame's number, and the message as a batch of one
+//! record: the form that it has in the log.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use door::{lock, wall_ms};
+use edge_site::{Compression, LossCause, RecordBatch, Site, Unpacked};
+use kafka_wire::BatchBuilder;
+
+use crate::codec::packet::Publish;
+use crate::message::{AsRecord, Message, MqttRecord, comes_by_log};
+use crate::metrics::Monitor;
+use crate::order::{AppendFrames, PATIENCE_MS};
+use crate::retained::Moment;
+use crate::router::Router;
+use crate::subscription::Subscriptions;
+
+/// The longest message between gateways.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
+
+/// Messages of other gateways that wait for a frame; beyond it the oldest go.
+const WAITING_BYTES_MAX: usize = 1 << 20;
+
+/// A gateway that is silent for longer gets nothing, and that is no loss.
+const SILENT_MAX: Duration = Duration::from_secs(1);
+
+/// Takes a message for the gateway with this store id; false = it is lost.
+type Speak = dyn Fn(u64, Bytes) -> bool + Send + Sync;
+
+/// The way to subscribers at other gateways, and from publishers there.
+pub(crate) struct Relay {
+    site: Site,
+    monitor: Arc<Monitor>,
+    router: Arc<Router>,
+    subscriptions: Arc<Subscriptions>,
+    speak: RwLock<Option<Arc<Speak>>>,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// The frame that was delivered last.
+    delivered: u64,
+    frames: AppendFrames,
+    queue: VecDeque<Relayed>,
+    bytes: usize,
+}
+
+/// A message of another gateway that waits for a frame.
+struct Relayed {
+    behind: u64,
+    since_ms: u64,
+    message: Arc<Message>,
+}
+
+impl Relay {
+    pub(crate) fn new(
+        site: Site,
+        monitor: Arc<Monitor>,
+        router: Arc<Router>,
+        subscriptions: Arc<Subscriptions>,
+    ) -> Relay {
+        Relay {
+            site,
+            monitor,
+            router,
+            subscriptions,
+            speak: RwLock::default(),
+            waiting: Mutex::default(),
+        }
+    }
+
+    /// Hands messages to `speak` from now on.
+    pub(crate) fn speak_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
+        let place = self.speak.write();
+        *place.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(speak));
+    }
+
+    /// Sends a message that is delivered here to the other gateways, too. `append` is the last one
+    /// with a message of its topic.
+    pub(crate) fn speak(&self, publish: &Publish, client_id: &[u8], append: u64) {
+        let speak = self.speak.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(speak) = speak.clone() else { return };
+        if comes_by_log(publish.retain, &publish.topic, &publish.payload) {
+            return;
+        }
+        let (members, own) = (self.site.members(), self.site.store_id());
+        let others = members.list.keys().filter(|id| **id != own);
+        let there = others.filter(|id| self.site.silent_for(**id) < SILENT_MAX);
+        let there: Vec<u64> = there.copied().collect();
+        if there.is_empty() {
+            return;
+        }
+        let behind = lock(&self.waiting).frames.frame_of(append);
+        let bytes = encode(behind, publish, client_id);
+        for gateway in there {
+            if bytes.len() > MESSAGE_BYTES_MAX || !speak(gateway, bytes.clone()) {
+                let client_id = Bytes::copy_from_slice(client_id);
+                let cause = LossCause::SlowSubscriber;
+                self.router.lost_one(cause, publish, &client_id);
+            }
+        }
+    }
+
+    /// A message of another gateway came: its subscribers here get it, now or behind its frame.
+    pub(crate) fn hear(&self, bytes: Bytes) {
+        let Some((behind, message)) = decode(bytes) else {
+            return log::warn!("another gateway sent a message that cannot be read");
+        };
+        let mut waiting = lock(&self.waiting);
+        let topic = &message.publish.topic;
+        let mut queue = waiting.queue.iter();
+        let is_first = !queue.any(|one| one.message.publish.topic == *topic);
+        if is_first && behind <= waiting.delivered {
+            // Under the lock: a later one must not come first.
+            return self.deliver(Arc::new(message));
+        }
+        waiting.bytes += message.bytes();
+        waiting.queue.push_back(Relayed {
+            behind,
+            since_ms: self.monitor.now_ms(),
+            message: Arc::new(message),
+        });
+        while waiting.bytes > WAITING_BYTES_MAX
+            && let Some(oldest) = waiting.queue.pop_front()
+        {
+            waiting.bytes -= oldest.message.bytes();
+            self.router.lost_by_slow(&oldest.message);
+        }
+    }
+
+    fn deliver(&self, message: Arc<Message>) {
+        let (topic, client_id) = (message.publish.topic.clone(), message.client_id.clone());
+        let subscriptions = &self.subscriptions;
+        subscriptions.deliver_live(&topic, &client_id, Moment::MAX, || message);
+    }
+
+    /// A frame is with the subscribers here, and all appends up to this one.
+    pub(crate) fn frame_delivered(&self, index: u64, last_append: u64) {
+        let mut waiting = lock(&self.waiting);
+        waiting.delivered = index;
+        waiting.frames.note(index, last_append);
+        drop(waiting);
+        self.release();
+    }
+
+    /// Messages go whose frame is delivered, or that waited for too long.
+    pub(crate) fn release(&self) {
+        let mut waiting = lock(&self.waiting);
+        let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());
+        let is_due = |one: &Relayed| {
+            one.behind <= delivered || now_ms >= one.since_ms.saturating_add(PATIENCE_MS)
+        };
+        if !waiting.queue.iter().any(is_due) {
+            return;
+        }
+        let all = std::mem::take(&mut waiting.queue).into_iter();
+        let (due, left): (VecDeque<_>, _) = all.partition(is_due);
+        waiting.queue = left;
+        for one in due {
+            waiting.bytes -= one.message.bytes();
+            self.deliver(one.message);
+        }
+    }
+}
+
+fn encode(behind: u64, publish: &Publish, client_id: &[u8]) -> Bytes {
+    let mut parts = Vec::new();
+    AsRecord::retained(publish, client_id)
+        .parts()
+        .put(&mut parts);
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push_written(wall_ms(), &parts);
+    let batch = builder.build(0, 0);
+    let mut bytes = BytesMut::with_capacity(8 + batch.bytes().len());
+    bytes.put_u64(behind);
+    bytes.put_slice(batch.bytes());
+    bytes.freeze()
+}
+
+fn decode(mut bytes: Bytes) -> Option<(u64, Message)> {
+    let behind = bytes.try_get_u64().ok()?;
+    let batch = RecordBatch::parse(bytes).ok()?;
+    let unpacked = Unpacked::new(&batch, 0);
+    let (_, record) = unpacked.records().next()?;
+    let message = MqttRecord::new(record.ok()?)?.message()?;
+    Some((behind, message))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::codec::packet::{PublishProperties, QoS};
+
+    #[test]
+    fn a_message_is_the_same_at_another_gateway() {
+        let properties = PublishProperties {
+            content_type: Some("text".into()),
+            user: vec![("unit".into(), "°C".into())],
+            ..PublishProperties::default()
+        };
+        let publish = Publish {
+            qos: QoS::AtMostOnce,
+            topic: "light".into(),
+            payload: "off".into(),
+            properties: Some(Box::new(properties)),
+            ..Publish::default()
+        };
+        let bytes = encode(812, &publish, b"switch");
+        let (behind, message) = decode(bytes.clone()).unwrap();
+        assert_eq!((behind, message.publish), (812, publish));
+        assert_eq!(message.client_id, "switch");
+        for length in 0..bytes.len() {
+            assert!(decode(bytes.slice(..length)).is_none(), "{length} bytes");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The capacity for retained messages: which ones are refused, and how expired ones are removed.
+//!
+//! | no room | MQTT 5 at QoS 1 and 2, commands | MQTT 3.1.1, QoS 0, wills |
+//! |---|---|---|
+//! | the message | refused (0x97) | delivered and stored, but not retained |
+//! | counted | among the limits | there, and in the ledger |
+//!
+//! An expired message leaves the index, and a tombstone frees its place on disk. The tombstone must
+//! not overtake a newer message of its topic. A gateway alone makes sure of that under the lock of
+//! the index. One in a site cannot know what the others have under way, so it writes none.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{lock, wall_ms};
+use edge_site::{
+    AckLevel, AppendRequest, COMPACTED_PERCENT_MAX, ClockTrust, CompactedFill, LossCause, Refused,
+    Topic, mended_ms,
+};
+
+use super::Retained;
+use super::index::{RetainedIndex, bytes_of};
+use crate::codec::packet::Publish;
+use crate::message::{AsRecord, name};
+
+const INDEX_BYTES_MAX: &str = "mqtt.retained_index_bytes_max";
+const MEMORY_BYTES_MAX: &str = "memory.bytes_max";
+
+/// The index may have half of the budget for what clients keep, and this much in any case.
+const BUDGET_BYTES_MIN: usize = 8 << 20;
+
+/// Entries that expire at once, by their memory. Their tombstones fit into one append.
+const EXPIRED_BYTES_MAX: usize = 512 << 10;
+
+/// The index counts as full when it has no room for a topic like this.
+const USUAL_TOPIC: &[u8] = b"plant/line/machine/state";
+
+impl Retained {
+    /// The most memory that the index may take, and the setting that decides it.
+    pub(super) fn bytes_max(&self) -> (usize, &'static str) {
+        let budget = (self.site.memory().kept().bytes_max() / 2).max(BUDGET_BYTES_MIN);
+        match self.index_bytes_max <= budget {
+            true => (self.index_bytes_max, INDEX_BYTES_MAX),
+            false => (budget, MEMORY_BYTES_MAX),
+        }
+    }
+
+    /// Charges the index to the gateway's budget.
+    pub(super) fn charge(&self, index: &RetainedIndex) {
+        lock(&self.held).set(index.bytes);
+    }
+
+    /// While the index is full, the setting that limits it.
+    pub(crate) fn full_by(&self) -> Option<&'static str> {
+        let wanted = self
+            .refused_bytes
+            .load(Ordering::Relaxed)
+            .max(bytes_of(USUAL_TOPIC));
+        let (bytes_max, key) = self.bytes_max();
+        (self.index().bytes + wanted > bytes_max).then_some(key)
+    }
+
+    /// The refusal of a publish that asks to be retained and finds no room. It is counted.
+    pub(crate) fn refusal(&self, publish: &Publish) -> Option<Refused> {
+        if !publish.retain || publish.payload.is_empty() {
+            return None;
+        }
+        let mut key = self.limit_reached(publish)?;
+        if self.expire() {
+            key = self.limit_reached(publish)?;
+        }
+        if key == MEMORY_BYTES_MAX {
+            self.site.memory().note_refusal("a retained topic");
+        }
+        self.monitor.count_limit(key, 1);
+        Some(Refused::Full { limit: key.into() })
+    }
+
+    /// The setting that leaves no room for a retained message.
+    fn limit_reached(&self, publish: &Publish) -> Option<&'static str> {
+        let (index, topic) = (self.index(), &publish.topic[..]);
+        let fill = self.site.compacted_fill();
+        if let Some(bytes) = index.payload_bytes(topic) {
+            let grows = publish.payload.len() > bytes;
+            return (grows && fill >= CompactedFill::Overfull).then_some(COMPACTED_PERCENT_MAX);
+        }
+        if fill >= CompactedFill::Full {
+            return Some(COMPACTED_PERCENT_MAX);
+        }
+        let (bytes_max, key) = self.bytes_max();
+        if !index.has_room(topic, bytes_max) {
+            self.refused_bytes.store(bytes_of(topic), Ordering::Relaxed);
+            return Some(key);
+        }
+        self.charge(&index);
+        (bytes_of(topic) > self.site.memory().kept_room()).then_some(MEMORY_BYTES_MAX)
+    }
+
+    /// Takes the retain flag off a publish that there is no room for, and says so: it is delivered
+    /// and stored all the same.
+    pub(crate) fn limit(&self, publish: &mut Publish, client_id: &Bytes) {
+        if !publish.retain {
+            return;
+        }
+        let bytes = AsRecord::cleared(&publish.topic).bytes() + self.stamp_bytes();
+        let is_too_long = |log: &Topic| bytes > log.config.max_message_bytes as usize;
+        let (cause, why) = if self.topic().is_some_and(|log| is_too_long(&log)) {
+            self.monitor.count_limit("max.message.bytes", 1);
+            let why = "its topic is longer than max.message.bytes of _retained allows";
+            (LossCause::TooLarge, why.to_owned())
+        } else if let Some(refused) = self.refusal(publish) {
+            (LossCause::RetainedFull, refused.to_string())
+        } else {
+            return;
+        };
+        publish.retain = false;
+        self.site
+            .count_dropped(cause, self.topic().map(|log| log.id), 1);
+        if self.monitor.may_say(client_id, "retained") {
+            let name = name(client_id);
+            log::warn!("client {name}: a retained message is delivered, but not kept: {why}");
+        }
+    }
+
+    /// Reads what the index lacks, and takes expired messages out of it. Never returns.
+    pub(crate) async fn maintain(&self) {
+        let expire = async {
+            loop {
+                smol::Timer::after(Duration::from_secs(1)).await;
+                self.expiry.watch(&self.monitor);
+                while self.expire() {
+                    smol::future::yield_now().await;
+                }
+            }
+        };
+        let upkeep = smol::future::zip(expire, self.maintain_in_site());
+        smol::future::zip(self.complete(), upkeep).await;
+    }
+
+    /// Takes some expired messages out of the index. Returns whether there were any.
+    pub(super) fn expire(&self) -> bool {
+        let Some(log) = self.topic() else {
+            return false;
+        };
+        let (now_ms, mends) = (wall_ms(), self.site.mends(log.partition(0)));
+        let mut index = self.index();
+        if index.bytes > self.bytes_max().0 / 4 * 3 {
+            index.forget_cleared(i64::MAX);
+        }
+        let mut topics = Vec::new();
+        if self.expiry.is_steady(&self.monitor) {
+            let mended = |offset, ms| mended_ms(&mends, offset, ms);
+            topics = index.expire(now_ms, mended, EXPIRED_BYTES_MAX);
+        }
+        self.charge(&index);
+        let knows_newest = index.missing.is_empty() && self.site.members().list.len() < 2;
+        if !topics.is_empty() && knows_newest && self.site.clock_trust(now_ms) == ClockTrust::Right
+        {
+            self.clear_on_disk(&log, &topics, now_ms);
+        }
+        !topics.is_empty()
+    }
+
+    /// Appends tombstones if the site takes them at once. If not, the next start does it.
+    fn clear_on_disk(&self, log: &Topic, topics: &[Box<[u8]>], now_ms: i64) {
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.relaxed = true;
+        for topic in topics {
+            let tombstone = AsRecord::cleared(topic);
+            request
+                .items
+                .push(log.partition(0), now_ms, tombstone.parts());
+        }
+        drop(self.site.try_append(request));
+    }
+}

@@ -1,0 +1,127 @@
+//! Rebuilds the index of retained messages from the log at the start, and retries damaged parts.
+//!
+//! Records that cannot be read are named in the log and passed over; the others are served. The
+//! store salvages a damaged slice within seconds and then shows the rest of it, so they are read
+//! again. Records that are lost for good the store counts itself, in the loss ledger.
+
+use std::ops::Range;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use door::lock;
+use edge_site::state::RetainedBy;
+use edge_site::{ReadError, Reading, RecordBatch, next_readable, read_up_to_damage};
+
+use super::index::RetainedIndex;
+use super::{Retained, found_in};
+
+const READ_BYTES_MAX: usize = 1 << 20;
+/// How long until it is tried again.
+const RETRY: Duration = Duration::from_secs(10);
+/// Gaps that are told apart; neighbours beyond that are one.
+const MISSING_COUNT_MAX: usize = 64;
+
+impl Retained {
+    /// Fills the index with what frames up to this one have; called before the first connection.
+    /// `asked`: the moments in which clients asked for retained messages that they do not have yet.
+    pub(crate) async fn load(&self, committed: u64, asked: Vec<RetainedBy>) {
+        self.index().pass(committed, 0);
+        self.look_at_site().await;
+        self.index().set_asked(asked);
+        let Some(partition) = self.topic().map(|topic| topic.partition(0)) else {
+            return;
+        };
+        let Some(marks) = self.site.marks(partition) else {
+            return;
+        };
+        self.index().follow(partition.topic);
+        let all = marks.start..marks.committed_end;
+        self.index().set_missing(vec![all]);
+        self.read_missing().await;
+        while self.expire() {}
+        for Range { start, end } in &self.index().missing {
+            log::error!(
+                "retained messages cannot be read, they are missing until they can: \
+                 _retained@{start}..{end}"
+            );
+        }
+    }
+
+    /// Tries again where something is missing; ends when nothing is.
+    pub(super) async fn complete(&self) {
+        while !self.index().missing.is_empty() {
+            smol::Timer::after(RETRY).await;
+            self.read_missing().await;
+            if self.index().missing.is_empty() {
+                log::info!("all retained messages that the disk still has can be read again");
+            }
+        }
+    }
+
+    async fn read_missing(&self) {
+        let log = self.index().log;
+        let partition = self.topic().map(|topic| topic.partition(0));
+        if let Some(partition) = partition.filter(|partition| Some(partition.topic) == log) {
+            let read = |at, bytes_max| {
+                // The log may have more expired messages than the index has room for.
+                while self.index().bytes > self.bytes_max().0 && self.expire() {}
+                self.site.read(partition, at, bytes_max)
+            };
+            read_missing(&self.index, &read).await;
+        }
+    }
+}
+
+/// Reads what is missing into the index; the offsets that cannot be read stay missing.
+async fn read_missing<R: Reading>(index: &Mutex<RetainedIndex>, read: &impl Fn(i64, usize) -> R) {
+    let missing = lock(index).missing.to_vec();
+    let mut still_missing = Vec::new();
+    for (number, Range { start, end }) in missing.into_iter().enumerate() {
+        let (mut at, is_first) = (start, number == 0);
+        while at < end {
+            at = match read_up_to_damage(read, at, READ_BYTES_MAX).await {
+                Ok(batches) => {
+                    // Nothing before the end: what was there is gone.
+                    let next = batches.last().map_or(end, RecordBatch::next_offset);
+                    if is_first && still_missing.is_empty() {
+                        lock(index).pass_missing(next);
+                    }
+                    apply(index, &batches, end);
+                    next
+                }
+                Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
+                Err(error) => {
+                    log::debug!("retained messages cannot be read now: {error}");
+                    let next = match error {
+                        ReadError::Storage(_) => next_readable(read, at, end).await,
+                        _ => end,
+                    };
+                    add(&mut still_missing, at..next);
+                    next
+                }
+            };
+        }
+    }
+    lock(index).set_missing(still_missing);
+}
+
+fn apply(index: &Mutex<RetainedIndex>, batches: &[RecordBatch], end: i64) {
+    let found: Vec<_> = batches.iter().flat_map(found_in).collect();
+    let mut index = lock(index);
+    // Records from the end on are the dispatcher's.
+    for found in found.iter().filter(|found| found.offset < end) {
+        let frame = index.frame_of(found.offset);
+        index.apply(found, frame);
+    }
+}
+
+fn add(missing: &mut Vec<Range<i64>>, offsets: Range<i64>) {
+    let is_full = missing.len() >= MISSING_COUNT_MAX;
+    match missing.last_mut() {
+        Some(last) if last.end == offsets.start || is_full => last.end = offsets.end,
+        _ => missing.push(offsets),
+    }
+}
+
+#[cfg(test)]
+mod tests;

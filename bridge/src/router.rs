@@ -1,0 +1,169 @@
+//! Applies the routes: finds the topic, partition and key of a message, and creates the topic when
+//! its first message arrives. It also counts lost messages by topic.
+
+mod decode;
+mod losses;
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
+use kafka_wire::partition_for_key;
+use routes::{Decision, Routes};
+
+pub(crate) use self::decode::DecodedBatch;
+use self::losses::Losses;
+pub(crate) use self::losses::cause_of;
+use crate::metrics::Monitor;
+
+/// The place in the log that a message goes to.
+pub(crate) struct Target {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) partition: TopicPartition,
+    pub(crate) key: Bytes,
+    pub(crate) ack: AckLevel,
+}
+
+/// The topics of the log that MQTT messages go to.
+pub(crate) struct Router {
+    site: Site,
+    pub(crate) routes: Routes,
+    monitor: Arc<Monitor>,
+    shed: Mutex<Losses>,
+}
+
+impl Router {
+    pub(crate) fn new(site: Site, routes: Routes, monitor: Arc<Monitor>) -> Router {
+        Router {
+            site,
+            routes,
+            monitor,
+            shed: Mutex::default(),
+        }
+    }
+
+    /// Decides by the routes; says so if a message cannot go to the topic that its route names.
+    fn decide(&self, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
+        let (decision, fallback) = self.routes.decide(mqtt_topic, client_id);
+        if let Some(fallback) = fallback
+            && self.monitor.may_say(mqtt_topic, "fallback")
+        {
+            let mqtt_topic = String::from_utf8_lossy(mqtt_topic);
+            let shown: String = mqtt_topic.chars().take(100).collect();
+            log::warn!("{shown:?} goes to topic {}: {fallback}", decision.topic);
+        }
+        decision
+    }
+
+    /// The target of a message; `None` = its topic of the log has to be created first.
+    pub(crate) fn target(&self, mqtt_topic: &Bytes, client_id: &Bytes) -> Option<Target> {
+        let decision = self.decide(mqtt_topic, client_id);
+        let table = self.site.topics();
+        let topic = table.get(&decision.topic)?;
+        Some(self.target_in(topic, decision))
+    }
+
+    /// The same; creates the topic if it is not there. `needs_log`: the caller wants offsets, so a
+    /// provisional topic is of no use.
+    pub(crate) async fn ensure_target(
+        &self,
+        mqtt_topic: &Bytes,
+        client_id: &Bytes,
+        needs_log: bool,
+    ) -> Result<Target, TopicError> {
+        let mut decision = self.decide(mqtt_topic, client_id);
+        loop {
+            match self.create_topic_for(&decision, needs_log).await {
+                Ok(topic) => return Ok(self.target_in(&topic, decision)),
+                Err(error) => {
+                    let again = self.decide_again(&decision, mqtt_topic, &error);
+                    decision = again.ok_or(error)?;
+                }
+            }
+        }
+    }
+
+    fn target_in(&self, topic: &Arc<Topic>, decision: Decision) -> Target {
+        Target {
+            topic: topic.clone(),
+            partition: topic.partition(partition_for_key(&decision.key, topic.partitions)),
+            ack: self.routes.ack(&decision),
+            key: decision.key,
+        }
+    }
+
+    /// The topic of a decision, with the settings of its route where it is new.
+    async fn create_topic_for(
+        &self,
+        decision: &Decision,
+        needs_log: bool,
+    ) -> Result<Arc<Topic>, TopicError> {
+        if let Some(topic) = self.site.topics().get(&decision.topic) {
+            return Ok(topic.clone());
+        }
+        let settings = self.routes.values_for(decision);
+        let name = &decision.topic;
+        match needs_log || self.routes.ack(decision) > AckLevel::Disk {
+            true => self.site.ensure_topic_with(name, &settings).await,
+            false => self.site.ensure_topic_soon(name, &settings).await,
+        }
+    }
+
+    /// A topic that a route names, as the routes want it: what they leave out stays as it is.
+    pub(crate) async fn prepare_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
+        let mut other = self.routes.values_of(name);
+        let Some(topic) = self.site.topics().get(name).cloned() else {
+            return self.site.ensure_topic_with(name, &other).await;
+        };
+        let has = topic.config.to_map();
+        other.retain(|setting, value| has.get(setting.as_str()) != Some(value));
+        if other.is_empty() {
+            return Ok(topic);
+        }
+        let changed: Vec<_> = other
+            .iter()
+            .map(|(name, to)| format!("{name}={to}"))
+            .collect();
+        log::info!(
+            "topic {name} has {} from now on: its route says so",
+            changed.join(" ")
+        );
+        self.site.alter_topic(name, None, &other).await
+    }
+
+    /// Another target for a message whose topic cannot be had; `None` = it is refused.
+    ///
+    /// A name that a template made may be impossible, and so may any name that Kafka takes for
+    /// another one: `living_room.x` where `living.room.x` exists. Those go to the last route.
+    fn decide_again(
+        &self,
+        decision: &Decision,
+        mqtt_topic: &Bytes,
+        error: &TopicError,
+    ) -> Option<Decision> {
+        self.count_topic_error(error);
+        let last = self.routes.decide_builtin(mqtt_topic);
+        let may_be_the_name = match error {
+            TopicError::Refused(_) => false,
+            TopicError::Collides { .. } => true,
+            _ => decision.is_templated,
+        };
+        let topic = &decision.topic;
+        if !may_be_the_name || last.topic == *topic {
+            return None;
+        }
+        if self.monitor.may_say(topic.as_bytes(), "fallback") {
+            log::warn!("topic {topic} cannot be created, messages go to the last route: {error}");
+        }
+        Some(last)
+    }
+
+    /// Counts a topic that a setting keeps from being created.
+    fn count_topic_error(&self, error: &TopicError) {
+        match error {
+            TopicError::TooMany { .. } => self.monitor.count_limit("topics.count_max", 1),
+            TopicError::Unknown(_) => self.monitor.count_limit("topics.auto_create", 1),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Decodes the MQTT messages in a committed batch, for live delivery and for catching up.
+//!
+//! The gateway's own batches hold messages in the form of `message`. In the batch of a Kafka client
+//! a record is a message if its header or its route gives it an MQTT topic. Transactions do not
+//! count here: a record is delivered when it is in the log, as with `read_uncommitted`.
+
+use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
+use routes::MqttTopics;
+
+use super::Router;
+use crate::message::MqttRecord;
+
+/// A batch, unpacked from a position on.
+pub(crate) struct DecodedBatch<'b> {
+    unpacked: Unpacked<'b>,
+    first: LogPosition,
+    /// Site time of its frame.
+    arrived_ms: i64,
+    /// Only a Kafka client's batch has them.
+    mqtt_topics: Option<MqttTopics<'b>>,
+    /// The parcel of this gateway that brought it; 0 = another one did, or nobody asks.
+    parcel: u64,
+}
+
+impl Router {
+    pub(crate) fn open<'b>(
+        &'b self,
+        table: &'b TopicTable,
+        frame: &CommittedFrame,
+        first: LogPosition,
+        batch: &'b RecordBatch,
+    ) -> DecodedBatch<'b> {
+        let topic = table.by_id(first.partition.topic);
+        let name = topic.map_or("", |topic| &topic.name);
+        DecodedBatch {
+            unpacked: Unpacked::new(batch, first.offset),
+            first,
+            arrived_ms: frame.site_time_ms,
+            mqtt_topics: batch.is_of_client().then(|| self.routes.mqtt_topics(name)),
+            parcel: 0,
+        }
+    }
+}
+
+impl<'b> DecodedBatch<'b> {
+    /// A batch in the spool. Its frame will be behind all that there are.
+    pub(crate) fn spooled(
+        parcel: u64,
+        first: LogPosition,
+        batch: &'b RecordBatch,
+    ) -> DecodedBatch<'b> {
+        DecodedBatch {
+            unpacked: Unpacked::new(batch, first.offset),
+            first: LogPosition {
+                frame: u64::MAX,
+                ..first
+            },
+            arrived_ms: 0,
+            mqtt_topics: None,
+            parcel,
+        }
+    }
+
+    /// Its messages at QoS 1 name this parcel.
+    pub(crate) fn of_parcel(self, parcel: u64) -> DecodedBatch<'b> {
+        DecodedBatch { parcel, ..self }
+    }
+
+    /// The messages that subscribers get from the spool: those at QoS 1.
+    pub(crate) fn spooled_messages(&self) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
+        self.messages(false).filter(|(_, found)| found.parcel > 0)
+    }
+
+    /// The messages with their positions. Those that were published at QoS 0 are left out: they
+    /// were delivered when they came, but for some of other gateways, if `is_foreign` says so.
+    pub(crate) fn messages(
+        &self,
+        is_foreign: bool,
+    ) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
+        let first = self.first;
+        self.unpacked.records().filter_map(move |(offset, record)| {
+            let record = record.inspect_err(|error| {
+                log::error!(
+                    "a committed batch cannot be decoded, it is not delivered over MQTT: {error}"
+                );
+            });
+            let found = self.message(record.ok()?)?;
+            let comes_now = !found.was_live || is_foreign && found.comes_by_log();
+            comes_now.then_some((LogPosition { offset, ..first }, found))
+        })
+    }
+
+    fn message<'r>(&'r self, mut record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+        match &self.mqtt_topics {
+            Some(topics) => {
+                // Expiry counts from the arrival. The producer's stamp may be any time.
+                record.timestamp_ms = self.arrived_ms;
+                MqttRecord::produced(record, topics.of(&record)?)
+            }
+            None => {
+                let mut found = MqttRecord::new(record)?;
+                if !found.was_live && !found.is_exactly_once {
+                    found.parcel = self.parcel;
+                }
+                Some(found)
+            }
+        }
+    }
+}

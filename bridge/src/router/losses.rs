@@ -1,0 +1,124 @@
+//! Messages that were neither delivered nor stored: counted here, and each second in the ledger.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use door::{filters_overlap, lock};
+use edge_site::{LossCause, Refused, TopicPartition};
+
+use super::Router;
+use crate::codec::packet::{Publish, QoS};
+use crate::message::{Message, name};
+
+/// By cause and topic; not more than there are topics.
+pub(super) type Losses = HashMap<(LossCause, Option<TopicPartition>), u64>;
+
+/// Why a message is lost that was refused and that nobody sends again.
+pub(crate) fn cause_of(refused: &Refused) -> LossCause {
+    match refused {
+        Refused::TooLarge { .. } => LossCause::TooLarge,
+        Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => {
+            LossCause::StorageFull
+        }
+        Refused::UnknownTopic
+        | Refused::OutOfOrder { .. }
+        | Refused::Fenced
+        | Refused::NoTransaction => LossCause::QueueLimit,
+        Refused::NoLeader | Refused::Unknown | Refused::Stopping => LossCause::QosZeroOverload,
+    }
+}
+
+impl Router {
+    /// Counts messages that are gone and were never acknowledged, such as those at QoS 0.
+    pub(crate) fn lost(&self, cause: LossCause, partition: Option<TopicPartition>, count: u64) {
+        self.count_locally(cause, count);
+        *lock(&self.shed).entry((cause, partition)).or_default() += count;
+    }
+
+    fn count_locally(&self, cause: LossCause, count: u64) {
+        let counters = &self.monitor.counters;
+        match cause {
+            LossCause::TooLarge => counters.too_large.add(count),
+            // Of which nobody knows how many messages it is.
+            LossCause::SubscriberGap => {}
+            _ => counters.shed.add(count),
+        }
+    }
+
+    /// Counts acknowledged messages that a subscriber does not get, or that are not kept.
+    pub(crate) fn dropped(&self, cause: LossCause, partition: Option<TopicPartition>, count: u64) {
+        self.count_locally(cause, count);
+        let topic = partition.map(|partition| partition.topic);
+        self.site.count_dropped(cause, topic, count);
+    }
+
+    /// Counts one message; the routes say of which topic it was.
+    pub(crate) fn lost_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
+        self.lost(cause, self.partition_of(publish, client_id), 1);
+    }
+
+    /// Counts one message that was taken from its sender, who had an acknowledgement unless it was
+    /// published at QoS 0.
+    pub(crate) fn dropped_one(&self, cause: LossCause, publish: &Publish, client_id: &Bytes) {
+        let partition = self.partition_of(publish, client_id);
+        match publish.qos {
+            QoS::AtMostOnce => self.lost(cause, partition, 1),
+            _ => self.dropped(cause, partition, 1),
+        }
+    }
+
+    fn partition_of(&self, publish: &Publish, client_id: &Bytes) -> Option<TopicPartition> {
+        let (decision, _) = self.routes.decide(&publish.topic, client_id);
+        let table = self.site.topics();
+        table.get(&decision.topic).map(|topic| topic.partition(0))
+    }
+
+    /// A QoS 0 message that found no room in the mailbox of a subscriber.
+    pub(crate) fn lost_by_slow(&self, message: &Message) {
+        let cause = LossCause::SlowSubscriber;
+        self.dropped_one(cause, &message.publish, &message.client_id);
+    }
+
+    /// Names a subscriber that has just missed messages at QoS 0 in the log.
+    pub(crate) fn warn_of_slow(&self, client_id: &[u8]) {
+        if self.monitor.may_say(client_id, "slow") {
+            let name = name(client_id);
+            log::warn!("client {name} does not read fast enough, and misses messages at QoS 0");
+        }
+    }
+
+    /// Retention took records of partitions before a subscriber came to them: counted once for each
+    /// topic that leads to its filters. False if there is none.
+    pub(crate) fn count_gap<'a>(
+        &self,
+        filters: impl Iterator<Item = &'a Bytes>,
+        gone: &[TopicPartition],
+    ) -> bool {
+        let filters: Vec<_> = filters.collect();
+        let mut is_missed = false;
+        let leads = |led: &Bytes| filters.iter().any(|filter| filters_overlap(led, filter));
+        for topic in self
+            .site
+            .topics()
+            .iter()
+            .filter(|topic| !topic.is_internal())
+        {
+            let routed = self.routes.filters_of(&topic.name);
+            if routed.is_none_or(|routed| routed.iter().any(leads))
+                && gone.iter().any(|partition| partition.topic == topic.id)
+            {
+                self.site.count_gap(topic.id);
+                is_missed = true;
+            }
+        }
+        is_missed
+    }
+
+    /// Hands what was counted to the ledger of the site; called each second.
+    pub(crate) async fn report_shed(&self) {
+        let shed = std::mem::take(&mut *lock(&self.shed));
+        for ((cause, partition), count) in shed {
+            self.site.shed(cause, partition, count).await;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The clients whose sessions have to be compared with the log, and a lock for each client.
+//!
+//! A client is *unchecked* from the moment that the log may know more about it than this gateway,
+//! until `cluster::reconcile` has looked. No places are noted while one is, because an outdated
+//! copy of a session would pass over messages.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::Change;
+use edge_site::state::ClientChange;
+use smol::channel::{Receiver, Sender, bounded};
+
+use super::replica::OpenClaim;
+
+/// The unchecked clients of this gateway.
+pub(crate) struct Claims {
+    /// Each with the number of its last invalidation.
+    unchecked: Mutex<HashMap<Bytes, (u64, Option<OpenClaim>)>>,
+    invalidations: AtomicU64,
+    bell: (Sender<()>, Receiver<()>),
+    /// Clients that are locked, each with the signal of its release.
+    locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
+    /// The log has all that this gateway said before its start.
+    is_in_sync: AtomicBool,
+    /// As in [`View`](super::View), when it was last looked up.
+    pub(super) has_epochs: AtomicBool,
+    /// When the site was last seen with a leader; at first the start of this gateway.
+    pub(super) led_at_ms: AtomicU64,
+}
+
+/// While it is held, nobody else moves the session of a client.
+pub(crate) struct ClientLock<'c> {
+    claims: &'c Claims,
+    client_id: Bytes,
+}
+
+impl Drop for ClientLock<'_> {
+    fn drop(&mut self) {
+        let released = lock(&self.claims.locked).remove(&self.client_id);
+        released.inspect(|released| released.give());
+    }
+}
+
+impl Claims {
+    pub(super) fn new(is_in_sync: bool) -> Claims {
+        Claims {
+            unchecked: Mutex::default(),
+            invalidations: AtomicU64::new(0),
+            bell: bounded(1),
+            locked: Mutex::default(),
+            is_in_sync: AtomicBool::new(is_in_sync),
+            has_epochs: AtomicBool::new(false),
+            led_at_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Waits for the lock of a client. Safe to drop.
+    pub(crate) async fn lock(&self, client_id: &Bytes) -> ClientLock<'_> {
+        loop {
+            let released = match lock(&self.locked).entry(client_id.clone()) {
+                Entry::Occupied(held) => held.get().clone(),
+                Entry::Vacant(free) => {
+                    free.insert(Arc::default());
+                    let (claims, client_id) = (self, client_id.clone());
+                    return ClientLock { claims, client_id };
+                }
+            };
+            released.given().await;
+        }
+    }
+
+    pub(super) fn is_locked(&self, client_id: &Bytes) -> bool {
+        lock(&self.locked).contains_key(client_id)
+    }
+
+    /// A client has to be checked once the log has all that was said so far.
+    pub(crate) fn invalidate(&self, client_id: &Bytes) {
+        let mut unchecked = lock(&self.unchecked);
+        let number = self.invalidations.fetch_add(1, Ordering::Relaxed) + 1;
+        unchecked.entry(client_id.clone()).or_default().0 = number;
+        // If it is full, it has been rung already.
+        let _ = self.bell.0.try_send(());
+    }
+
+    /// Sets the open claim of a client; `None` = its last claim is committed.
+    pub(crate) fn set_claim(&self, client_id: &Bytes, claim: Option<OpenClaim>) {
+        if claim.is_some() {
+            self.invalidate(client_id);
+        }
+        if let Some((_, open)) = lock(&self.unchecked).get_mut(client_id) {
+            *open = claim;
+        }
+    }
+
+    pub(crate) fn claim_of(&self, client_id: &Bytes) -> Option<OpenClaim> {
+        lock(&self.unchecked).get(client_id)?.1
+    }
+
+    /// A client without a session has left, so nothing of it has to be remembered.
+    pub(super) fn forget(&self, client_id: &Bytes) {
+        lock(&self.unchecked).remove(client_id);
+    }
+
+    /// Waits until a client is unchecked, and returns the number of the last invalidation.
+    pub(crate) async fn next_round(&self) -> u64 {
+        while lock(&self.unchecked).is_empty() {
+            let _ = self.bell.1.recv().await;
+        }
+        self.last_invalidation()
+    }
+
+    pub(crate) fn last_invalidation(&self) -> u64 {
+        self.invalidations.load(Ordering::Relaxed)
+    }
+
+    /// The unchecked clients that were not invalidated after this number.
+    pub(crate) fn invalidated_by(&self, round: u64) -> Vec<Bytes> {
+        let unchecked = lock(&self.unchecked);
+        let due = unchecked.iter().filter(|(_, (number, _))| *number <= round);
+        due.map(|(client_id, _)| client_id.clone()).collect()
+    }
+
+    pub(crate) fn is_due(&self, client_id: &Bytes, round: u64) -> bool {
+        let unchecked = lock(&self.unchecked);
+        unchecked.get(client_id).is_some_and(|one| one.0 <= round)
+    }
+
+    /// A client was checked. It stays unchecked if it was invalidated meanwhile.
+    pub(crate) fn note_checked(&self, client_id: &Bytes, round: u64) {
+        if let Entry::Occupied(one) = lock(&self.unchecked).entry(client_id.clone())
+            && one.get().0 <= round
+        {
+            one.remove();
+        }
+    }
+
+    pub(crate) fn is_in_sync(&self) -> bool {
+        self.is_in_sync.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn note_in_sync(&self) {
+        self.is_in_sync.store(true, Ordering::Release);
+    }
+
+    /// Whether every copy of a session is known to be right.
+    pub(super) fn are_settled(&self) -> bool {
+        self.is_in_sync() && lock(&self.unchecked).is_empty()
+    }
+
+    /// Whether the leader checks the epochs of records.
+    pub(crate) fn has_epochs(&self) -> bool {
+        self.has_epochs.load(Ordering::Relaxed)
+    }
+
+    /// The change that makes the leader leave out the first record of a request if the client has
+    /// moved on. With `unless_away`, only a client that is connected elsewhere keeps it out.
+    pub(crate) fn fence(&self, client_id: &Bytes, unless_away: bool) -> Option<Change> {
+        let (client, fence) = (super::text(client_id), ClientChange::Fence { unless_away });
+        self.has_epochs()
+            .then(|| Change::client(Some(0), &client, fence))
+    }
+}

@@ -1,0 +1,418 @@
+//! The connected clients. Each client id has one connection, and a newer one takes over.
+
+mod listing;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::limits::Takeovers;
+use door::lock;
+use edge_site::{Held, Pressure, Site};
+use smol::lock::Semaphore;
+
+pub(crate) use self::listing::About;
+pub use self::listing::ClientInfo;
+use crate::codec::packet::{Limit, Reason, Violation};
+use crate::message::name;
+use crate::metrics::Monitor;
+use crate::protocol::MEMORY_BYTES_MAX;
+use crate::subscription::mailbox::Mailbox;
+
+/// The clients of this gateway by their ids.
+pub(crate) struct Clients {
+    site: Site,
+    monitor: Arc<Monitor>,
+    count_max: usize,
+    connected: Mutex<HashMap<Bytes, Client>>,
+    next_id: AtomicU64,
+    /// When a client may be closed again for want of memory.
+    relief_due_ms: AtomicU64,
+    is_stopping: AtomicBool,
+    /// While memory is short, a connection needs one of these to read a large packet to its end,
+    /// and one of the others to fetch messages from the log.
+    pub(crate) read_permits: Arc<Semaphore>,
+    pub(crate) fetch_permits: Arc<Semaphore>,
+}
+
+/// The memory that a connection takes by itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Footprint {
+    pub(crate) bytes: usize,
+    /// How many of TLS and WebSocket lie between the socket and MQTT.
+    pub(crate) layers: usize,
+}
+
+/// Word from other tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    /// Another connection came with the same client id.
+    TakenOver,
+    /// The client went on at another gateway, some time ago.
+    Elsewhere,
+    /// The site has changed its session while this gateway was cut off.
+    Outdated,
+    /// The gateway is short of memory, and no other client holds as much of it.
+    HoldsMost,
+    /// The gateway is stopping.
+    Stop,
+    /// Somebody sends the client away.
+    Kicked,
+    /// The same, and its session ends.
+    Forgotten,
+}
+
+/// Keeps the first signal for a connection. It also wakes the connection when rights change.
+#[derive(Debug, Default)]
+pub(crate) struct SignalSlot(Mutex<(Option<Signal>, Option<Waker>)>, AtomicBool);
+
+impl SignalSlot {
+    fn tell(&self, signal: Signal) {
+        let waker = {
+            let (heard, waker) = &mut *lock(&self.0);
+            heard.get_or_insert(signal);
+            waker.take()
+        };
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Rights have changed: the connection looks at those of its client.
+    pub(crate) fn tell_news(&self) {
+        let waker = lock(&self.0).1.take();
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Whether the log has confirmed the connection's claim since the last call.
+    pub(crate) fn take_confirmed(&self) -> bool {
+        self.1.load(Ordering::Relaxed) && self.1.swap(false, Ordering::Acquire)
+    }
+
+    /// The word, once there is one. Only the task that asked last is woken.
+    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Signal> {
+        let (heard, waker) = &mut *lock(&self.0);
+        if let Some(signal) = heard {
+            return Poll::Ready(*signal);
+        }
+        match waker {
+            Some(waker) => waker.clone_from(cx.waker()),
+            none => *none = Some(cx.waker().clone()),
+        }
+        Poll::Pending
+    }
+
+    /// Waits until there is word.
+    pub(crate) async fn heard(&self) {
+        std::future::poll_fn(|cx| self.poll(cx)).await;
+    }
+}
+
+struct Client {
+    /// Of this connection; grows with each.
+    number: u64,
+    signal_slot: Arc<SignalSlot>,
+    /// Of its session, once it is welcome.
+    mailbox: Option<Arc<Mailbox>>,
+    /// Once its connection has begun.
+    about: Option<About>,
+    peer: SocketAddr,
+    /// Takeovers of its id, also before this connection.
+    takeovers: Takeovers,
+    /// Given when the connection's task has ended.
+    ended: Arc<door::Signal>,
+    /// Until it begins: the end of the connection that it waits for.
+    waits_for: Option<Arc<door::Signal>>,
+}
+
+/// Why there is no place for a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoPlace {
+    /// A setting allows no more clients.
+    Full(Violation),
+    /// Another connection of the same client came while this one waited, or the gateway stops.
+    GaveWay,
+}
+
+/// A connection's place among the clients: given back when it is dropped, however that comes.
+pub(crate) struct Registered {
+    clients: Arc<Clients>,
+    client_id: Bytes,
+    number: u64,
+    pub(crate) signal_slot: Arc<SignalSlot>,
+    ended: Arc<door::Signal>,
+    /// As in its [`Footprint`].
+    pub(crate) layers: usize,
+    _footprint: Held,
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        self.clients.unregister(&self.client_id, self.number);
+        // The place is free: a successor waits for it.
+        self.ended.give();
+    }
+}
+
+/// Permits of each kind. One stands for a packet and its copy, so for two megabytes at most.
+const PERMITS: usize = 4;
+
+/// The refusal of a client for lack of memory.
+pub(crate) fn no_memory() -> Violation {
+    let what = "the gateway's memory is nearly used";
+    Violation::new(Reason::SERVER_BUSY, what).by(Limit::of(MEMORY_BYTES_MAX))
+}
+
+/// A client that is closed takes a moment to let go of what it holds.
+const RELIEF_MS: u64 = 20;
+
+/// How long a new connection waits for an older one of the same client: longer than the last
+/// appends of that one may wait for room, because its will is in line for room right behind them.
+const TAKE_OVER_WAIT: Duration = Duration::from_secs(4);
+
+impl Clients {
+    /// None yet, and never more than `count_max`.
+    pub(crate) fn new(site: Site, monitor: Arc<Monitor>, count_max: usize) -> Clients {
+        Clients {
+            site,
+            monitor,
+            count_max,
+            connected: Mutex::default(),
+            next_id: AtomicU64::new(1),
+            relief_due_ms: AtomicU64::new(0),
+            is_stopping: AtomicBool::new(false),
+            read_permits: Arc::new(Semaphore::new(PERMITS)),
+            fetch_permits: Arc::new(Semaphore::new(PERMITS)),
+        }
+    }
+
+    /// A number that was not given before.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Takes a client in; an older connection with its id has to go.
+    ///
+    /// Waits until the older connection is done, so that its messages and its will come first.
+    /// Only the newest waits: however often a client connects, few sockets are its.
+    pub(crate) async fn register(
+        self: &Arc<Self>,
+        client_id: &Bytes,
+        peer: SocketAddr,
+        footprint: Footprint,
+    ) -> Result<Registered, NoPlace> {
+        let (registered, older_ended) = self.enter(client_id, peer, footprint)?;
+        if let Some(older_ended) = older_ended {
+            let either = smol::future::or(registered.signal_slot.heard(), older_ended.given());
+            door::within(TAKE_OVER_WAIT, either).await;
+        }
+        match self.begin(&registered) {
+            true => Ok(registered),
+            false => Err(NoPlace::GaveWay),
+        }
+    }
+
+    /// Takes the place of a client id, and gives back when its predecessor is done.
+    fn enter(
+        self: &Arc<Self>,
+        client_id: &Bytes,
+        peer: SocketAddr,
+        footprint: Footprint,
+    ) -> Result<(Registered, Option<Arc<door::Signal>>), NoPlace> {
+        let ended = Arc::<door::Signal>::default();
+        let (number, signal_slot) = (self.next_id(), Arc::<SignalSlot>::default());
+        let mut clients = lock(&self.connected);
+        let held = self.admit(&clients, client_id, footprint.bytes);
+        let held = held.map_err(NoPlace::Full)?;
+        let (mut takeovers, mut rival) = (Takeovers::default(), None);
+        let older_ended = clients.remove(client_id).map(|older| {
+            self.monitor.counters.taken_over.add(1);
+            takeovers = older.takeovers;
+            rival = takeovers.note(self.monitor.now_ms()).then_some(older.peer);
+            older.signal_slot.tell(Signal::TakenOver);
+            // If the older connection itself waits for one before it, it gives way at once, and the
+            // new one waits in its place. Example: connection 1 is storing its last messages, and 2
+            // waits for it. When 3 comes, 2 ends at once, and 3 waits for 1.
+            older.waits_for.unwrap_or(older.ended)
+        });
+        let client = Client {
+            number,
+            signal_slot: signal_slot.clone(),
+            mailbox: None,
+            about: None,
+            peer,
+            takeovers,
+            ended: ended.clone(),
+            waits_for: older_ended.clone(),
+        };
+        clients.insert(client_id.clone(), client);
+        drop(clients);
+        if let Some(rival) = rival {
+            self.note_conflict(client_id, rival, peer);
+        }
+        let registered = Registered {
+            clients: self.clone(),
+            client_id: client_id.clone(),
+            number,
+            signal_slot,
+            ended,
+            layers: footprint.layers,
+            _footprint: held,
+        };
+        Ok((registered, older_ended))
+    }
+
+    /// Charges one more connection, if it may come. One that replaces an older one always may.
+    fn admit(
+        &self,
+        clients: &HashMap<Bytes, Client>,
+        client_id: &Bytes,
+        bytes: usize,
+    ) -> Result<Held, Violation> {
+        let (memory, count) = (self.site.memory(), clients.len());
+        if clients.contains_key(client_id) {
+            let mut held = Held::of(memory.connections());
+            held.set(bytes);
+            return Ok(held);
+        }
+        if count >= self.count_max {
+            let limit = Limit::passed("mqtt.connections_max", count + 1, self.count_max);
+            return Err(Violation::new(Reason::SERVER_BUSY, "too many clients").by(limit));
+        }
+        memory.admit_connection(bytes).ok_or_else(no_memory)
+    }
+
+    /// Two connections of one client id throw each other out, and neither can know why.
+    fn note_conflict(&self, client_id: &Bytes, older: SocketAddr, newer: SocketAddr) {
+        self.monitor.counters.id_conflicts.add(1);
+        if self.monitor.may_say(client_id, "conflict") {
+            let name = name(client_id);
+            log::warn!(
+                "client id {name} is used by two devices that throw each other out, at {older} \
+                 and {newer}: give each device an id of its own; if it is one device, its \
+                 connection breaks again and again"
+            );
+        }
+    }
+
+    /// The waiting is over; false = it was in vain.
+    fn begin(&self, registered: &Registered) -> bool {
+        let mut clients = lock(&self.connected);
+        let client = clients.get_mut(&registered.client_id);
+        let client = client.filter(|client| client.number == registered.number);
+        let is_newest = client.map(|client| client.waits_for = None).is_some();
+        is_newest && !self.is_stopping()
+    }
+
+    /// The client is welcome: its messages come into this mailbox.
+    pub(crate) fn welcome(&self, registered: &Registered, mailbox: &Arc<Mailbox>) {
+        let mut clients = lock(&self.connected);
+        let client = clients.get_mut(&registered.client_id);
+        if let Some(client) = client.filter(|client| client.number == registered.number) {
+            client.mailbox = Some(mailbox.clone());
+        }
+    }
+
+    /// Closes the client that holds the most, when nothing else is left to make room with.
+    pub(crate) fn relieve(&self) {
+        let now_ms = self.monitor.now_ms();
+        let due_ms = self.relief_due_ms.load(Ordering::Relaxed);
+        if self.site.memory().pressure() < Pressure::CloseSlow || now_ms < due_ms {
+            return;
+        }
+        let clients = lock(&self.connected);
+        let held = |client: &&Client| client.mailbox.as_ref().map_or(0, |one| one.held_bytes());
+        let most = clients.values().max_by_key(held);
+        // A client that holds nothing makes no room: closing it would waste this turn.
+        if let Some(most) = most.filter(|client| held(client) > 0) {
+            let due_ms = now_ms + RELIEF_MS;
+            self.relief_due_ms.store(due_ms, Ordering::Relaxed);
+            most.signal_slot.tell(Signal::HoldsMost);
+        }
+    }
+
+    /// Lets a client go, unless another connection has taken its id over.
+    fn unregister(&self, client_id: &Bytes, number: u64) {
+        let mut clients = lock(&self.connected);
+        if clients
+            .get(client_id)
+            .is_some_and(|one| one.number == number)
+        {
+            clients.remove(client_id);
+        }
+    }
+
+    /// Tells a client that is served that it has to go, because of what the log says about its
+    /// session; the signal is given when it is gone.
+    pub(crate) fn hand_on(&self, client_id: &Bytes, signal: Signal) -> Option<Arc<door::Signal>> {
+        let clients = lock(&self.connected);
+        let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
+        if signal != Signal::Outdated {
+            self.monitor.counters.taken_over.add(1);
+        }
+        client.signal_slot.tell(signal);
+        Some(client.ended.clone())
+    }
+
+    /// Tells a client's connection that its claim is committed.
+    pub(crate) fn confirm(&self, client_id: &Bytes) {
+        let clients = lock(&self.connected);
+        if let Some(client) = clients.get(client_id).filter(|one| one.mailbox.is_some()) {
+            client.signal_slot.1.store(true, Ordering::Release);
+            client.signal_slot.tell_news();
+        }
+    }
+
+    /// The ids of all clients that are connected.
+    pub(crate) fn ids(&self) -> Vec<Bytes> {
+        lock(&self.connected).keys().cloned().collect()
+    }
+
+    /// Whether a client with this id is connected.
+    pub(crate) fn is_connected(&self, client_id: &Bytes) -> bool {
+        lock(&self.connected).contains_key(client_id)
+    }
+
+    /// Whether a client is connected and has its session.
+    pub(crate) fn is_served(&self, client_id: &Bytes) -> bool {
+        let clients = lock(&self.connected);
+        clients
+            .get(client_id)
+            .is_some_and(|one| one.mailbox.is_some())
+    }
+
+    /// Whether a client has sent its CONNECT and waits for its session.
+    pub(crate) fn is_connecting(&self, client_id: &Bytes) -> bool {
+        let clients = lock(&self.connected);
+        clients
+            .get(client_id)
+            .is_some_and(|one| one.mailbox.is_none())
+    }
+
+    /// Clients connected.
+    pub(crate) fn len(&self) -> usize {
+        lock(&self.connected).len()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
+    }
+
+    /// Tells every connection that rights have changed.
+    pub(crate) fn tell_news(&self) {
+        let clients = lock(&self.connected);
+        clients
+            .values()
+            .for_each(|client| client.signal_slot.tell_news());
+    }
+
+    /// Tells every connection to end.
+    pub(crate) fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        for client in lock(&self.connected).values() {
+            client.signal_slot.tell(Signal::Stop);
+        }
+    }
+}

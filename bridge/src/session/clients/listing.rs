@@ -1,0 +1,124 @@
+//! Lists the connected clients for `admin`, and disconnects them on its command.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::lock;
+
+use super::{Clients, Registered, Signal};
+use crate::codec::packet::Version;
+use crate::subscription::mailbox::Mailbox;
+
+/// A client that is connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientInfo {
+    /// Its id.
+    pub client_id: String,
+    /// The address that it comes from.
+    pub address: SocketAddr,
+    /// `3.1.1` or `5`.
+    pub mqtt_version: &'static str,
+    /// The name that it logged in with.
+    pub user: Option<String>,
+    /// For how long it has been connected.
+    pub connected_ms: u64,
+    /// Seconds; 0 = it may be silent for as long as it likes.
+    pub keep_alive_s: u16,
+    /// Filters that it subscribed to.
+    pub subscriptions: u64,
+    /// Messages that it sent since it connected.
+    pub messages_in: u64,
+    /// Messages that it got.
+    pub messages_out: u64,
+    /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
+    pub under_way: u64,
+    /// Bytes that the gateway holds for it.
+    pub held_bytes: u64,
+}
+
+/// The CONNECT of a client, as far as people ask for it.
+#[derive(Clone)]
+pub(crate) struct About {
+    pub(crate) user: Option<Box<str>>,
+    pub(crate) version: Version,
+    pub(crate) keep_alive_s: u16,
+    pub(crate) since_ms: u64,
+}
+
+/// A client as it was found in the table.
+pub(crate) struct Found {
+    client_id: Bytes,
+    peer: SocketAddr,
+    about: About,
+    mailbox: Arc<Mailbox>,
+}
+
+impl Clients {
+    /// The connection of a client begins.
+    pub(crate) fn introduce(&self, registered: &Registered, about: About) {
+        let mut clients = lock(&self.connected);
+        let client = clients.get_mut(&registered.client_id);
+        if let Some(client) = client.filter(|client| client.number == registered.number) {
+            client.about = Some(about);
+        }
+    }
+
+    /// Clients whose ids are wanted. Under the lock nothing is counted.
+    pub(crate) fn select(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Found> {
+        let clients = lock(&self.connected);
+        let wanted = clients.iter().filter(|(client_id, _)| wanted(client_id));
+        let found = wanted.filter_map(|(client_id, client)| {
+            Some(Found {
+                client_id: client_id.clone(),
+                peer: client.peer,
+                about: client.about.clone()?,
+                mailbox: client.mailbox.clone()?,
+            })
+        });
+        found.collect()
+    }
+
+    /// Sends clients away; `forget` = their sessions end, too. Each signal is given when one is
+    /// gone.
+    pub(crate) fn kick(
+        &self,
+        wanted: impl Fn(&[u8]) -> bool,
+        forget: bool,
+    ) -> Vec<Arc<door::Signal>> {
+        let signal = match forget {
+            true => Signal::Forgotten,
+            false => Signal::Kicked,
+        };
+        let clients = lock(&self.connected);
+        let wanted = clients.iter().filter(|(client_id, _)| wanted(client_id));
+        let kicked = wanted.map(|(_, client)| {
+            client.signal_slot.tell(signal);
+            client.ended.clone()
+        });
+        kicked.collect()
+    }
+}
+
+impl Found {
+    /// The client with its figures.
+    pub(crate) fn info(&self, now_ms: u64) -> ClientInfo {
+        let (about, metrics) = (&self.about, &self.mailbox.metrics);
+        ClientInfo {
+            client_id: String::from_utf8_lossy(&self.client_id).into_owned(),
+            address: self.peer,
+            mqtt_version: match about.version {
+                Version::V4 => "3.1.1",
+                Version::V5 => "5",
+            },
+            user: about.user.as_deref().map(str::to_owned),
+            connected_ms: now_ms.saturating_sub(about.since_ms),
+            keep_alive_s: about.keep_alive_s,
+            subscriptions: metrics.subscriptions.get(),
+            messages_in: metrics.received.get(),
+            messages_out: metrics.sent.get(),
+            under_way: metrics.under_way.get(),
+            held_bytes: self.mailbox.held_bytes() as u64,
+        }
+    }
+}

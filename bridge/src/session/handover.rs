@@ -1,0 +1,254 @@
+//! Loads the sessions that come from other gateways of the site, and gives up those that leave.
+//!
+//! One gateway owns each session (`edge_site::state`), and only its changes count. `cluster`
+//! decides when a session moves.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::state::{ClientChange, ClientSession};
+use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
+use smol::channel::bounded;
+
+use super::{Basis, Known, Logged, SessionStore, Taken, View, text};
+use crate::codec::packet::Will;
+use crate::subscription::shared::{filter_of, is_group};
+
+/// A place that no session has in the log: the next note says the true one.
+pub(super) const NOT_AS_IN_THE_LOG: u64 = 0;
+
+/// A session as the log has it, and the milliseconds for which its client has been away.
+pub(crate) type Fetched = (ClientSession, u64);
+
+/// Sessions that one append moves.
+const MOVED_AT_ONCE: usize = 500;
+
+impl SessionStore {
+    /// Whether the site was founded: other gateways may have sessions, too.
+    pub(crate) fn are_shared(&self) -> bool {
+        !self.site.members().list.is_empty()
+    }
+
+    /// The name of this gateway where the log says who has a session.
+    pub(super) fn own_name(&self) -> u64 {
+        match self.are_shared() {
+            true => self.site.store_id(),
+            false => 0,
+        }
+    }
+
+    /// Whether this gateway has the session of a client.
+    pub(crate) fn knows(&self, client_id: &Bytes) -> bool {
+        lock(&self.known).contains_key(client_id)
+    }
+
+    /// Looks a client up in the log and in memory.
+    pub(crate) async fn view(&self, client_id: &Bytes) -> View {
+        let (client, own) = (text(client_id), self.site.store_id());
+        let asked = self.site.ask(move |state| View {
+            seen: state.applied_index,
+            site_ms: state.site_time_ms,
+            has_epochs: state.has_epochs(),
+            logged: Logged::of(state, &client, own),
+            ..View::default()
+        });
+        // Nobody answers if the site stops already.
+        let view = asked.await.unwrap_or_default();
+        let has_epochs = &self.claims.has_epochs;
+        has_epochs.fetch_or(view.has_epochs, Ordering::Relaxed);
+        View {
+            basis: lock(&self.known).get(client_id).map(|one| one.basis),
+            claim: self.claims.claim_of(client_id),
+            ..view
+        }
+    }
+
+    /// Whether a connection has the session of a client.
+    pub(crate) fn is_in_use(&self, client_id: &Bytes) -> bool {
+        let known = lock(&self.known);
+        known.get(client_id).is_some_and(|one| one.away.is_none())
+    }
+
+    pub(crate) fn set_basis(&self, client_id: &Bytes, basis: Basis) {
+        if let Some(one) = lock(&self.known).get_mut(client_id) {
+            one.basis = basis;
+        }
+    }
+
+    /// The clients whose sessions this gateway has, by the log or by its memory.
+    pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
+        let own = self.site.store_id();
+        let logged = self.site.ask(move |state| {
+            let ours = state.clients.iter().filter(|(_, one)| one.gateway == own);
+            let ids = ours.map(|(client, _)| Bytes::copy_from_slice(client.as_bytes()));
+            ids.collect::<HashSet<_>>()
+        });
+        let mut all = logged.await.unwrap_or_default();
+        all.extend(lock(&self.known).keys().cloned());
+        all.retain(|client_id| filter_of(client_id).is_none());
+        all
+    }
+
+    /// Says something about sessions, and waits until the log has it. With nothing to say, all that
+    /// was said before is there.
+    pub(crate) async fn say(&self, words: Vec<(String, Vec<ClientChange>)>) -> Result<(), Refused> {
+        self.propose(words, true).await?.await.map(drop)
+    }
+
+    /// The same without the wait. Unlike a note, it keeps its place behind earlier requests.
+    pub(super) async fn tell(&self, client: String, change: ClientChange) -> Result<(), Refused> {
+        let words = vec![(client, vec![change])];
+        self.propose(words, false).await.map(drop)
+    }
+
+    async fn propose(
+        &self,
+        words: Vec<(String, Vec<ClientChange>)>,
+        in_log: bool,
+    ) -> Result<Ticket, Refused> {
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.in_log = in_log;
+        let words = words.into_iter();
+        let changes = words.map(|(client, changes)| Change::client_in_order(&client, changes));
+        request.changes = changes.collect();
+        self.site.append(request).await
+    }
+
+    /// The frame in which a client's session was last claimed or adopted; 0 = not known.
+    pub(crate) async fn claimed_in(&self, client_id: &Bytes) -> u64 {
+        let client = text(client_id);
+        let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
+        epoch.await.unwrap_or_default().claimed
+    }
+
+    /// Asks another gateway for a session, and waits until it is given. Dropped midway, it may be
+    /// given all the same.
+    pub(crate) async fn ask_for(
+        &self,
+        client_id: &Bytes,
+        request: ClientChange,
+    ) -> Result<(), Refused> {
+        let (tell, told) = bounded(1);
+        lock(&self.awaited).insert(client_id.clone(), tell);
+        self.say(vec![(text(client_id), vec![request])]).await?;
+        told.recv().await.map_err(|_| Refused::Unknown)
+    }
+
+    /// The session that somebody asked for has come, or never will. False if nobody waited.
+    pub(crate) fn tell_awaited(&self, client_id: &Bytes) -> bool {
+        let awaited = lock(&self.awaited).remove(client_id);
+        awaited.is_some_and(|tell| tell.try_send(()).is_ok())
+    }
+
+    /// Reads a session from the log, for [`SessionStore::restore_fetched`].
+    pub(crate) async fn fetch(&self, client_id: &Bytes) -> Option<Fetched> {
+        let client = text(client_id);
+        let found = self.site.ask(move |state| {
+            let mut session = state.clients.get(&client)?.clone();
+            let mark = state.clients.mark_of(session.gateway);
+            session.place.get_or_insert(mark);
+            let since = session.away_since;
+            let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
+            Some((session, away_ms))
+        });
+        found.await.ok().flatten()
+    }
+
+    /// Makes a copy of a fetched session in memory. Its place may stand for its gateway's mark in
+    /// the log, so the next note has to name it: the mark would carry it past its messages.
+    pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
+        let known = Known {
+            place: Some(NOT_AS_IN_THE_LOG),
+            ..self.copy_of(client_id, fetched, basis, 0)
+        };
+        lock(&self.known).insert(client_id.clone(), known);
+    }
+
+    /// The place of a session that is about to be handed over, and its delayed will. The session
+    /// stays here until the log says that it has moved.
+    pub(crate) fn prepare_handover(&self, client_id: &Bytes) -> (u64, Option<Will>) {
+        // Asked first: what the dispatcher is done with by now is in the mailbox.
+        let mark = self.subscriptions.next_frame();
+        let mut known = lock(&self.known);
+        let Some(one) = known.get_mut(client_id) else {
+            return (mark, None);
+        };
+        let first = one.mailbox.first_frame();
+        let will = one.away.as_mut().and_then(|away| away.session.take_will());
+        (first.map_or(mark, |first| first.min(mark)), will)
+    }
+
+    /// Drops the copy of a session, unless a connection has it.
+    pub(crate) fn forget(&self, client_id: &Bytes) {
+        if let Taken::Waiting(mailbox, session) = self.take(client_id) {
+            self.release(&mailbox, &session);
+        }
+    }
+
+    /// Takes over what a gateway has that is gone; 0 = what nobody has. Sessions that were not kept
+    /// end. Returns the clients concerned, some of which may have come back meanwhile.
+    pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
+        let words = self.adoptions(gone).await;
+        let mut adopted = Vec::new();
+        for some in words.chunks(MOVED_AT_ONCE) {
+            // Also after an error, because the log may have it all the same.
+            let _ = self.say(some.to_vec()).await;
+            let clients = some.iter().filter(|(client, _)| !is_group(client));
+            adopted.extend(clients.map(|(client, _)| Bytes::from(client.clone())));
+        }
+        adopted
+    }
+
+    /// The words that move the sessions of a gateway that is gone.
+    async fn adoptions(&self, gone: u64) -> Vec<(String, Vec<ClientChange>)> {
+        let kept_ms = u64::from(self.expiry_s_max) * 1000;
+        let found = self.site.ask(move |state| {
+            let mark = state.clients.mark_of(gone);
+            let theirs = state.clients.iter().filter(|(_, one)| one.gateway == gone);
+            // Nobody has to have a group, as long as a client of it may come back.
+            let theirs = theirs.filter(|(client, one)| {
+                let since = one.away_since.unwrap_or(state.applied_index);
+                gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > kept_ms
+            });
+            let words = theirs.map(|(client, one)| {
+                let place = one.place.unwrap_or(mark);
+                let mut changes = adoption(gone, place, one.expiry_s, is_group(client));
+                if state.has_epochs() {
+                    // These words may wait in the spool while the client comes and goes.
+                    let seen = state.applied_index;
+                    changes.insert(0, ClientChange::Unclaimed { seen });
+                }
+                (client.to_owned(), changes)
+            });
+            words.collect()
+        });
+        found.await.unwrap_or_default()
+    }
+
+    /// The will of a client whose gateway is gone, if it is due now. Else its session has it.
+    pub(crate) fn keep_will(&self, client_id: &Bytes, will: Will) -> Option<Will> {
+        let mut known = lock(&self.known);
+        let away = known.get_mut(client_id).and_then(|one| one.away.as_mut());
+        match away {
+            Some(away) if will.delay_s > 0 => {
+                away.session.set_will(Some(will));
+                away.charge();
+                None
+            }
+            _ => Some(will),
+        }
+    }
+}
+
+/// The words that move one session. A group waits for the first gateway with a client of it; one
+/// that nobody came for in all the time that a session is kept is over.
+fn adoption(from: u64, place: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
+    let adopted = ClientChange::Adopted { from };
+    match is_group {
+        true if from != 0 => vec![adopted, ClientChange::HandedOver { to: 0, place }],
+        _ if expiry_s == 0 || is_group => vec![adopted, ClientChange::Ended],
+        _ => vec![adopted],
+    }
+}

@@ -1,0 +1,93 @@
+//! Stores the sessions that are imported from another broker.
+//!
+//! A session's entry is reserved while it is being stored, so a client that connects at that moment
+//! is told to try again.
+
+use std::collections::hash_map::Entry;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::state::{ClientChange, ClientSession};
+use edge_site::{AckLevel, AppendRequest, Change, Refused};
+
+use super::{Basis, Known, SessionStore, text};
+
+/// The place of a session that is being stored. Dropped before it is kept, it is free again.
+struct Place<'s> {
+    sessions: &'s SessionStore,
+    client_id: &'s Bytes,
+    is_kept: bool,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            lock(&self.sessions.known).remove(self.client_id);
+            let client = text(self.client_id);
+            self.sessions.site.note_client(&client, ClientChange::Ended);
+        }
+    }
+}
+
+impl SessionStore {
+    /// Keeps a session as if its client had just left; `None` = there is one already.
+    ///
+    /// Dropped midway, there is none.
+    pub(crate) async fn adopt(
+        &self,
+        client_id: &Bytes,
+        mut kept: ClientSession,
+    ) -> Option<Result<(), Refused>> {
+        let mut place = self.reserve(client_id)?;
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        let client = text(client_id);
+        let changes = changes(&kept).into_iter();
+        request.changes = changes
+            .map(|change| Change::client(None, &client, change))
+            .collect();
+        let stored = async { self.site.append(request).await?.await };
+        if let Err(refused) = stored.await {
+            return Some(Err(refused));
+        }
+        let committed = self.site.committed_index();
+        for subscribed in kept.subscriptions.values_mut() {
+            subscribed.since = committed;
+        }
+        self.restore(client_id.clone(), &(kept, 0), Basis::Held(0), committed);
+        place.is_kept = true;
+        self.site.note_client(&client, ClientChange::Left);
+        Some(Ok(()))
+    }
+
+    fn reserve<'s>(&'s self, client_id: &'s Bytes) -> Option<Place<'s>> {
+        let mailbox = self.mailbox(client_id);
+        match lock(&self.known).entry(client_id.clone()) {
+            Entry::Occupied(_) => return None,
+            Entry::Vacant(place) => place.insert(Known::new(mailbox, None)),
+        };
+        Some(Place {
+            sessions: self,
+            client_id,
+            is_kept: false,
+        })
+    }
+
+    /// Whether one more would end another one.
+    pub(crate) fn are_full(&self) -> bool {
+        lock(&self.known).len() >= self.count_max
+    }
+}
+
+/// The changes that make this session out of none.
+fn changes(kept: &ClientSession) -> Vec<ClientChange> {
+    let begins = [ClientChange::Kept(kept.expiry_s)];
+    let subscriptions = kept.subscriptions.iter();
+    let subscribed =
+        subscriptions.map(|(filter, one)| ClientChange::Subscribed(filter.clone(), *one));
+    let received = kept.unreleased.iter().copied().map(ClientChange::Received);
+    begins
+        .into_iter()
+        .chain(subscribed)
+        .chain(received)
+        .collect()
+}

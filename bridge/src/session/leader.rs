@@ -1,0 +1,50 @@
+//! Whether the site has a leader, as far as this gateway can tell.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::SessionStore;
+
+/// A gateway that gave no sign of life for so long is not waited for.
+const SILENT_MAX: Duration = Duration::from_secs(1);
+/// An election is over within this time. A gateway that has had no leader for longer does not let
+/// its clients wait for one.
+const ELECTION_MS: u64 = 3000;
+/// The other gateways are looked at this often while a client waits.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl SessionStore {
+    /// Whether another gateway has just given a sign of life.
+    pub(crate) fn lives(&self, gateway: u64) -> bool {
+        self.site.silent_for(gateway) < SILENT_MAX
+    }
+
+    /// Whether a leader is known and lives. Notes when that was last so.
+    pub(crate) fn has_leader(&self) -> bool {
+        let has_leader = self.site.has_leader();
+        if has_leader {
+            let led_at_ms = &self.claims.led_at_ms;
+            led_at_ms.store(self.monitor.now_ms(), Ordering::Relaxed);
+        }
+        has_leader
+    }
+
+    /// Waits for the end of an election, unless the last leader has been gone for long.
+    pub(crate) async fn await_leader(&self) {
+        let until_ms = self.claims.led_at_ms.load(Ordering::Relaxed) + ELECTION_MS;
+        while !self.has_leader() && self.monitor.now_ms() < until_ms {
+            smol::Timer::after(LOOK).await;
+        }
+    }
+
+    /// The outcome of some work, or `None` if the leader is gone first.
+    pub(crate) async fn while_led<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let leader_gone = async {
+            while self.has_leader() {
+                smol::Timer::after(LOOK).await;
+            }
+            None
+        };
+        smol::future::or(async { Some(work.await) }, leader_gone).await
+    }
+}

@@ -1,0 +1,136 @@
+//! Lists the persistent sessions for `admin`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::lock;
+
+use super::{Away, SessionStore};
+use crate::protocol::Subscription;
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared::filter_of;
+
+/// A session that outlives its connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionInfo {
+    /// The id of its client; for a shared subscription that, as `$share/NAME/FILTER`.
+    pub client_id: String,
+    /// Its client, or clients.
+    pub state: SessionState,
+    /// Filters subscribed to.
+    pub subscriptions: u64,
+    /// Messages that wait.
+    pub waiting: u64,
+    /// More may wait: nobody has counted them all.
+    pub more_may_wait: bool,
+}
+
+/// The clients of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionState {
+    /// Its client is connected.
+    Connected,
+    /// Its client is away.
+    Away {
+        /// For so long.
+        away_ms: u64,
+        /// The session ends after this time; `None` = never.
+        ends_in_ms: Option<u64>,
+    },
+    /// It belongs to a shared subscription.
+    Group {
+        /// Sessions that take part.
+        sessions: usize,
+        /// Those of them whose client is connected.
+        connected: usize,
+    },
+}
+
+/// A session as it was found in the table.
+pub(crate) struct Found {
+    client_id: Bytes,
+    mailbox: Arc<Mailbox>,
+    /// With its number of subscriptions.
+    away: Option<(SessionState, usize)>,
+}
+
+impl Away {
+    fn state(&self, now_ms: i64) -> SessionState {
+        let away_ms = (now_ms - self.since_ms).unsigned_abs();
+        let expiry_ms = u64::from(self.session.expiry_s) * 1000;
+        let is_kept_for_good = self.session.expiry_s == u32::MAX;
+        SessionState::Away {
+            away_ms,
+            ends_in_ms: (!is_kept_for_good).then_some(expiry_ms.saturating_sub(away_ms)),
+        }
+    }
+}
+
+impl SessionStore {
+    /// Sessions of clients and of groups that are wanted. Under the lock nothing is counted.
+    pub(crate) fn select(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Found> {
+        let now_ms = self.monitor.now_ms() as i64;
+        let known = lock(&self.known);
+        let wanted = known.iter().filter(|(client_id, _)| wanted(client_id));
+        let found = wanted.map(|(client_id, one)| {
+            let away = one.away.as_ref();
+            Found {
+                client_id: client_id.clone(),
+                mailbox: one.mailbox.clone(),
+                away: away.map(|away| (away.state(now_ms), away.session.filters().len())),
+            }
+        });
+        found.collect()
+    }
+
+    /// A session that was found, with its figures.
+    pub(crate) fn info(&self, found: &Found) -> SessionInfo {
+        let mailbox = &found.mailbox;
+        let connected = || {
+            let subscriptions = mailbox.metrics.subscriptions.get() as usize;
+            (SessionState::Connected, subscriptions)
+        };
+        let filter = filter_of(&found.client_id);
+        let (state, subscriptions) = match filter {
+            Some(filter) => (self.group_state(filter), 1),
+            None => found.away.unwrap_or_else(connected),
+        };
+        let name = filter.unwrap_or(&found.client_id);
+        SessionInfo {
+            client_id: String::from_utf8_lossy(name).into_owned(),
+            state,
+            subscriptions: subscriptions as u64,
+            waiting: mailbox.waiting(),
+            more_may_wait: mailbox.may_have_more(),
+        }
+    }
+
+    fn group_state(&self, filter: &[u8]) -> SessionState {
+        let group = lock(&self.groups).get(filter).cloned();
+        let (sessions, connected) = group.map_or((0, 0), |group| group.counts());
+        SessionState::Group {
+            sessions,
+            connected,
+        }
+    }
+
+    /// Ids of sessions without their client that are wanted.
+    pub(crate) fn away(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
+        let known = lock(&self.known);
+        let away = known.iter().filter(|(_, one)| one.away.is_some());
+        let wanted = away.filter(|(client_id, _)| wanted(client_id));
+        wanted.map(|(client_id, _)| client_id.clone()).collect()
+    }
+
+    /// Calls `found` with each shared subscription and the id of its client.
+    pub(crate) fn each_shared(&self, mut found: impl FnMut(&Bytes, &Subscription)) {
+        let groups: Vec<_> = lock(&self.groups).values().cloned().collect();
+        for group in groups {
+            group.each_here(&mut found);
+        }
+        for (client_id, one) in lock(&self.known).iter() {
+            let shared = one.away.iter().flat_map(|away| &away.session.shared);
+            shared.for_each(|subscription| found(client_id, subscription));
+        }
+    }
+}

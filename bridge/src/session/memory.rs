@@ -1,0 +1,73 @@
+//! Accounts for the memory of offline sessions, and decides whether one more fits.
+
+use bytes::Bytes;
+use edge_site::Held;
+use edge_site::heap::{block_bytes, slot_bytes};
+use edge_site::state::ClientSession;
+
+use super::{Away, Known, SessionStore};
+use crate::codec::packet::Will;
+use crate::protocol::{Session, text_bytes, will_bytes};
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared::Group;
+
+/// A mailbox, and its entry among the sessions.
+const KNOWN_BYTES: usize = block_bytes(size_of::<Mailbox>() + 16) + slot_bytes::<(Bytes, Known)>();
+/// An empty session whose client is away, here and in the state of the site.
+const SESSION_BYTES: usize =
+    KNOWN_BYTES + block_bytes(size_of::<Away>()) + 2 * size_of::<ClientSession>();
+/// A will up to this size is never a reason to refuse a client.
+const WILL_BYTES_FREE: usize = 1 << 10;
+
+impl Away {
+    /// Charges its memory after a change.
+    pub(super) fn charge(&mut self) {
+        let access = self.session.access.as_ref();
+        let rights = access.map_or(0, |access| access.held_bytes());
+        let own = KNOWN_BYTES + block_bytes(size_of::<Away>());
+        self.held
+            .set(own + rights + self.session.remembered_bytes());
+    }
+}
+
+impl SessionStore {
+    /// A session that waits for its client from now on.
+    pub(super) fn hold_away(&self, session: Session, since_ms: i64) -> Box<Away> {
+        let held = Held::of(self.site.memory().kept());
+        let mut away = Box::new(Away {
+            session,
+            since_ms,
+            held,
+        });
+        away.charge();
+        away
+    }
+
+    /// Charges a new group of a shared subscription.
+    pub(super) fn hold_group(&self, filter: &[u8]) -> Held {
+        let mut held = Held::of(self.site.memory().kept());
+        let own = block_bytes(size_of::<Group>() + 16) + slot_bytes::<(Bytes, usize)>();
+        // Its name, and the smallest table of its sessions.
+        held.set(KNOWN_BYTES + own + text_bytes(filter) + 64);
+        held
+    }
+
+    /// Whether there is memory for what a CONNECT asks to be kept. A session that is here already
+    /// needs none, so its client can always come back.
+    pub(crate) fn admit(&self, client_id: &Bytes, expiry_s: u32, will: Option<&Will>) -> bool {
+        let memory = self.site.memory();
+        let will_bytes = will.map_or(0, will_bytes);
+        let is_new = expiry_s > 0 && !self.knows(client_id);
+        (will_bytes <= WILL_BYTES_FREE || memory.admit(will_bytes, "a will"))
+            && (!is_new || memory.admit(SESSION_BYTES + 3 * client_id.len(), "a session"))
+    }
+
+    /// The same for the session of another broker.
+    pub(crate) fn admit_stored(&self, client_id: &[u8], kept: &ClientSession) -> bool {
+        let empty = Session::new(Bytes::new(), kept.expiry_s);
+        let filters = kept.subscriptions.keys();
+        let filters = filters.map(|filter| empty.cost_of(filter.as_bytes()));
+        let bytes = SESSION_BYTES + 3 * client_id.len() + filters.sum::<usize>();
+        self.site.memory().admit(bytes, "a session")
+    }
+}

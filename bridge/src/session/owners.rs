@@ -1,0 +1,95 @@
+//! The users that kept sessions belong to.
+//!
+//! MQTT finds a session by its client id alone, so the client of one user can take the session of
+//! another. The state of the site has the owner of each session. With that, what the first user
+//! loses is counted under its own cause, `mqtt.bind_sessions_to_users` can refuse the second, and
+//! a shared subscription knows what its absent members may read.
+
+use bytes::Bytes;
+use door::accounts::Identity;
+use edge_site::Level;
+use edge_site::state::ClientChange;
+
+use super::{END_TIMEOUT, SessionStore, text};
+
+/// The owner of a session according to the log.
+#[derive(Default)]
+pub(crate) struct Ownership {
+    owner: Option<Identity>,
+    /// Every gateway of the site can read the owners of sessions.
+    can_be_stored: bool,
+}
+
+impl Ownership {
+    /// The owner, if it is another user than this one. A session without a user name is nobody's.
+    pub(crate) fn other_than(&self, who: &Identity) -> Option<&Identity> {
+        let is_other = |owner: &&Identity| owner.user().is_some() && owner.user() != who.user();
+        self.owner.as_ref().filter(is_other)
+    }
+}
+
+impl SessionStore {
+    /// Looks up whose session a client id has. `will_be_kept`: the client asks for a kept session.
+    pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_kept: bool) -> Ownership {
+        if !will_be_kept && !self.knows(client_id) && !self.are_shared() {
+            return Ownership::default();
+        }
+        let client = text(client_id);
+        let asked = self.site.ask(move |state| {
+            let is_kept = state
+                .clients
+                .get(&client)
+                .is_some_and(|one| one.expiry_s > 0);
+            let owner = state.clients.owner_of(&client).filter(|_| is_kept);
+            Ownership {
+                owner: owner.and_then(Identity::parse),
+                can_be_stored: state.level >= Level::SEVENTH,
+            }
+        });
+        asked.await.unwrap_or_default()
+    }
+
+    /// A kept session belongs to this user from now on. `is_bound`: others are to be refused, so a
+    /// new owner is stored before its client is welcome.
+    pub(crate) async fn note_owner(
+        &self,
+        client_id: &Bytes,
+        who: &Identity,
+        before: &Ownership,
+        is_bound: bool,
+    ) {
+        if !before.can_be_stored {
+            if is_bound && self.monitor.may_say(b"", "owners") {
+                log::warn!(
+                    "mqtt.bind_sessions_to_users has no effect until every gateway of the site is \
+                     updated"
+                );
+            }
+            return;
+        }
+        let owner = ClientChange::Owner(who.as_str().to_owned());
+        self.site.note_client(&text(client_id), owner);
+        if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {
+            // If the log takes nothing now, the note is stored as soon as it does.
+            let _ = door::within(END_TIMEOUT, self.say(Vec::new())).await;
+        }
+    }
+
+    /// The kept sessions of the whole site that have subscribed to a filter, with their owners
+    /// where those are known. `None` if the site stops.
+    pub(crate) async fn subscribers_of(
+        &self,
+        filter: &Bytes,
+    ) -> Option<Vec<(String, Option<Identity>)>> {
+        let filter = text(filter);
+        let asked = self.site.ask(move |state| {
+            let all = state.clients.iter();
+            let subscribers = all.filter(|(_, one)| one.subscriptions.contains_key(&filter));
+            let owner = |client: &str| state.clients.owner_of(client).and_then(Identity::parse);
+            subscribers
+                .map(|(client, _)| (client.to_owned(), owner(client)))
+                .collect()
+        });
+        asked.await.ok()
+    }
+}

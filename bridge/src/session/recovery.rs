@@ -1,0 +1,309 @@
+//! Restores the sessions from the log after a start, and finds their queued messages.
+//!
+//! ```text
+//! frames       … 90                  140 …          200           201 …
+//!              a was behind them     the mark       the start     the live dispatcher
+//! read for     a                     everybody
+//! ```
+//! One walk serves all who shared the mark, a second one those who were further behind. A client
+//! that comes before its walk is over reads the log for itself.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::state::{ClientChange, ClientSession, Clients, RetainedBy, Subscribed};
+use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
+
+use super::{Basis, Fetched, Known, SessionStore};
+use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
+use crate::protocol::{Mark, Session, Subscription};
+use crate::subscription::backlog::{Backlog, SPANS_MAX};
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared;
+
+/// A session in the log with its client, and the state that it was read from.
+type Stored = (String, Fetched, Basis);
+
+/// A start copies so many bytes of sessions out of the state at once, or one session.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// By the filter of each group: the frame behind which its messages begin, and its place.
+type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
+
+/// Sessions and what was found for them.
+type Found = HashMap<u64, Backlog>;
+
+impl SessionStore {
+    /// Finds the sessions in the state of the site; called before the dispatcher begins behind the
+    /// frame `committed`. Gives back when clients asked for retained messages that they do not
+    /// have.
+    pub(crate) async fn load(&self, committed: u64) -> Vec<RetainedBy> {
+        let own = self.own_name();
+        let overview = self.site.ask(move |state| {
+            let groups = (own == 0).then(|| groups_of(&state.clients));
+            let mark = state.clients.mark_of(own);
+            (groups.unwrap_or_default(), mark, state.has_epochs())
+        });
+        // Nobody answers if the site stops already.
+        let (groups, mark, has_epochs) = overview.await.unwrap_or_default();
+        self.claims.has_epochs.store(has_epochs, Ordering::Relaxed);
+        self.mark.store(mark, Ordering::Relaxed);
+        for (filter, (since, place)) in groups {
+            let filter = Bytes::copy_from_slice(filter.as_bytes());
+            let group = self.add_group(&filter, Some(since), place);
+            let from = place.unwrap_or(mark).max(since + 1);
+            group.mailbox.restore(Backlog::unknown(from, committed));
+        }
+        let (mut asked, mut page) = (Vec::new(), self.stored(own, None).await);
+        while let Some(last) = page.last().map(|(client, ..)| client.clone()) {
+            for stored in page {
+                let subscriptions = stored.1.0.subscriptions.values();
+                asked.extend(subscriptions.filter_map(|one| one.wants_retained));
+                self.load_one(stored, (own, mark), committed);
+            }
+            page = self.stored(own, Some(last)).await;
+        }
+        asked
+    }
+
+    fn load_one(&self, (client, fetched, basis): Stored, (own, mark): (u64, u64), committed: u64) {
+        let session = &fetched.0;
+        let is_known = lock(&self.known).contains_key(client.as_bytes());
+        match session.expiry_s {
+            _ if is_known => debug_assert!(shared::is_group(&client)),
+            _ if own != 0 && shared::is_group(&client) => {
+                self.free_group(&client, session.place.unwrap_or(mark));
+            }
+            // It ended with its connections, and those with the gateway.
+            expiry_s if expiry_s == 0 || shared::is_group(&client) => {
+                self.site.note_client(&client, ClientChange::Ended);
+            }
+            _ => self.restore(client.into(), &fetched, basis, committed),
+        }
+    }
+
+    /// The next sessions of a gateway behind a client's. A copy of all of them at once would make a
+    /// start need more memory than the gateway had when it stored them.
+    async fn stored(&self, gateway: u64, behind: Option<String>) -> Vec<Stored> {
+        let page = self.site.ask(move |state| {
+            let rest = state.clients.behind(behind.as_deref());
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            for (client, session) in rest.filter(|(_, session)| session.gateway == gateway) {
+                let since = session.away_since;
+                let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
+                let basis = match gateway {
+                    0 => Basis::Held(0),
+                    _ if session.delivered.is_empty() => Basis::Loaded(state.applied_index),
+                    // A later place may make the log forget these messages.
+                    _ => Basis::Provisional,
+                };
+                page.push((client.to_owned(), (session.clone(), away_ms), basis));
+                bytes += size_of::<Stored>() + client.len() + session.held_bytes();
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
+            }
+            page
+        });
+        page.await.unwrap_or_default()
+    }
+
+    /// Before a stop: every session for which something waits gets a place of its own. With a
+    /// shared mark, messages that were delivered or dropped in the last second would wait again.
+    pub(crate) fn note_last_places(&self) {
+        let before = self.subscriptions.next_frame().saturating_sub(1);
+        self.mark.fetch_max(before, Ordering::Relaxed);
+        self.note_places();
+    }
+
+    /// The first frame in which something may wait for a session.
+    fn first_frame(&self, kept: &ClientSession) -> u64 {
+        // Older frames have nothing for a session that is younger.
+        let since = kept.subscriptions.values().map(|one| one.since + 1).min();
+        let from = kept.place.unwrap_or(self.mark.load(Ordering::Relaxed));
+        from.max(since.unwrap_or(u64::MAX))
+    }
+
+    /// Makes a copy of a session in memory, whose client is away. The dispatcher begins behind the
+    /// frame `committed`, if it has not begun yet.
+    pub(super) fn restore(&self, client_id: Bytes, stored: &Fetched, basis: Basis, committed: u64) {
+        let known = self.copy_of(&client_id, stored, basis, committed);
+        lock(&self.known).insert(client_id, known);
+    }
+
+    /// The copy for [`SessionStore::restore`]. Its subscriptions are in force from here on.
+    pub(super) fn copy_of(
+        &self,
+        client_id: &Bytes,
+        fetched: &Fetched,
+        basis: Basis,
+        committed: u64,
+    ) -> Known {
+        let (kept, away_ms) = fetched;
+        let mailbox = self.mailbox(client_id);
+        // From its first subscription on it notes what the dispatcher comes to.
+        mailbox.restore(Backlog::default());
+        let mut session = Session::new(client_id.clone(), kept.expiry_s);
+        for (filter, subscribed) in &kept.subscriptions {
+            let (one, since) = (subscription(filter, subscribed), subscribed.since);
+            let asked = subscribed.wants_retained.map(|asked| asked.frame);
+            self.add_subscription(&mailbox, &mut session, one, since, asked);
+        }
+        self.continue_cursor(&mailbox, session.filters());
+        restore_qos_2(&mut session, kept);
+        let dispatching = || self.subscriptions.dispatching().max(committed);
+        mailbox.look_back(self.first_frame(kept), dispatching);
+        session.shrink();
+        let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
+        Known {
+            away: Some(self.hold_away(session, since_ms)),
+            floor: kept.place.filter(|_| self.are_shared()).unwrap_or(0),
+            basis,
+            ..Known::new(mailbox, kept.place)
+        }
+    }
+
+    /// The log has a subscription of a session whose client is away: messages of frames behind
+    /// `since` are for it, and retained ones of frames up to `asked`.
+    pub(crate) fn add_subscription(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        session: &mut Session,
+        subscription: Subscription,
+        since: u64,
+        asked: Option<u64>,
+    ) {
+        let filter = &subscription.filter.filter;
+        session.subscribe(filter);
+        if subscription.is_shared() {
+            self.group(filter).add_session(mailbox.id);
+            return session.share(&subscription);
+        }
+        self.subscriptions.restore(mailbox, &subscription, since);
+        let wants_retained = asked.map(|frame| (subscription, frame));
+        session.wants_retained.extend(wants_retained);
+    }
+
+    /// Finds what waits for sessions that shared the mark: the traffic of a second or two.
+    pub(crate) async fn look_back(&self, committed: u64) {
+        let mark = self.mark.load(Ordering::Relaxed);
+        let sharing = self.sessions(|one| one.place.is_none());
+        self.find(sharing, mark, committed).await;
+    }
+
+    /// The same for sessions that were further behind.
+    pub(crate) async fn look_further_back(&self, committed: u64) {
+        let behind = self.sessions(|one| one.place.is_some());
+        if let Some(first) = self.first_place() {
+            self.find(behind, first, committed).await;
+        }
+    }
+
+    fn first_place(&self) -> Option<u64> {
+        let known = lock(&self.known);
+        known.values().filter_map(|one| one.place).min()
+    }
+
+    fn sessions(&self, wanted: impl Fn(&Known) -> bool) -> HashSet<u64> {
+        let known = lock(&self.known);
+        let wanted = known.values().filter(|one| wanted(one));
+        wanted.map(|one| one.mailbox.id).collect()
+    }
+
+    async fn find(&self, sessions: HashSet<u64>, from: u64, to: u64) {
+        if sessions.is_empty() || from > to {
+            return;
+        }
+        let empty = |id| (id, Backlog::default());
+        let mut found: Found = sessions.into_iter().map(empty).collect();
+        let mut frames = self.site.frames(Some(from));
+        // A topic that is deleted meanwhile still counts here, so that its loss is noticed.
+        let topics = self.site.topics();
+        while frames.next_index() <= to {
+            match frames.next_committed().await {
+                Ok(Some(frame)) if frame.index <= to => {
+                    self.look_through(&topics, &frame, &mut found)
+                }
+                Ok(_) => break,
+                // Records went before anybody counted them since the start.
+                Err(FrameReadError::Gone { partitions }) => {
+                    let everything = [Bytes::from_static(b"#")];
+                    self.router.count_gap(everything.iter(), &partitions);
+                }
+                Err(error) => {
+                    return log::warn!("messages that wait for clients cannot be counted: {error}");
+                }
+            }
+            smol::future::yield_now().await;
+        }
+        for one in lock(&self.known).values() {
+            if let Some(backlog) = found.remove(&one.mailbox.id) {
+                one.mailbox.refine(to, backlog);
+            }
+        }
+    }
+
+    fn look_through(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
+        let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
+        let start = LogPosition::start_of(frame.index);
+        for (first, batch) in frame.batches_from(start, is_open) {
+            let opened = self.router.open(topics, frame, first, batch);
+            for (_, record) in opened.messages(false) {
+                let receivers = self
+                    .subscriptions
+                    .receivers_of_record(frame.index, &record, None);
+                for receiver in receivers {
+                    if let Some(backlog) = found.get_mut(&receiver.mailbox.id) {
+                        let bytes = record.delivery_bytes() as u64;
+                        backlog.note(frame.index, bytes, SPANS_MAX);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The exchanges at QoS 2 that were not over, in both directions.
+fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
+    session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
+    let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
+    let outbox = &mut session.outbox;
+    outbox.restore(delivered.copied(), unfinished.copied());
+}
+
+/// The groups of a gateway that is alone. They follow from the sessions that subscribe to them;
+/// only their places are kept.
+fn groups_of(clients: &Clients) -> StoredGroups {
+    let mut groups = StoredGroups::new();
+    let sessions = clients.iter().map(|(_, session)| session);
+    let kept = sessions.filter(|one| one.gateway == 0 && one.expiry_s > 0);
+    for (filter, subscribed) in kept.flat_map(|one| &one.subscriptions) {
+        if filter.starts_with("$share/") {
+            let name = shared::client_id(filter.as_bytes());
+            let known = clients.get(&String::from_utf8_lossy(&name));
+            let place = known.and_then(|one| one.place);
+            let (since, _) = groups.entry(filter.clone()).or_insert((u64::MAX, place));
+            *since = subscribed.since.min(*since);
+        }
+    }
+    groups
+}
+
+/// A subscription as the log has it.
+fn subscription(filter: &str, subscribed: &Subscribed) -> Subscription {
+    let Subscribed { options, id, .. } = *subscribed;
+    Subscription {
+        filter: SubscribeFilter {
+            filter: Bytes::copy_from_slice(filter.as_bytes()),
+            qos: QoS::from_bits(options & 3).unwrap_or_default(),
+            no_local: options & 4 != 0,
+            retain_as_published: options & 8 != 0,
+            retain_handling: RetainHandling::Always,
+        },
+        subscription_id: id,
+        is_new: false,
+    }
+}

@@ -1,0 +1,168 @@
+//! Decides whether this gateway's replica of a session agrees with the log of the site. Pure.
+//!
+//! The copy in memory knows more than the log: the exact place of its client, and the messages in
+//! flight. But it is right only while no other gateway has had the session in between.
+
+use edge_site::state::{Epoch, SessionStart, State};
+
+/// The state of the log that a copy of a session rests on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Basis {
+    /// This gateway has held the session since the frame that [`Epoch::since`] names.
+    Held(u64),
+    /// It was loaded at the start, when this frame was the last one. The log may have had more.
+    Loaded(u64),
+    /// It began with a claim that is not committed yet.
+    Pending,
+    /// It serves its client while nobody leads, and is replaced afterwards.
+    Provisional,
+}
+
+/// A claim whose outcome was not known when its client was answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpenClaim {
+    /// It is on its way, and names this frame as seen.
+    Proposed(u64),
+    /// This gateway could not store it.
+    Refused,
+}
+
+/// A session as the log has it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Logged {
+    /// Store id of the gateway that has it; 0 = nobody has.
+    pub(crate) gateway: u64,
+    /// This gateway has it.
+    pub(crate) is_ours: bool,
+    /// Seconds that it is kept without its client.
+    pub(crate) expiry_s: u32,
+    /// Its client is at no gateway.
+    pub(crate) is_away: bool,
+    /// Its client has all messages before this frame.
+    pub(crate) place: u64,
+    pub(crate) epoch: Epoch,
+}
+
+impl Logged {
+    /// The session of a client, as the gateway with the store id `own` sees it.
+    pub(crate) fn of(state: &State, client: &str, own: u64) -> Option<Logged> {
+        let session = state.clients.get(client)?;
+        let mark = state.clients.mark_of(session.gateway);
+        Some(Logged {
+            gateway: session.gateway,
+            is_ours: session.gateway == own,
+            expiry_s: session.expiry_s,
+            is_away: session.away_since.is_some(),
+            place: session.place.unwrap_or(mark),
+            epoch: state.clients.epoch_of(client),
+        })
+    }
+}
+
+/// All that a gateway knows about one client at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct View {
+    /// The last frame that it has applied.
+    pub(crate) seen: u64,
+    /// The site time of that frame.
+    pub(crate) site_ms: i64,
+    /// The site keeps epochs. It does not while one of its gateways runs version 0.2.
+    pub(crate) has_epochs: bool,
+    pub(crate) logged: Option<Logged>,
+    /// Of the copy in memory, if there is one.
+    pub(crate) basis: Option<Basis>,
+    pub(crate) claim: Option<OpenClaim>,
+}
+
+impl View {
+    /// The session, if another gateway has it or none does.
+    pub(crate) fn foreign(&self) -> Option<Logged> {
+        self.logged.filter(|logged| !logged.is_ours)
+    }
+
+    /// Whether the copy in memory is the best that a client can get before the log has answered.
+    pub(crate) fn is_copy_usable(&self) -> bool {
+        match (self.claim, self.logged) {
+            (_, Some(logged)) if logged.is_ours => true,
+            (Some(OpenClaim::Proposed(seen)), Some(logged)) => logged.epoch.claimed <= seen,
+            (claim, logged) => claim.is_some() && logged.is_none(),
+        }
+    }
+
+    /// The session that a connection expects.
+    pub(crate) fn start(&self, is_clean: bool) -> SessionStart {
+        let is_logged = self.logged.is_some_and(|logged| logged.expiry_s > 0);
+        match is_logged || self.basis.is_some() && self.is_copy_usable() {
+            _ if is_clean => SessionStart::Clean,
+            true => SessionStart::Resume,
+            false => SessionStart::New,
+        }
+    }
+
+    /// Whether the session is this gateway's and its copy is right. The log must have everything
+    /// that the gateway has said about the session.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        let Some(Logged { epoch, .. }) = self.logged.filter(|logged| logged.is_ours) else {
+            return false;
+        };
+        let is_claimed = match self.claim {
+            Some(OpenClaim::Proposed(seen)) => !self.has_epochs || epoch.claimed > seen,
+            Some(OpenClaim::Refused) => false,
+            None => true,
+        };
+        is_claimed
+            && match self.basis {
+                Some(Basis::Held(since)) => since == epoch.since,
+                Some(Basis::Loaded(seen)) => epoch.changed <= seen,
+                Some(Basis::Pending) | None => true,
+                Some(Basis::Provisional) => false,
+            }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(is_ours: bool, (claimed, since, changed): (u64, u64, u64), basis: Basis) -> View {
+        let mut epoch = Epoch::default();
+        (epoch.claimed, epoch.since, epoch.changed) = (claimed, since, changed);
+        let logged = Logged {
+            is_ours,
+            expiry_s: 60,
+            epoch,
+            ..Logged::default()
+        };
+        View {
+            seen: 20,
+            site_ms: 0,
+            has_epochs: true,
+            logged: Some(logged),
+            basis: Some(basis),
+            claim: None,
+        }
+    }
+
+    #[test]
+    fn a_copy_is_out_of_date_once_the_session_was_elsewhere_or_changed_behind_the_start() {
+        assert!(view(true, (9, 5, 12), Basis::Held(5)).is_confirmed());
+        assert!(!view(true, (9, 9, 12), Basis::Held(5)).is_confirmed());
+        assert!(!view(false, (9, 5, 12), Basis::Held(5)).is_confirmed());
+        assert!(view(true, (9, 5, 12), Basis::Loaded(12)).is_confirmed());
+        assert!(!view(true, (9, 5, 12), Basis::Loaded(11)).is_confirmed());
+    }
+
+    #[test]
+    fn a_client_that_returns_while_nobody_leads_keeps_its_copy_until_the_log_knows_better() {
+        let mut view = view(false, (9, 9, 9), Basis::Provisional);
+        assert!(!view.is_copy_usable());
+        view.claim = Some(OpenClaim::Proposed(9));
+        assert!(view.is_copy_usable() && !view.is_confirmed());
+        view.claim = Some(OpenClaim::Proposed(8));
+        assert!(!view.is_copy_usable());
+        (view.logged, view.basis) = (None, Some(Basis::Pending));
+        assert_eq!(view.start(false), SessionStart::Resume);
+        view.claim = None;
+        assert_eq!(view.start(false), SessionStart::New);
+    }
+}

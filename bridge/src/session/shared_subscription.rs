@@ -1,0 +1,231 @@
+//! The sessions of shared subscriptions. A group is stored like a client, for as long as the
+//! session of one of its members exists.
+//!
+//! In a site of several gateways the log says which of them serves a group. That one gives it back
+//! when no client of the group is there, and the next one goes on from the same place.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::LossCause;
+use edge_site::state::ClientChange;
+
+use super::handover::NOT_AS_IN_THE_LOG;
+use super::{Known, SessionStore, text};
+use crate::codec::packet::{RetainHandling, SubscribeFilter};
+use crate::codec::topic::shared;
+use crate::protocol::{GROUP_QOS, Subscription};
+use crate::subscription::backlog::Backlog;
+use crate::subscription::shared::{Group, client_id};
+
+/// A gateway with clients of a group asks so often whether another one still serves it.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A gateway that gave no sign of life for so long serves no group any more.
+const SILENT_MAX: Duration = Duration::from_secs(5);
+
+/// The subscription of a group: everything that a member may want.
+fn subscription(filter: &Bytes) -> Subscription {
+    let name = String::from_utf8_lossy(filter);
+    let inner = shared(&name).map_or("", |(_, inner)| inner);
+    Subscription {
+        filter: SubscribeFilter {
+            filter: Bytes::copy_from_slice(inner.as_bytes()),
+            qos: GROUP_QOS,
+            no_local: false,
+            retain_as_published: true,
+            retain_handling: RetainHandling::Never,
+        },
+        subscription_id: None,
+        is_new: true,
+    }
+}
+
+impl SessionStore {
+    /// The group of a shared filter, which is made if it is not there.
+    pub(crate) fn group(&self, filter: &Bytes) -> Arc<Group> {
+        let known = lock(&self.groups).get(filter).cloned();
+        known.unwrap_or_else(|| self.add_group(filter, None, None))
+    }
+
+    /// `since`: the frame behind which its messages begin, if it was there before this start; then
+    /// it has the place that the log knows.
+    pub(super) fn add_group(
+        &self,
+        filter: &Bytes,
+        since: Option<u64>,
+        place: Option<u64>,
+    ) -> Arc<Group> {
+        let client_id = client_id(filter);
+        let begins = since.unwrap_or_else(|| self.site.committed_index());
+        let group = Group::new(
+            filter,
+            self.mailbox(&client_id),
+            begins,
+            self.hold_group(filter),
+        );
+        self.continue_cursor(&group.mailbox, std::iter::empty());
+        lock(&self.groups).insert(filter.clone(), group.clone());
+        if self.are_shared() {
+            return group;
+        }
+        self.serve(&group, begins, place);
+        // Its place is kept under that name. What it subscribes to follows from its sessions.
+        let kept = ClientChange::Kept(u32::MAX);
+        self.site.note_client(&text(&client_id), kept);
+        group
+    }
+
+    /// Messages of frames behind `begins` come to a group here.
+    fn serve(&self, group: &Group, begins: u64, place: Option<u64>) {
+        let subscription = subscription(&group.filter);
+        self.subscriptions
+            .restore(&group.mailbox, &subscription, begins);
+        let known = Known::new(group.mailbox.clone(), place);
+        lock(&self.known).insert(group.mailbox.client_id.clone(), known);
+    }
+
+    /// No more messages come to a group here.
+    fn stop_serving(&self, group: &Group) {
+        let filter = subscription(&group.filter).filter.filter;
+        let filters = [&filter].into_iter();
+        self.subscriptions.leave(group.mailbox.id, filters);
+        lock(&self.known).remove(&group.mailbox.client_id);
+    }
+
+    /// Waits until this gateway is the one that serves a group; false = no client of it is here any
+    /// more.
+    pub(crate) async fn claim(&self, group: &Group) -> bool {
+        while self.are_shared() {
+            // Members that may read none of it would keep it from those at other gateways.
+            if group.has_reader()
+                && let Some(place) = self.claim_once(group).await
+            {
+                group.begin();
+                let mailbox = &group.mailbox;
+                mailbox.restore(Backlog::default());
+                let begins = place.map_or(group.begins, |place| place.saturating_sub(1));
+                self.serve(group, begins, Some(NOT_AS_IN_THE_LOG));
+                mailbox.look_back(begins + 1, || self.subscriptions.dispatching());
+                mailbox.attach();
+                return true;
+            }
+            let over = poll_fn(|cx| match group.is_over(cx) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            });
+            if door::within(CLAIM_INTERVAL, over).await.is_some() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Takes a group that no other gateway serves; gives back from where on, if the log knows that.
+    async fn claim_once(&self, group: &Group) -> Option<Option<u64>> {
+        self.await_leader().await;
+        match self.has_leader() {
+            true => self.while_led(self.claim_in_log(group)).await?,
+            false => self.claim_without_leader(group).await,
+        }
+    }
+
+    /// Another gateway may do the same meanwhile. Then the later claim in the log wins, and the
+    /// group can get messages twice.
+    async fn claim_without_leader(&self, group: &Group) -> Option<Option<u64>> {
+        let name = text(&group.mailbox.client_id);
+        let client = name.clone();
+        let asked = self.site.ask(move |state| {
+            let session = state.clients.get(&client)?;
+            let mark = state.clients.mark_of(session.gateway);
+            Some((session.gateway, session.place.unwrap_or(mark)))
+        });
+        let logged = asked.await.ok()?;
+        if logged.is_some_and(|(has, _)| ![0, self.site.store_id()].contains(&has)) {
+            return None;
+        }
+        self.tell(name, ClientChange::Kept(u32::MAX)).await.ok()?;
+        Some(logged.map(|(_, place)| place))
+    }
+
+    async fn claim_in_log(&self, group: &Group) -> Option<Option<u64>> {
+        let name = text(&group.mailbox.client_id);
+        // It may have been given back here a moment ago: the log has that then.
+        self.say(Vec::new()).await.ok()?;
+        loop {
+            let client = name.clone();
+            let asked = self.site.ask(move |state| {
+                let session = state.clients.get(&client)?;
+                Some((session.gateway, session.place))
+            });
+            let claim = match asked.await.ok()? {
+                None => ClientChange::Kept(u32::MAX),
+                Some((has, place)) if has == self.site.store_id() => return Some(place),
+                Some((from, _)) if from == 0 || self.site.silent_for(from) >= SILENT_MAX => {
+                    ClientChange::Adopted { from }
+                }
+                Some(_) => return None,
+            };
+            self.say(vec![(name.clone(), vec![claim])]).await.ok()?;
+        }
+    }
+
+    /// A group that was served here before this start: the first gateway that has a client of it
+    /// goes on.
+    pub(super) fn free_group(&self, client: &str, place: u64) {
+        let free = ClientChange::HandedOver { to: 0, place };
+        self.site.note_client(client, free);
+    }
+
+    /// The distribution of a group is over here: another gateway may go on.
+    pub(crate) async fn give_back(&self, group: &Group) {
+        if !self.are_shared() {
+            return;
+        }
+        // Asked first, as for all places.
+        let mark = self.subscriptions.next_frame();
+        let first = group.mailbox.first_frame();
+        let place = first.map_or(mark, |first| first.min(mark));
+        self.stop_serving(group);
+        let free = ClientChange::HandedOver { to: 0, place };
+        let name = text(&group.mailbox.client_id);
+        if let Err(error) = self.tell(name, free).await {
+            log::debug!("a group is given back when its gateway starts: {error}");
+        }
+    }
+
+    /// A session unsubscribes from the groups of these filters.
+    pub(crate) fn leave_groups<'f>(&self, session: u64, filters: impl Iterator<Item = &'f Bytes>) {
+        self.leave_groups_for(LossCause::Unsubscribed, session, filters);
+    }
+
+    /// A session leaves the groups of these filters for good. One without sessions is over, and the
+    /// messages that waited for it are counted under this cause.
+    pub(super) fn leave_groups_for<'f>(
+        &self,
+        cause: LossCause,
+        session: u64,
+        filters: impl Iterator<Item = &'f Bytes>,
+    ) {
+        for filter in filters.filter(|filter| filter.starts_with(b"$share/")) {
+            let group = lock(&self.groups).get(filter).cloned();
+            let Some(group) = group.filter(|group| group.remove_session(session)) else {
+                continue;
+            };
+            lock(&self.groups).remove(filter);
+            if self.are_shared() {
+                self.keep_cursor(&group.mailbox, &[]);
+                // Sessions at other gateways may be in it; its distribution here ends by itself.
+                continue;
+            }
+            self.discard_group(&group, cause);
+            lock(&self.known).remove(&group.mailbox.client_id);
+            let name = text(&group.mailbox.client_id);
+            self.site.note_client(&name, ClientChange::Ended);
+        }
+    }
+}

@@ -1,0 +1,461 @@
+//! Counts the acknowledged messages that sessions will never get.
+//!
+//! A session holds places in the log, not messages. So it loses messages in two ways:
+//!
+//! ```text
+//! the session ends          its backlog is counted; frames that nobody counted are read first
+//! records leave the log     the backlog is counted again, and the difference was dropped
+//! ```
+//! One task reads the log for all sessions together, and only frames that their backlogs name. A
+//! connected client reads the log itself, and `catch_up` counts what it finds missing.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::{
+    CommittedFrame, FrameReadError, LogPosition, LossCause, Site, TopicId, TopicPartition,
+};
+use smol::channel::{Receiver, Sender, bounded};
+
+use super::SessionStore;
+use crate::message::name;
+use crate::protocol::{Progress, Session};
+use crate::subscription::backlog::{Backlog, Head, SPANS_MAX};
+use crate::subscription::mailbox::Mailbox;
+use crate::subscription::shared::{Group, filter_of};
+
+/// The log is asked this often whether records were removed.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// Counts that may wait for the task, and that share one pass. One more is counted as a gap.
+const COUNTS_MAX: usize = 1024;
+/// Bytes that are read from the log at once.
+const READ_BYTES: usize = 64 << 10;
+/// Removals that are remembered beyond one for each topic that exists.
+const DELETED_TOPICS_MAX: usize = 1024;
+
+/// The counts that are to be made.
+pub(super) struct Unread {
+    pending: Mutex<Pending>,
+    /// Held during a pass, so that a gateway that stops can wait for the last one.
+    pass: smol::lock::Mutex<()>,
+    bell: (Sender<()>, Receiver<()>),
+}
+
+struct Pending {
+    /// Returns the topics that lost records since it was last called.
+    watch: Box<dyn FnMut() -> HashMap<TopicId, u64> + Send>,
+    /// The number of the last removal, and of the last one in each topic.
+    removal: u64,
+    removals: HashMap<TopicId, u64>,
+    /// Backlogs to count again, by the number of their session.
+    due: HashMap<u64, Due>,
+    /// Counts whose frames are settled: their session has ended, or its client is back.
+    ready: Vec<Count>,
+}
+
+/// The backlog of an absent client that may have lost messages of these topics up to a frame.
+struct Due {
+    mailbox: Arc<Mailbox>,
+    to: u64,
+    topics: BTreeSet<TopicId>,
+}
+
+/// A count of the messages for one session in some frames.
+struct Count {
+    mailbox: Arc<Mailbox>,
+    head: Head,
+    progress: Progress,
+    purpose: Purpose,
+    found: Backlog,
+    /// Those of them in spans that had an exact number.
+    found_again: u64,
+    /// Messages of topics that were just deleted, in the other spans.
+    deleted: u64,
+}
+
+enum Purpose {
+    /// The session has ended. Its subscriptions stay until the count is done.
+    Ended(LossCause, Vec<Bytes>),
+    /// Records were removed.
+    Recount(Due),
+}
+
+impl Unread {
+    pub(super) fn new(site: &Site) -> Unread {
+        let pending = Pending {
+            watch: Box::new(site.watch_removals()),
+            removal: 0,
+            removals: HashMap::new(),
+            due: HashMap::new(),
+            ready: Vec::new(),
+        };
+        Unread {
+            pending: Mutex::new(pending),
+            pass: smol::lock::Mutex::new(()),
+            bell: bounded(1),
+        }
+    }
+
+    /// Hands a count to the task; gives it back if too many wait.
+    fn push(&self, count: Count) -> Option<Count> {
+        let mut pending = lock(&self.pending);
+        if pending.ready.len() >= COUNTS_MAX {
+            return Some(count);
+        }
+        pending.ready.push(count);
+        // A full channel has rung already.
+        let _ = self.bell.0.try_send(());
+        None
+    }
+}
+
+impl Pending {
+    fn due(&mut self, mailbox: &Arc<Mailbox>) -> &mut Due {
+        self.due.entry(mailbox.id).or_insert_with(|| Due {
+            mailbox: mailbox.clone(),
+            to: 0,
+            topics: BTreeSet::new(),
+        })
+    }
+}
+
+impl Count {
+    fn new(mailbox: &Arc<Mailbox>, head: Head, progress: Progress, purpose: Purpose) -> Count {
+        Count {
+            mailbox: mailbox.clone(),
+            head,
+            progress,
+            purpose,
+            found: Backlog::default(),
+            found_again: 0,
+            deleted: 0,
+        }
+    }
+
+    /// The log has a message for the session at this place.
+    fn note(&mut self, position: LogPosition, bytes: usize, is_deleted: bool) {
+        let was_counted = self.head.is_counted_at(position.frame);
+        let Some(was_counted) = was_counted.filter(|_| self.progress.lacks(position)) else {
+            return;
+        };
+        if !is_deleted {
+            self.found.note(position.frame, bytes as u64, SPANS_MAX);
+            self.found_again += u64::from(was_counted);
+        } else if let Purpose::Recount(due) = &self.purpose {
+            let is_news = due.topics.contains(&position.partition.topic);
+            self.deleted += u64::from(is_news && !was_counted);
+        }
+    }
+}
+
+impl SessionStore {
+    /// Ends the mailbox and the subscriptions of a session, and counts the messages that waited for
+    /// it. Returns how many of them are known without reading the log. A second call does nothing.
+    pub(crate) fn discard(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        session: &Session,
+        cause: LossCause,
+    ) -> u64 {
+        let mut progress = session.outbox.progress();
+        // The backlog of an absent client includes the messages that were in flight to it.
+        let in_flight = match mailbox.is_away() {
+            true => 0,
+            false => progress.count_in_flight(),
+        };
+        let waited = self.abandon(mailbox, session.filters(), in_flight, progress, cause);
+        if waited.is_some() {
+            self.leave_groups_for(cause, mailbox.id, session.filters());
+        }
+        waited.unwrap_or(0)
+    }
+
+    /// The same for a group whose last session has left.
+    pub(super) fn discard_group(&self, group: &Group, cause: LossCause) {
+        let (returned, given) = group.unsettled();
+        // A member that unsubscribes still acknowledges the messages that it has.
+        let held = returned
+            + if cause == LossCause::Unsubscribed {
+                0
+            } else {
+                given
+            };
+        let filter = group.topic_filter();
+        self.abandon(
+            &group.mailbox,
+            [&filter].into_iter(),
+            held,
+            Progress::default(),
+            cause,
+        );
+    }
+
+    /// `held` is the number of messages that have left the mailbox and are not acknowledged.
+    fn abandon<'f>(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        filters: impl Iterator<Item = &'f Bytes>,
+        held: u64,
+        mut progress: Progress,
+        cause: LossCause,
+    ) -> Option<u64> {
+        // A message is acknowledged before the dispatcher comes to it.
+        let committed = self.site.committed_index();
+        let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
+        let known = abandoned.counted + held;
+        self.count_ended(mailbox, cause, known);
+        if abandoned.uncounted.is_empty() {
+            self.subscriptions.leave(mailbox.id, filters);
+            return Some(known);
+        }
+        progress.next = progress.next.max(Some(abandoned.from));
+        let purpose = Purpose::Ended(cause, filters.cloned().collect());
+        self.count_later(Count::new(mailbox, abandoned.uncounted, progress, purpose));
+        Some(known)
+    }
+
+    fn count_ended(&self, mailbox: &Mailbox, cause: LossCause, count: u64) {
+        if count == 0 {
+            return;
+        }
+        self.router.dropped(cause, None, count);
+        if !cause.is_chosen() && self.monitor.may_say(&mailbox.client_id, "dropped") {
+            let (name, words) = (name_of(mailbox), cause.words());
+            log::warn!("client {name}: {count} messages are dropped: {words}");
+        }
+    }
+
+    fn count_later(&self, count: Count) {
+        if let Some(count) = self.unread.push(count) {
+            self.give_up_count(&count);
+        }
+    }
+
+    /// The log cannot be read for a count, so the ledger gets a gap of unknown size.
+    fn give_up_count(&self, count: &Count) {
+        self.router.dropped(LossCause::SubscriberGap, None, 1);
+        if let Purpose::Ended(_, filters) = &count.purpose {
+            self.subscriptions.leave(count.mailbox.id, filters.iter());
+        }
+    }
+
+    /// The client of a session, or a member of a group, is back. A recount that is due begins now,
+    /// because the backlog shrinks as the client reads.
+    pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
+        self.look_for_removals();
+        let (due, removal) = {
+            let mut pending = lock(&self.unread.pending);
+            (pending.due.remove(&mailbox.id), pending.removal)
+        };
+        let due = due.filter(|due| !due.topics.is_empty());
+        if let Some(count) = due.and_then(|due| self.begin_recount(due, removal, session)) {
+            self.count_later(count);
+        }
+        mailbox.attach();
+    }
+
+    /// Whether the messages that a session lost by the last removal in a topic are counted.
+    pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
+        self.look_for_removals();
+        let removal = lock(&self.unread.pending).removals.get(&topic).copied();
+        removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
+    }
+
+    /// Marks the backlogs that new removals may have reached.
+    fn look_for_removals(&self) {
+        let mut pending = lock(&self.unread.pending);
+        let changed = (pending.watch)();
+        if changed.is_empty() {
+            return;
+        }
+        pending.removal += 1;
+        let (removal, table) = (pending.removal, self.site.topics());
+        if pending.removals.len() > table.iter().count() + DELETED_TOPICS_MAX {
+            pending.removals.retain(|id, _| table.by_id(*id).is_some());
+        }
+        pending
+            .removals
+            .extend(changed.keys().map(|id| (*id, removal)));
+        for one in lock(&self.known).values() {
+            let Some((first, _)) = one.mailbox.backlog_of_absent() else {
+                continue;
+            };
+            for (topic, to) in changed.iter().filter(|(_, to)| **to >= first) {
+                let due = pending.due(&one.mailbox);
+                due.to = due.to.max(*to);
+                due.topics.insert(*topic);
+            }
+        }
+    }
+
+    /// Marks the backlogs of absent clients that have no exact number.
+    fn look_for_uncounted(&self) {
+        let mut pending = lock(&self.unread.pending);
+        for one in lock(&self.known).values() {
+            if let Some((_, false)) = one.mailbox.backlog_of_absent() {
+                pending.due(&one.mailbox);
+            }
+        }
+    }
+
+    /// Takes the part of a backlog that is due. A group has no session.
+    fn begin_recount(&self, due: Due, removal: u64, session: Option<&Session>) -> Option<Count> {
+        let mailbox = due.mailbox.clone();
+        let (_, is_counted) = mailbox.backlog_of_absent()?;
+        let head = mailbox.begin_recount(due.to, removal)?;
+        if !is_counted && !due.topics.is_empty() {
+            // Nobody knows how many messages there were before the removal.
+            let everything = Bytes::from_static(b"#");
+            let filters = session.into_iter().flat_map(Session::filters);
+            let filters = filters.chain(session.is_none().then_some(&everything));
+            let first = |&topic| TopicPartition {
+                topic,
+                partition: 0,
+            };
+            let gone: Vec<_> = due.topics.iter().map(first).collect();
+            self.router.count_gap(filters, &gone);
+        }
+        let progress = session.map(|session| session.outbox.progress());
+        let purpose = Purpose::Recount(due);
+        Some(Count::new(
+            &mailbox,
+            head,
+            progress.unwrap_or_default(),
+            purpose,
+        ))
+    }
+
+    /// Makes the counts that fall due, for good.
+    pub(crate) async fn keep_counts(&self) {
+        for round in 0_u64.. {
+            if round.is_multiple_of(8) {
+                self.look_for_uncounted();
+            }
+            self.count_unread().await;
+            door::within(INTERVAL, self.unread.bell.1.recv()).await;
+        }
+    }
+
+    /// Makes all counts that are due now.
+    pub(crate) async fn count_unread(&self) {
+        let _pass = self.unread.pass.lock().await;
+        self.look_for_removals();
+        let ready = std::mem::take(&mut lock(&self.unread.pending).ready);
+        self.count_all(ready).await;
+        let due: Vec<u64> = lock(&self.unread.pending).due.keys().copied().collect();
+        for some in due.chunks(COUNTS_MAX) {
+            let counts = some.iter().filter_map(|id| self.take_due(*id));
+            self.count_all(counts.collect()).await;
+        }
+    }
+
+    fn take_due(&self, session: u64) -> Option<Count> {
+        let due = lock(&self.unread.pending).due.remove(&session)?;
+        let removal = lock(&self.unread.pending).removal;
+        let known = lock(&self.known);
+        let away = known.get(&due.mailbox.client_id)?.away.as_ref();
+        self.begin_recount(due, removal, away.map(|away| &away.session))
+    }
+
+    async fn count_all(&self, mut counts: Vec<Count>) {
+        if let Err(error) = self.read_for(&mut counts).await {
+            log::warn!("messages that clients will not get cannot be counted: {error}");
+            return counts.iter().for_each(|one| self.give_up_count(one));
+        }
+        for count in counts {
+            self.finish(count).await;
+        }
+    }
+
+    /// Reads every frame that one of the counts names, once.
+    async fn read_for(&self, counts: &mut [Count]) -> Result<(), FrameReadError> {
+        let mut ranges: Vec<_> = counts.iter().flat_map(|one| one.head.ranges()).collect();
+        ranges.sort_unstable();
+        let mut by_session: HashMap<u64, Vec<&mut Count>> = HashMap::new();
+        for count in counts {
+            by_session.entry(count.mailbox.id).or_default().push(count);
+        }
+        let mut frames = self.site.frames(Some(0));
+        for (from, to) in ranges {
+            if frames.next_index() < from {
+                frames = self.site.frames(Some(from)).reading(READ_BYTES);
+            }
+            while frames.next_index() <= to {
+                match frames.next_committed().await {
+                    Ok(Some(frame)) => self.count_frame(&frame, &mut by_session),
+                    Ok(None) => return Ok(()),
+                    Err(FrameReadError::Gone { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+                smol::future::yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn count_frame(&self, frame: &CommittedFrame, counts: &mut HashMap<u64, Vec<&mut Count>>) {
+        let only = counts.keys().next().copied().filter(|_| counts.len() == 1);
+        let topics = self.site.topics();
+        let is_open = |TopicPartition { topic, .. }| {
+            topics.by_id(topic).is_none_or(|known| !known.is_internal())
+        };
+        for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
+            let opened = self.router.open(&topics, frame, first, batch);
+            let is_deleted = topics.by_id(first.partition.topic).is_none();
+            for (position, record) in opened.messages(false) {
+                let subscriptions = &self.subscriptions;
+                for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
+                    let theirs = counts.get_mut(&receiver.mailbox.id).into_iter().flatten();
+                    theirs.for_each(|count| {
+                        count.note(position, record.delivery_bytes(), is_deleted)
+                    });
+                }
+            }
+        }
+    }
+
+    async fn finish(&self, count: Count) {
+        let mailbox = &count.mailbox;
+        let due = match count.purpose {
+            Purpose::Ended(cause, filters) => {
+                self.count_ended(mailbox, cause, count.found.messages());
+                self.subscriptions.leave(mailbox.id, filters.iter());
+                return;
+            }
+            Purpose::Recount(due) => due,
+        };
+        if !mailbox.finish_recount(&count.head, count.found) {
+            let mut pending = lock(&self.unread.pending);
+            let again = pending.due(mailbox);
+            again.to = again.to.max(due.to);
+            return again.topics.extend(due.topics);
+        }
+        let missing = count.head.counted().saturating_sub(count.found_again) + count.deleted;
+        if missing > 0 {
+            self.count_removed(mailbox, due.topics.into_iter().collect(), missing)
+                .await;
+        }
+    }
+
+    async fn count_removed(&self, mailbox: &Mailbox, topics: Vec<TopicId>, count: u64) {
+        let only = topics.first().filter(|_| topics.len() == 1);
+        let partition = only.map(|&topic| TopicPartition {
+            topic,
+            partition: 0,
+        });
+        let cause = self.site.cause_of_removal(topics).await;
+        self.router.dropped(cause, partition, count);
+        if self.monitor.may_say(&mailbox.client_id, "removed") {
+            let (name, words) = (name_of(mailbox), cause.words());
+            log::warn!("client {name} will not get {count} messages: {words}");
+        }
+    }
+}
+
+/// The id of a client, or the filter of a group, for the log.
+fn name_of(mailbox: &Mailbox) -> String {
+    name(filter_of(&mailbox.client_id).unwrap_or(&mailbox.client_id))
+}

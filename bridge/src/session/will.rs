@@ -1,0 +1,315 @@
+//! Makes wills survive a power cut. Each is a record in the topic `_wills`, keyed by client id.
+//!
+//! ```text
+//! CONNECT with a will ─▶ record      DISCONNECT, or the will is sent ─▶ record deleted
+//! power cut ─▶ start ─▶ two minutes ─▶ clients that did not come back: their wills are sent
+//! ```
+//! Otherwise a device that died in the power cut would be "online" for ever: its state is a
+//! retained message that only its will corrects. Clients come back one by one after a power cut, so
+//! they have some time.
+//!
+//! In a site of several gateways each has the wills of its own clients: the record names it. If it
+//! is gone, `cluster` asks for them here.
+//!
+//! A will is checked against the rights of its user when it is sent. So the sender in its record is
+//! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
+
+mod deferred;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use door::accounts::Identity;
+use door::{lock, wall_ms};
+use edge_site::{
+    AckLevel, AppendRequest, Held, ReadError, RecordBatch, Site, Topic, TopicError, Unpacked,
+    next_readable, read_up_to_damage,
+};
+
+use crate::codec::packet::{Publish, PublishProperties, Will};
+use crate::message::{AsRecord, MqttRecord};
+use crate::metrics::Monitor;
+use crate::protocol::{text_bytes, will_bytes};
+use crate::session::Claims;
+
+/// Name of the internal topic.
+pub(crate) const TOPIC: &str = "_wills";
+
+/// How long clients have to come back after a start.
+const GRACE_MS: u64 = 120_000;
+
+/// The delay stands among the user properties, as the first one…
+const DELAY_S: &[u8] = b"edge.will_delay_s";
+
+/// …and behind it the store id of the gateway whose client it is.
+const GATEWAY: &[u8] = b"edge.gateway";
+
+const READ_BYTES_MAX: usize = 1 << 20;
+
+/// Wills that the log has.
+pub(crate) struct Wills {
+    site: Site,
+    monitor: Arc<Monitor>,
+    claims: Arc<Claims>,
+    /// The wall clock at the start.
+    begun_ms: i64,
+    /// By client; with the will itself if it is from before this start.
+    stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
+    deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
+}
+
+/// A will from before this start, and the charge for its memory.
+type Loaded = (Will, Held);
+
+/// Wills as the log has them, each with the store id of its gateway (0 = not known) and the wall
+/// clock when it was stored.
+type Logged = HashMap<Bytes, ((Will, u64), i64)>;
+
+impl Wills {
+    pub(crate) fn new(site: Site, monitor: Arc<Monitor>, claims: Arc<Claims>) -> Wills {
+        Wills {
+            site,
+            monitor,
+            claims,
+            begun_ms: wall_ms(),
+            stored: Mutex::default(),
+            deferred: Mutex::default(),
+        }
+    }
+
+    /// A client has this will from now on, or none. Waits for room in the queue, not for the disk.
+    pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
+        let was_stored = match will {
+            Some(_) => lock(&self.stored).insert(client_id.clone(), None).is_some(),
+            None => lock(&self.stored).remove(client_id).is_some(),
+        };
+        if !was_stored && will.is_none() {
+            return;
+        }
+        if let Err(error) = self.store(client_id, will).await
+            && self.monitor.may_say(b"", "wills")
+        {
+            log::warn!("wills of clients are lost if the power is cut now: {error}");
+        }
+    }
+
+    async fn store(&self, client_id: &Bytes, will: Option<&Will>) -> Result<(), TopicError> {
+        if will.is_none() && self.site.topics().get(TOPIC).is_none() {
+            return Ok(());
+        }
+        let topic = self.site.ensure_topic(TOPIC).await?;
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.relaxed = true;
+        self.push(&mut request, &topic, client_id, will);
+        request.changes.extend(self.claims.fence(client_id, false));
+        let appended = self.site.append(request).await;
+        appended.map(drop).map_err(TopicError::Refused)
+    }
+
+    /// Adds a client's will to a request. False if the topic of wills does not exist yet.
+    pub(crate) fn add(&self, request: &mut AppendRequest, client_id: &Bytes, will: &Will) -> bool {
+        let Some(topic) = self.site.topics().get(TOPIC).cloned() else {
+            return false;
+        };
+        self.push(request, &topic, client_id, Some(will));
+        true
+    }
+
+    /// The log has the will of a client that is connected, or is about to have it.
+    pub(crate) fn note_added(&self, client_id: &Bytes) {
+        lock(&self.stored).insert(client_id.clone(), None);
+    }
+
+    fn push(
+        &self,
+        request: &mut AppendRequest,
+        to: &Topic,
+        client_id: &Bytes,
+        will: Option<&Will>,
+    ) {
+        let publish = will.map(|will| as_publish(will, self.site.store_id()));
+        let sender = sender(client_id, will.and_then(|will| will.owner.as_ref()));
+        let record = match &publish {
+            Some(publish) => AsRecord::of_client(publish, client_id, &sender),
+            None => AsRecord::cleared(client_id),
+        };
+        let items = &mut request.items;
+        items.push(to.partition(0), wall_ms(), record.parts());
+    }
+
+    /// The log may have a will of this client, which another gateway kept.
+    pub(crate) fn expect(&self, client_id: &Bytes) {
+        lock(&self.stored).entry(client_id.clone()).or_default();
+    }
+
+    /// Another gateway has the client, and its will.
+    pub(crate) fn forget(&self, client_id: &Bytes) {
+        lock(&self.stored).remove(client_id);
+    }
+
+    /// Finds the wills of clients that were connected when the gateway went. In a site this is done
+    /// `again` once the log has the gateway's spool.
+    pub(crate) async fn load(&self, again: bool) {
+        let own = self.site.store_id();
+        let others = self.site.ask(move |state| {
+            let all = state.clients.iter();
+            let elsewhere = all.filter(|(_, one)| ![0, own].contains(&one.gateway));
+            let clients = elsewhere.map(|(client, _)| client.as_bytes().to_vec());
+            clients.collect::<HashSet<_>>()
+        });
+        let others = others.await.unwrap_or_default();
+        let is_alone = self.site.members().list.len() <= 1;
+        let mut ours = self.read().await;
+        ours.retain(|client_id, ((_, gateway), _)| {
+            (is_alone || *gateway == own) && !others.contains(&client_id[..])
+        });
+        let mut stored = lock(&self.stored);
+        stored.retain(|client_id, loaded| loaded.is_none() || ours.contains_key(client_id));
+        for (client_id, ((will, _), stored_ms)) in ours {
+            if !stored.contains_key(&client_id) && (!again || stored_ms < self.begun_ms) {
+                let mut held = Held::of(self.site.memory().kept());
+                held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
+                stored.insert(client_id, Some(Box::new((will, held))));
+            }
+        }
+    }
+
+    /// The wills that another gateway keeps.
+    pub(crate) async fn of_gateway(&self, gateway: u64) -> Vec<(Bytes, Will)> {
+        let logged = self.read().await.into_iter();
+        let theirs = logged.filter(|(_, ((_, has), _))| *has == gateway);
+        let theirs = theirs.map(|(client_id, ((will, _), _))| (client_id, will));
+        theirs.collect()
+    }
+
+    async fn read(&self) -> Logged {
+        let mut logged = Logged::new();
+        let Some(topic) = self.site.topics().get(TOPIC).cloned() else {
+            return logged;
+        };
+        let partition = topic.partition(0);
+        let marks = self.site.marks(partition).unwrap_or_default();
+        let read = |at, bytes_max| self.site.read(partition, at, bytes_max);
+        let (mut at, end) = (marks.start, marks.committed_end);
+        while at < end {
+            at = match read_up_to_damage(&read, at, READ_BYTES_MAX).await {
+                Ok(batches) => {
+                    batches.iter().for_each(|batch| take(batch, &mut logged));
+                    batches.last().map_or(end, RecordBatch::next_offset)
+                }
+                Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
+                Err(error) => {
+                    log::warn!("some wills from before the start are lost: {error}");
+                    next_readable(&read, at, end).await
+                }
+            };
+        }
+        logged
+    }
+
+    /// The will of a client that was connected when this gateway went, if it has not come back.
+    pub(crate) fn take_loaded(&self, client_id: &Bytes) -> Option<Will> {
+        Some(lock(&self.stored).get_mut(client_id)?.take()?.0)
+    }
+
+    /// Wills of clients that did not come back since the start; each once.
+    pub(crate) fn take_due(&self) -> Vec<(Bytes, Will)> {
+        if self.monitor.now_ms() < GRACE_MS {
+            return Vec::new();
+        }
+        let mut stored = lock(&self.stored);
+        let due = stored.iter_mut();
+        let due = due.filter_map(|(client_id, will)| Some((client_id.clone(), will.take()?.0)));
+        due.collect()
+    }
+}
+
+fn take(batch: &RecordBatch, logged: &mut Logged) {
+    for (_, record) in Unpacked::new(batch, 0).records() {
+        let Ok(record) = record else { continue };
+        let client_id = Bytes::copy_from_slice(record.key.unwrap_or_default());
+        let message = MqttRecord::new(record).and_then(|record| record.message());
+        match message {
+            Some(message) => {
+                let will = from_publish(message.publish, owner(&message.client_id));
+                logged.insert(client_id, (will, message.stored_ms));
+            }
+            None => drop(logged.remove(&client_id)),
+        }
+    }
+}
+
+fn sender(client_id: &[u8], owner: Option<&Identity>) -> Vec<u8> {
+    match owner {
+        Some(owner) => [client_id, b"\0", owner.as_str().as_bytes()].concat(),
+        None => client_id.to_vec(),
+    }
+}
+
+fn owner(sender: &[u8]) -> Option<Identity> {
+    let (_, owner) = std::str::from_utf8(sender).ok()?.split_once('\0')?;
+    Identity::parse(owner)
+}
+
+fn as_publish(will: &Will, gateway: u64) -> Publish {
+    let mut publish = will.publish.clone();
+    let properties = publish.properties.get_or_insert_default();
+    let ours = [(DELAY_S, u64::from(will.delay_s)), (GATEWAY, gateway)];
+    let ours = ours.map(|(name, value)| (Bytes::from_static(name), value.to_string().into()));
+    properties.user.splice(0..0, ours);
+    publish
+}
+
+/// Takes one of our numbers off the front of the user properties.
+fn take_number(publish: &mut Publish, wanted: &[u8]) -> Option<u64> {
+    let user = &mut publish.properties.as_mut()?.user;
+    user.first().filter(|(name, _)| name == wanted)?;
+    std::str::from_utf8(&user.remove(0).1).ok()?.parse().ok()
+}
+
+fn from_publish(mut publish: Publish, owner: Option<Identity>) -> (Will, u64) {
+    let delay_s = take_number(&mut publish, DELAY_S);
+    let gateway = take_number(&mut publish, GATEWAY).unwrap_or(0);
+    if publish.properties.as_deref() == Some(&PublishProperties::default()) {
+        publish.properties = None;
+    }
+    let delay_s = delay_s.unwrap_or(0) as u32;
+    (
+        Will {
+            delay_s,
+            publish,
+            owner,
+        },
+        gateway,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_will_is_the_same_after_a_power_cut() {
+        let user = vec![("unit".into(), "°C".into())];
+        for user in [Vec::new(), user] {
+            let properties = PublishProperties {
+                user,
+                ..PublishProperties::default()
+            };
+            let is_empty = properties == PublishProperties::default();
+            let will = Will {
+                delay_s: 30,
+                owner: Identity::parse("password:anna"),
+                publish: Publish {
+                    topic: "state".into(),
+                    payload: "gone".into(),
+                    properties: (!is_empty).then(|| Box::new(properties)),
+                    ..Publish::default()
+                },
+            };
+            let owner = owner(&sender(b"press-7", will.owner.as_ref()));
+            assert_eq!(from_publish(as_publish(&will, 7), owner), (will, 7));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Wills of clients that are expected to connect again, to this gateway or another one.
+//!
+//! Such a will waits in memory, and is due if no connection has claimed the session by its time.
+//! Its record stays in the log while the session is here, in case this gateway fails meanwhile.
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::Held;
+
+use super::Wills;
+use crate::codec::packet::Will;
+use crate::protocol::{text_bytes, will_bytes};
+
+pub(super) struct Deferred {
+    will: Will,
+    due_ms: u64,
+    /// A claim behind this frame is of a later connection.
+    seen: u64,
+    _held: Held,
+}
+
+impl Wills {
+    /// A will is due after some seconds, unless its session is claimed behind the frame `seen`.
+    pub(crate) fn defer(&self, client_id: &Bytes, will: Will, wait_s: u64, seen: u64) {
+        // Without epochs the log does not tell whether the client came back.
+        if !self.claims.has_epochs() {
+            return;
+        }
+        let mut held = Held::of(self.site.memory().kept());
+        held.set(size_of::<Deferred>() + text_bytes(client_id) + will_bytes(&will));
+        let deferred = Deferred {
+            will,
+            due_ms: self.monitor.now_ms() + wait_s * 1000,
+            seen,
+            _held: held,
+        };
+        lock(&self.deferred).insert(client_id.clone(), deferred);
+    }
+
+    pub(crate) fn is_deferred(&self, client_id: &Bytes) -> bool {
+        lock(&self.deferred).contains_key(client_id)
+    }
+
+    /// The client has connected here.
+    pub(crate) fn cancel_deferred(&self, client_id: &Bytes) {
+        lock(&self.deferred).remove(client_id);
+    }
+
+    /// Those whose time has come, each with its client and its frame.
+    pub(crate) fn take_deferred(&self) -> Vec<(Bytes, Will, u64)> {
+        let (now_ms, mut deferred) = (self.monitor.now_ms(), lock(&self.deferred));
+        let due = deferred.extract_if(|_, one| one.due_ms <= now_ms);
+        due.map(|(id, one)| (id, one.will, one.seen)).collect()
+    }
+}

@@ -1,0 +1,36 @@
+//! The metrics of one client, for the list of clients.
+//!
+//! Only its connection writes them, so an increment is a load and a store, without a lock.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The metrics that a connection reports.
+#[derive(Debug, Default)]
+pub(crate) struct ClientMetrics {
+    /// Messages that the client sent since it connected.
+    pub(crate) received: Gauge,
+    /// Messages that it got.
+    pub(crate) sent: Gauge,
+    /// Filters that it subscribed to.
+    pub(crate) subscriptions: Gauge,
+    /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
+    pub(crate) under_way: Gauge,
+}
+
+/// A number that one task writes and others read.
+#[derive(Debug, Default)]
+pub(crate) struct Gauge(AtomicU64);
+
+impl Gauge {
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set(&self, number: u64) {
+        self.0.store(number, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add_one(&self) {
+        self.set(self.get() + 1);
+    }
+}

@@ -1,0 +1,314 @@
+//! The place of a session in the spool: the parcels that wait for it, and those that it has had.
+//!
+//! ```text
+//! parcels    17   18   19   20   21
+//!            taken     │    waiting
+//! log        skipped   │    delivered, if their frames come before the owner takes them
+//! ```
+//! The owner of the mailbox takes parcels only when it has all that the log has for it. The log
+//! then waits until the client has acknowledged their messages. So the session's place in the log
+//! never passes a message that the client lacks, and a crash can repeat messages but not lose them.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use door::filter_matches;
+
+use super::{Contents, Mailbox, Standing, Waiting, wake};
+use crate::message::Lease;
+use crate::subscription::backlog::{Backlog, SPANS_MAX};
+
+/// The place itself.
+#[derive(Default)]
+pub(crate) struct SpoolCursor {
+    /// The parcels with messages for it, in place of frames.
+    waiting: Backlog,
+    last_noted: u64,
+    /// The client has had the messages of these parcels, except after a failure.
+    taken: Range<u64>,
+    /// Filters for which that holds only behind a later parcel.
+    late: Vec<(Bytes, u64)>,
+    in_flight: Arc<InFlight>,
+}
+
+/// The messages from the spool that the client has not acknowledged.
+pub(crate) struct InFlight {
+    count: AtomicUsize,
+    /// The first parcel with a message that came back.
+    failed: AtomicU64,
+}
+
+impl Default for InFlight {
+    fn default() -> InFlight {
+        InFlight {
+            count: AtomicUsize::new(0),
+            failed: AtomicU64::new(u64::MAX),
+        }
+    }
+}
+
+impl InFlight {
+    /// A lease for something of a parcel.
+    pub(crate) fn lease(self: &Arc<Self>, parcel: u64) -> Lease {
+        let in_flight = self.clone();
+        self.count.fetch_add(1, Ordering::SeqCst);
+        Lease::new(move |is_done| {
+            if !is_done {
+                in_flight.failed.fetch_min(parcel, Ordering::SeqCst);
+            }
+            in_flight.count.fetch_sub(1, Ordering::SeqCst);
+        })
+    }
+}
+
+impl SpoolCursor {
+    /// Parcels from one to another may have messages for it, too.
+    fn look_back(&mut self, from: u64, to: u64) {
+        let from = self.waiting.first().map_or(from, |first| first.min(from));
+        let noted = std::mem::replace(&mut self.waiting, Backlog::unknown(from, to));
+        self.waiting.extend(noted);
+        self.last_noted = self.last_noted.max(to);
+    }
+
+    /// Messages that came back wait again.
+    pub(super) fn rewind(&mut self) {
+        let failed = self.in_flight.failed.swap(u64::MAX, Ordering::SeqCst);
+        if failed < self.taken.end {
+            self.look_back(failed, self.taken.end - 1);
+            self.taken.end = failed.max(self.taken.start);
+        }
+    }
+
+    fn has_had(&self, parcel: u64, topic: &[u8]) -> bool {
+        let is_late = |(filter, to): &(Bytes, u64)| parcel <= *to && filter_matches(filter, topic);
+        self.taken.contains(&parcel)
+            && parcel < self.in_flight.failed.load(Ordering::SeqCst)
+            && !self.late.iter().any(is_late)
+    }
+
+    /// It goes on for another copy of its session. `filters` are that copy's, each with the parcel
+    /// behind which the former copy had it, if it had.
+    pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
+        let taken = &self.taken;
+        let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
+        self.late
+            .extend(filters.filter(|(_, to)| *to >= taken.start));
+        self.late.sort_unstable_by(|one, other| other.cmp(one));
+        self.late.dedup_by(|one, other| one.0 == other.0);
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        let late = self.late.capacity() * size_of::<(Bytes, u64)>();
+        size_of::<(SpoolCursor, InFlight)>() + self.waiting.held_bytes() + late
+    }
+}
+
+impl Mailbox {
+    /// A parcel has messages for it.
+    pub(crate) fn note_spooled(&self, parcel: u64) {
+        self.change_cursor(|cursor| {
+            if std::mem::replace(&mut cursor.last_noted, parcel) != parcel {
+                cursor.waiting.note(parcel, 0, SPANS_MAX);
+            }
+        });
+    }
+
+    /// Parcels from one to another were dispatched before it had one of its subscriptions.
+    pub(crate) fn look_back_in_spool(&self, from: u64, to: u64) {
+        if from <= to {
+            self.change_cursor(|cursor| cursor.look_back(from, to));
+        }
+    }
+
+    /// Takes its cursor away, if it has had messages from the spool.
+    pub(crate) fn take_cursor(&self) -> Option<Box<SpoolCursor>> {
+        let mut contents = self.lock();
+        let cursor = contents.spool.take_if(|cursor| !cursor.taken.is_empty());
+        contents.count_backlog();
+        cursor
+    }
+
+    /// Its client has had the messages that an earlier cursor names.
+    pub(crate) fn continue_cursor(&self, earlier: SpoolCursor) {
+        self.change_cursor(|cursor| {
+            (cursor.taken, cursor.late) = (earlier.taken, earlier.late);
+            cursor.in_flight = earlier.in_flight;
+        });
+    }
+
+    fn change_cursor(&self, change: impl FnOnce(&mut SpoolCursor)) {
+        let mut contents = self.lock();
+        change(contents.spool.get_or_insert_default());
+        contents.count_backlog();
+        let waker = contents.waker.take();
+        drop(contents);
+        wake(waker);
+    }
+}
+
+impl Contents {
+    /// The first parcel that is noted for it.
+    pub(crate) fn first_spooled(&self) -> Option<u64> {
+        self.spool.as_ref()?.waiting.first()
+    }
+
+    /// Parcels up to this one come from the log, or have nothing for it.
+    pub(crate) fn pass_spooled(&mut self, parcel: u64) {
+        if let Some(cursor) = &mut self.spool {
+            let taken = cursor.taken.end.saturating_sub(1);
+            cursor.waiting.pass(parcel.max(taken));
+            self.count_backlog();
+        }
+    }
+
+    /// The parcel whose turn it is: nothing of the log waits, and no live message comes first.
+    pub(crate) fn next_spooled(&self) -> Option<u64> {
+        let parcel = self.first_spooled().filter(|_| self.has_all_of_log())?;
+        let first = self.queue.front();
+        let is_next = first.is_none_or(|first| first.behind_parcel >= parcel);
+        is_next.then_some(parcel)
+    }
+
+    fn has_all_of_log(&self) -> bool {
+        let is_live = matches!(self.standing, Standing::Live { .. });
+        is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
+    }
+
+    /// The owner delivers the parcel whose turn it is. Those up to `logged` came from the log.
+    pub(crate) fn take_spooled(&mut self, parcel: u64, logged: u64) -> Arc<InFlight> {
+        let cursor = self.spool.get_or_insert_default();
+        if cursor.taken.end <= logged + 1 {
+            cursor.taken.start = logged + 1;
+            cursor.late = Vec::new();
+            // The log has brought whatever came back before.
+            let failed = &cursor.in_flight.failed;
+            let forget = |parcel: u64| (parcel <= logged).then_some(u64::MAX);
+            let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
+        }
+        cursor.taken.end = parcel + 1;
+        cursor.waiting.pass(parcel);
+        cursor.in_flight.clone()
+    }
+
+    /// Whether the client has had a message of the log from the spool.
+    pub(crate) fn has_had(&self, parcel: u64, topic: &[u8]) -> bool {
+        let cursor = self.spool.as_ref();
+        cursor.is_some_and(|cursor| cursor.has_had(parcel, topic))
+    }
+
+    /// Whether the log has to wait for acknowledgements of messages from the spool.
+    pub(crate) fn has_spooled_in_flight(&self) -> bool {
+        let cursor = self.spool.as_ref();
+        cursor.is_some_and(|cursor| cursor.in_flight.count.load(Ordering::SeqCst) > 0)
+    }
+
+    /// The parcel that a message comes behind which is put in now.
+    pub(super) fn last_spooled(&self) -> u64 {
+        self.spool.as_ref().map_or(0, |cursor| cursor.last_noted)
+    }
+
+    /// Whether the first message of the queue has to wait for the spool.
+    pub(super) fn waits_for_spool(&self, first: &Waiting) -> bool {
+        self.spool.is_some()
+            && match first.delivery.position {
+                Some(_) => self.has_spooled_in_flight(),
+                None => self.next_spooled().is_some(),
+            }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use edge_site::{Gauge, LogPosition};
+
+    use super::*;
+    use crate::codec::packet::QoS;
+    use crate::message::Delivery;
+    use crate::subscription::mailbox::Source;
+
+    /// A mailbox for which these parcels wait.
+    fn noted(parcels: &[u64]) -> Mailbox {
+        let mailbox = Mailbox::new(1, Bytes::new(), Arc::new(Gauge::new(32 << 20)));
+        parcels.iter().for_each(|one| mailbox.note_spooled(*one));
+        mailbox
+    }
+
+    fn put(mailbox: &Mailbox, source: Source, qos: QoS) {
+        let delivery = Delivery {
+            qos,
+            position: source.position(),
+            ..Delivery::default()
+        };
+        let _ = mailbox.push_all([(source, delivery)].into_iter());
+    }
+
+    /// Takes the next parcel, of which the log has those up to 16.
+    fn take(mailbox: &Mailbox) -> Lease {
+        let mut contents = mailbox.lock();
+        let parcel = contents.next_spooled().unwrap();
+        contents.take_spooled(parcel, 16).lease(parcel)
+    }
+
+    fn had(mailbox: &Mailbox, topic: &str) -> Vec<u64> {
+        let has_had = |parcel: &u64| mailbox.lock().has_had(*parcel, topic.as_bytes());
+        (0..30).filter(has_had).collect()
+    }
+
+    #[test]
+    fn live_messages_keep_their_places_between_the_parcels() {
+        let mailbox = noted(&[17]);
+        put(&mailbox, Source::Live { behind: 0 }, QoS::AtMostOnce);
+        mailbox.note_spooled(18);
+        assert_eq!(mailbox.lock().next_qos(None), None);
+        let _lease = take(&mailbox);
+        assert_eq!(mailbox.lock().next_spooled(), None);
+        assert_eq!(mailbox.lock().next_qos(None), Some(QoS::AtMostOnce));
+        mailbox.lock().pop();
+        assert_eq!(mailbox.lock().next_spooled(), Some(18));
+    }
+
+    #[test]
+    fn the_log_waits_for_acknowledgements_and_the_spool_for_the_log() {
+        let mailbox = noted(&[17, 18]);
+        let lease = take(&mailbox);
+        let logged = Source::Log(LogPosition::start_of(5));
+        put(&mailbox, logged, QoS::AtLeastOnce);
+        assert_eq!(mailbox.lock().next_qos(None), None);
+        lease.done();
+        drop(lease);
+        assert_eq!(mailbox.lock().next_spooled(), None);
+        assert_eq!(mailbox.lock().next_qos(None), Some(QoS::AtLeastOnce));
+        assert_eq!(had(&mailbox, "a"), [17]);
+    }
+
+    #[test]
+    fn a_parcel_that_was_not_acknowledged_comes_again_with_those_behind_it() {
+        let mailbox = noted(&[17, 19, 20]);
+        take(&mailbox).done();
+        drop(take(&mailbox));
+        take(&mailbox).done();
+        assert_eq!(had(&mailbox, "a"), [17, 18]);
+        mailbox.attach();
+        assert_eq!(mailbox.lock().next_spooled(), Some(19));
+        assert_eq!(had(&mailbox, "a"), [17, 18]);
+    }
+
+    #[test]
+    fn another_copy_of_the_session_has_had_only_what_the_first_one_subscribed_to() {
+        let (first, second) = (noted(&[17, 18]), noted(&[17, 18, 19]));
+        take(&first).done();
+        take(&first).done();
+        let mut cursor = first.take_cursor().unwrap();
+        let filters = [("old", Some(0)), ("later", Some(17)), ("unknown", None)];
+        cursor.carry_over(filters.into_iter().map(|(one, since)| (one.into(), since)));
+        second.continue_cursor(*cursor);
+        let all = ["old", "later", "unknown"].map(|topic| had(&second, topic));
+        assert_eq!(all, [vec![17, 18], vec![18], vec![]]);
+        second.lock().pass_spooled(16);
+        assert_eq!(second.lock().next_spooled(), Some(19));
+    }
+}

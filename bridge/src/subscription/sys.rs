@@ -1,0 +1,189 @@
+//! The `$SYS` topics: the gateway's metrics as messages, under the names that Mosquitto uses.
+//!
+//! People have graphs of these topics, and container health checks wait for any one of them. They
+//! are not stored: who subscribes gets them at once, and again every `mqtt.sys_interval_s`.
+
+use std::sync::{Arc, Mutex};
+
+use door::{filter_matches, lock};
+
+use crate::codec::packet::{Publish, QoS};
+use crate::message::{Delivery, Message};
+use crate::metrics::BridgeStats;
+use crate::protocol::Subscription;
+use crate::retained::Moment;
+use crate::subscription::Subscriptions;
+use crate::subscription::mailbox::{Mailbox, Source};
+
+/// The beginning of all these topics.
+pub(crate) const PREFIX: &[u8] = b"$SYS";
+
+/// The newest figures.
+#[derive(Default)]
+pub(crate) struct Sys(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    messages: Vec<Arc<Message>>,
+    loads: [Load; 3],
+    most_connected: u64,
+    /// When the figures were taken, and what they were.
+    before: (u64, BridgeStats),
+}
+
+/// An average per minute over about so many minutes.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    received: f64,
+    sent: f64,
+    connections: f64,
+}
+
+/// The averages of Mosquitto.
+const MINUTES: [(&str, f64); 3] = [("1min", 1.0), ("5min", 5.0), ("15min", 15.0)];
+
+impl Load {
+    fn add(&mut self, minutes: f64, passed_s: f64, rates: [f64; 3]) {
+        let keeps = (-passed_s / (60.0 * minutes)).exp();
+        let all = [&mut self.received, &mut self.sent, &mut self.connections];
+        for (average, rate) in all.into_iter().zip(rates) {
+            *average = *average * keeps + rate * (1.0 - keeps);
+        }
+    }
+}
+
+impl Sys {
+    /// Takes new figures, and delivers them to those who subscribed.
+    pub(crate) fn refresh(&self, now_ms: u64, stats: &BridgeStats, subscriptions: &Subscriptions) {
+        let messages = {
+            let mut known = lock(&self.0);
+            known.take(now_ms, stats);
+            known.messages.clone()
+        };
+        if subscriptions.any_filter(|filter| filter.starts_with(PREFIX)) {
+            for message in messages {
+                let topic = message.publish.topic.clone();
+                subscriptions.deliver_live(&topic, b"", Moment::MAX, || message);
+            }
+        }
+    }
+
+    /// The newest figures for a new subscription.
+    pub(crate) fn greet(&self, mailbox: &Mailbox, subscription: &Subscription) {
+        let filter = &subscription.filter.filter;
+        if !filter.starts_with(PREFIX) {
+            return;
+        }
+        let messages = lock(&self.0).messages.clone();
+        let wanted = messages.into_iter();
+        let wanted = wanted.filter(|message| filter_matches(filter, &message.publish.topic));
+        let deliveries = wanted.map(|message| {
+            let delivery = Delivery {
+                message,
+                qos: QoS::AtMostOnce,
+                retain: true,
+                subscription_ids: subscription.subscription_id.into_iter().collect(),
+                ..Delivery::default()
+            };
+            (Source::Live { behind: 0 }, delivery)
+        });
+        // Nobody misses those that find no room: the next ones come soon.
+        let _ = mailbox.push_all(deliveries);
+    }
+}
+
+impl Known {
+    fn take(&mut self, now_ms: u64, stats: &BridgeStats) {
+        let (before_ms, before) = std::mem::replace(&mut self.before, (now_ms, *stats));
+        let passed_s = (now_ms - before_ms).max(1) as f64 / 1000.0;
+        let per_minute = |now: u64, then: u64| (now - then) as f64 * 60.0 / passed_s;
+        let rates = [
+            per_minute(stats.publishes_in, before.publishes_in),
+            per_minute(stats.publishes_out, before.publishes_out),
+            per_minute(stats.connections, before.connections),
+        ];
+        for (load, (_, minutes)) in self.loads.iter_mut().zip(MINUTES) {
+            load.add(minutes, passed_s, rates);
+        }
+        self.most_connected = self.most_connected.max(stats.connected);
+        let all = self
+            .figures(now_ms, stats)
+            .into_iter()
+            .chain(self.averages());
+        self.messages = all.map(|(name, value)| message(&name, value)).collect();
+    }
+
+    fn figures(&self, now_ms: u64, stats: &BridgeStats) -> Vec<(String, String)> {
+        let version = concat!("edge-broker ", env!("CARGO_PKG_VERSION"));
+        let figures = [
+            ("clients/connected", stats.connected),
+            ("clients/active", stats.connected),
+            ("clients/disconnected", stats.sessions_away),
+            ("clients/inactive", stats.sessions_away),
+            ("clients/total", stats.connected + stats.sessions_away),
+            ("clients/maximum", self.most_connected),
+            ("messages/received", stats.publishes_in),
+            ("messages/sent", stats.publishes_out),
+            ("publish/messages/received", stats.publishes_in),
+            ("publish/messages/sent", stats.publishes_out),
+            ("publish/messages/dropped", stats.shed + stats.too_large),
+            ("publish/bytes/received", stats.payload_bytes_in),
+            ("retained messages/count", stats.retained),
+            ("subscriptions/count", stats.subscriptions),
+        ];
+        let texts = [
+            ("version", version.to_owned()),
+            ("uptime", format!("{} seconds", now_ms / 1000)),
+        ];
+        let figures = figures.map(|(name, value)| (name, value.to_string()));
+        let all = texts.into_iter().chain(figures);
+        all.map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    fn averages(&self) -> Vec<(String, String)> {
+        let mut all = Vec::new();
+        for (load, (span, _)) in self.loads.iter().zip(MINUTES) {
+            let named = [
+                ("messages/received", load.received),
+                ("messages/sent", load.sent),
+                ("publish/received", load.received),
+                ("publish/sent", load.sent),
+                ("connections", load.connections),
+            ];
+            for (name, value) in named {
+                all.push((format!("load/{name}/{span}"), format!("{value:.2}")));
+            }
+        }
+        all
+    }
+}
+
+fn message(name: &str, value: String) -> Arc<Message> {
+    Arc::new(Message {
+        publish: Publish {
+            topic: format!("$SYS/broker/{name}").into(),
+            payload: value.into(),
+            retain: true,
+            ..Publish::default()
+        },
+        ..Message::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn averages_follow_the_traffic_the_slower_the_longer_they_are() {
+        let mut known = Known::default();
+        let mut stats = BridgeStats::default();
+        for ten_s in 1..=6 {
+            stats.publishes_in += 100;
+            known.take(ten_s * 10_000, &stats);
+        }
+        let [one, five, fifteen] = known.loads.map(|load| load.received);
+        assert!((370.0..390.0).contains(&one), "{one}");
+        assert!(one > five && five > fifteen && fifteen > 30.0);
+    }
+}
