@@ -10,49 +10,45 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Which of our packages may depend on which. Think hard before changing this list.
-const ARROWS: [(&str, &[&str]); 12] = [
-    ("firmware-client", &[]),
-    ("kafka-wire", &[]),
-    ("settings", &[]),
-    ("door", &["settings"]),
-    ("edge-log", &["kafka-wire"]),
-    ("edge-site", &["edge-log", "kafka-wire", "settings"]),
+/// Which of our packages may depend on which; the program may depend on all. Think hard before
+/// changing this list.
+const ARROWS: &[(&str, &str)] = &[
+    ("firmware-client", ""),
+    ("kafka-wire", ""),
+    ("settings", ""),
+    ("door", "settings"),
+    ("edge-log", "kafka-wire"),
+    ("edge-site", "edge-log kafka-wire settings"),
     // Of the site it knows the line of a referee, and nothing else.
-    ("peers", &["door", "edge-site"]),
-    ("routes", &["door", "edge-site", "settings"]),
+    ("peers", "door edge-site"),
+    ("routes", "door edge-site settings"),
+    ("bridge", "door edge-site kafka-wire routes settings"),
+    ("cloud-sync", "door edge-site kafka-wire settings"),
+    ("host", "door edge-site settings"),
+    ("users", "bridge door edge-site host"),
     (
-        "bridge",
-        &["door", "edge-site", "kafka-wire", "routes", "settings"],
+        "membership",
+        "cloud-sync door edge-log edge-site host kafka-wire peers settings",
+    ),
+    // It knows the routes, but not the MQTT door.
+    (
+        "kafka-door",
+        "door edge-site host kafka-wire routes settings",
     ),
     (
-        "cloud-sync",
-        &["door", "edge-site", "kafka-wire", "settings"],
+        "device-door",
+        "bridge door edge-site firmware-client host settings users",
     ),
+    (
+        "admin",
+        "bridge cloud-sync device-door door edge-site host kafka-door kafka-wire membership settings users",
+    ),
+    ("load-generator", "door"),
+    ("demo", "admin door host kafka-wire load-generator"),
     // The tests of the doors use it, so it depends on none of them.
     (
         "test-support",
-        &[
-            "door",
-            "edge-log",
-            "edge-site",
-            "firmware-client",
-            "kafka-wire",
-        ],
-    ),
-    (
-        "edge-broker",
-        &[
-            "bridge",
-            "cloud-sync",
-            "door",
-            "edge-log",
-            "edge-site",
-            "firmware-client",
-            "kafka-wire",
-            "peers",
-            "settings",
-        ],
+        "edge-log edge-site firmware-client kafka-wire load-generator",
     ),
 ];
 
@@ -118,8 +114,8 @@ const ONLY_IN: [(&str, &str); 9] = [
     ("raft::", "edge-broker/site/src/"),
     ("kacrab_protocol::", "edge-broker/kafka-wire/src/protocol"),
     ("toml::", "edge-broker/src/config"),
-    ("hyper::", "edge-broker/src/admin"),
-    ("prometheus_client::", "edge-broker/src/admin/metrics"),
+    ("hyper::", "edge-broker/admin"),
+    ("prometheus_client::", "edge-broker/admin/src/metrics"),
     ("rcgen::", "edge-broker/src/commands/certificate"),
     ("quinn::", "edge-broker/peers/src"),
 ];
@@ -388,7 +384,7 @@ fn dependencies_have_one_door() {
 fn arrows_between_packages_are_as_listed() {
     let listed: BTreeMap<&str, BTreeSet<&str>> = ARROWS
         .iter()
-        .map(|(name, to)| (*name, to.iter().copied().collect()))
+        .map(|(name, to)| (*name, to.split_whitespace().collect()))
         .collect();
     for manifest in manifests() {
         let text = fs::read_to_string(&manifest).unwrap();
@@ -400,6 +396,9 @@ fn arrows_between_packages_are_as_listed() {
             )
         });
         let name = name.unwrap();
+        if name == "edge-broker" {
+            continue;
+        }
         let allowed = listed.get(name.as_str());
         let allowed = allowed.unwrap_or_else(|| panic!("{name} is a new package: list its arrows"));
         for line in section(&text, "dependencies") {

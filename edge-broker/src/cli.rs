@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-
-use crate::demo::DemoArgs;
-use crate::failure::Exit;
+use demo::DemoArgs;
+use host::failure::Exit;
 
 mod clients;
 mod examples;

@@ -1,48 +1,29 @@
 //! edge-broker: the program.
 //!
 //! ```text
-//!  command line ─▶ serve ─▶ configuration, Site, MQTT door, forwarder, admin doors
+//!  command line ─▶ serve ─▶ configuration, log, doors, forwarder, admin server
 //!             ├──▶ status, clients, topic, site … ─▶ admin socket of a running gateway
 //!             ├──▶ check-config, certificate, import, referee
 //!             └──▶ demo
 //! ```
-//! Leaves to others: storing (edge-site, edge-log), MQTT (bridge), forwarding (cloud-sync).
+//! It has the command line, the configuration and the wiring. Each part is a package of its own.
 
-mod admin;
 mod cli;
 mod commands;
 mod config;
-mod demo;
-mod device;
-mod failure;
-mod forwarding;
 mod heap;
 mod import;
-mod kafka;
-mod listening;
-mod logger;
-mod machine;
-mod outside;
-mod peers;
 mod private;
-mod progress;
-mod reload;
-mod restart;
 mod serve;
-mod signals;
-mod systemd;
-mod table;
 #[cfg(test)]
 mod tests;
-mod users;
-mod view;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use host::failure::Failure;
 
 use crate::cli::{Cli, Command};
-use crate::failure::Failure;
 
 fn main() -> ExitCode {
     heap::keep_little();

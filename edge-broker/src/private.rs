@@ -9,10 +9,10 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 
+use membership::swap::STORE_NAMES;
 use rustix::fs::Mode;
 
 use crate::config::Config;
-use crate::peers::swap::STORE_NAMES;
 
 /// The names that a gateway has in its folder, beside those of its store.
 const OTHER_NAMES: [&str; 6] = ["lock", "joining", "before", "site", "tls", "admin.path"];

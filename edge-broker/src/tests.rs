@@ -1,20 +1,19 @@
-//! Parts that tests of several modules share: a Kafka door as central, a producer's transactions.
+//! Tests that need several parts, and a Kafka door that stands in for central in them.
 #![allow(clippy::unwrap_used)]
 
-use std::sync::Arc;
+mod forward_rules;
+
 use std::time::{Duration, Instant};
 
 use clap::Parser;
 use cloud_sync::CentralConfig;
-use edge_site::coordinator::{Call, TransactionCall};
-use edge_site::state::ProducerEpoch;
-use edge_site::{AckLevel, AppendRequest, Record, RecordBatch, Site, SiteConfig, TopicPartition};
-use kafka_wire::{BatchBuilder, Compression};
+use edge_site::{RecordBatch, Site, SiteConfig};
+use kafka_door::Kafka;
+use users::Users;
 
 use crate::cli::{Cli, Command};
 use crate::config::Config;
-use crate::kafka::{self, Kafka};
-use crate::users::Users;
+use crate::serve::start::kafka_config;
 
 /// A site with an open Kafka door.
 pub struct Central {
@@ -33,11 +32,9 @@ impl Central {
         };
         let config = Config::load(&args).unwrap();
         let (site, _) = Site::open(folder.path(), SiteConfig::default()).unwrap();
-        let bridge = bridge::start(config.bridge.clone(), site.clone()).await;
-        let bridge = Arc::new(bridge.unwrap());
-        let users = Users::open(&site, &config.bridge.mqtt).await;
+        let users = Users::start(&site, &config.bridge.mqtt).await;
         Central {
-            kafka: kafka::start(&config, &site, &bridge, &users),
+            kafka: kafka_door::start(kafka_config(&config, &site, &users).unwrap(), &site),
             site,
             _folder: folder,
         }
@@ -72,31 +69,5 @@ pub async fn until(what: &str, done: impl Fn() -> bool) {
     while !done() {
         assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
         smol::Timer::after(Duration::from_millis(10)).await;
-    }
-}
-
-/// A producer writes one record in a transaction; `commits`: none = it stays open.
-pub async fn transact(site: &Site, tp: TopicPartition, value: &'static str, commits: Option<bool>) {
-    let call = |call| Call::Transaction(value.to_owned(), call);
-    let init = TransactionCall::Init {
-        timeout_ms: 60_000,
-        was: None,
-        fresh_id: fastrand::i64(1..1 << 40),
-    };
-    let producer: ProducerEpoch = site.call(call(init)).await.unwrap();
-    let add = TransactionCall::AddPartitions(producer, vec![tp]);
-    site.call::<()>(call(add)).await.unwrap();
-    let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&Record {
-        value: Some(value.into()),
-        ..Record::default()
-    });
-    let batch = builder.build(0, -1).in_transaction();
-    let batch = batch.with_producer(producer.id, producer.epoch, 0);
-    let request = AppendRequest::batches(vec![(tp, batch)], AckLevel::Disk);
-    site.append(request).await.unwrap().await.unwrap();
-    if let Some(commits) = commits {
-        let end = TransactionCall::End(producer, commits);
-        site.call::<()>(call(end)).await.unwrap();
     }
 }

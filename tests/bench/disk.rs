@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::histogram::Histogram;
+use load_generator::histogram::Histogram;
 
 /// 4 KB to the end of a file and one fdatasync, for that long, a pause between two.
 pub fn bare_syncs(folder: &Path, time: Duration) -> io::Result<Histogram> {

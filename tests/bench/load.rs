@@ -17,8 +17,8 @@ use smol::net::TcpStream;
 use smol::{LocalExecutor, Timer};
 
 use crate::client;
-use crate::histogram::Histogram;
 use crate::payload::{Kind, Machine};
+use load_generator::histogram::Histogram;
 
 /// Different payloads of one client.
 const VARIETY: usize = 512;

@@ -15,8 +15,6 @@
 mod client;
 mod disk;
 #[allow(unused_imports)] // its tests run with the program
-#[path = "../../edge-broker/src/demo/load/histogram.rs"]
-mod histogram;
 mod load;
 mod network;
 mod payload;

@@ -29,6 +29,7 @@ pub mod sensor;
 pub mod shim;
 pub mod site;
 pub mod tools;
+pub mod transaction;
 pub mod tunnel;
 
 use std::net::SocketAddr;

@@ -10,12 +10,8 @@ use std::time::Duration;
 
 use super::gateway::Stored;
 
-#[path = "../../edge-broker/src/demo/load/mod.rs"]
-#[allow(dead_code)]
-mod devices;
-
-use devices::{Connection, Field, Script};
-pub use devices::{Id, Verdict, compare};
+use load_generator::{Connection, Field, Script};
+pub use load_generator::{Id, Verdict, compare};
 
 /// How devices behave.
 #[derive(Clone)]
@@ -139,7 +135,7 @@ impl Load {
             0 => 0.0,
             rate => f64::from(plan.clients) / f64::from(rate),
         };
-        let behaviour = devices::Plan {
+        let behaviour = load_generator::Plan {
             devices: plan.clients,
             window: plan.window,
             interval: Duration::from_secs_f64(interval),

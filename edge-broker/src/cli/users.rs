@@ -1,9 +1,9 @@
 //! The commands about users and groups.
 
+use admin::api::Change;
 use clap::{Args, Subcommand};
 
 use super::{Common, examples};
-use crate::admin::api::Change;
 
 /// Commands about users.
 #[derive(Debug, Clone, Subcommand)]

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use admin::api::{AboutLetters, AskLetters, Named, Retried, path};
+use host::failure::Failure;
+use host::units::{show_count, show_time};
+
 use super::{print, print_json};
-use crate::admin::api::{AboutLetters, AskLetters, Named, Retried, path};
-use crate::admin::client::Gateway;
 use crate::cli::{CentralCommand, Common};
-use crate::config::units::{show_count, show_time};
-use crate::failure::Failure;
 
 /// Does what was asked for.
 pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
@@ -19,7 +19,7 @@ pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
 
 /// Tries a parked topic again now.
 fn retry(common: &Common, topic: &str) -> Result<ExitCode, Failure> {
-    let done: Retried = Gateway::find(common)?.ask(
+    let done: Retried = common.gateway()?.ask(
         path::RETRY,
         &Named {
             topic: topic.to_owned(),
@@ -41,7 +41,7 @@ fn tried(done: &Retried) -> String {
 
 /// Tells what lies in `_dead_letter`, and notes that it was seen.
 fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
-    let about: AboutLetters = Gateway::find(common)?.ask(path::LETTERS, &AskLetters { seen })?;
+    let about: AboutLetters = common.gateway()?.ask(path::LETTERS, &AskLetters { seen })?;
     if common.json {
         return print_json(&about);
     }
@@ -75,7 +75,7 @@ fn told(about: &AboutLetters) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::report::Letters;
+    use admin::report::Letters;
 
     #[test]
     fn a_topic_that_is_not_parked_is_not_said_to_be_tried_again() {

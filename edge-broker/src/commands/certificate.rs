@@ -13,15 +13,14 @@ mod folder;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use host::failure::{Exit, Failure};
+use host::machine;
 use serde::Serialize;
 
 use self::authority::Authority;
 use self::folder::Folder;
 use super::{print, print_json};
-use crate::admin::client::data_folder;
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
-use crate::failure::{Exit, Failure};
-use crate::machine;
 
 const NAME_LETTERS_MAX: usize = 64;
 

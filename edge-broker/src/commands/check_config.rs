@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use host::failure::{Exit, Failure};
+
 use super::{print, print_json};
 use crate::cli::{CheckConfigArgs, ServeArgs};
 use crate::config::{Config, Problem, Source};
-use crate::failure::{Exit, Failure};
 
 /// Checks as `serve` would, without starting anything.
 pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {

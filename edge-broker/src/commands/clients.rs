@@ -2,19 +2,17 @@
 
 use std::process::ExitCode;
 
+use admin::api::{AskList, Client, Kick, Kicked, List, Session, SessionState, Subscription, path};
+use admin::client::Gateway;
+use host::failure::Failure;
+use host::table::{Align, Table, cell};
+use host::units::{show_age, show_bytes, show_count};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::confirm::{confirm, has_terminal};
 use super::{print, print_json};
-use crate::admin::api::{
-    AskList, Client, Kick, Kicked, List, Session, SessionState, Subscription, path,
-};
-use crate::admin::client::Gateway;
 use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs};
-use crate::config::units::{show_age, show_bytes, show_count};
-use crate::failure::Failure;
-use crate::view::{Align, Table, cell};
 
 /// Shows who is connected.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
@@ -60,7 +58,7 @@ pub fn show<T: Serialize + DeserializeOwned>(
     none: &str,
     table: impl Fn(&[T]) -> Table,
 ) -> Result<ExitCode, Failure> {
-    let list: List<T> = Gateway::find(common)?.ask(path, asked)?;
+    let list: List<T> = common.gateway()?.ask(path, asked)?;
     if common.json {
         return print_json(&list);
     }
@@ -183,7 +181,7 @@ fn shown_subscriptions(subscriptions: &[Subscription]) -> Table {
 
 /// Sends clients away. A pattern may stand for more of them than somebody thinks.
 pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     let mut order = Kick {
         client: args.client.clone(),
         forget: args.forget,

@@ -2,7 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
-use crate::failure::{Exit, Failure};
+use host::failure::{Exit, Failure};
 
 /// Whether a command that scripts call without `--yes` has somebody to ask.
 pub fn has_terminal() -> bool {

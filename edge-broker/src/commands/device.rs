@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
+use admin::api::{AddDevice, DeviceInfo, DeviceNamed, path};
+use host::failure::Failure;
+use host::table::{Align, Table};
+use host::units::show_time;
+
 use super::confirm::{confirm, has_terminal};
 use super::{print, print_json};
-use crate::admin::api::{AddDevice, DeviceInfo, DeviceNamed, path};
-use crate::admin::client::Gateway;
 use crate::cli::{Common, DeviceCommand, KeyFormat};
-use crate::config::units::show_time;
-use crate::failure::Failure;
-use crate::view::{Align, Table};
 
 /// One of the four.
 pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
@@ -26,7 +26,7 @@ pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
             add(common, &AddDevice { name, allow, key }, *format)
         }
         DeviceCommand::List { common } => {
-            let devices: Vec<DeviceInfo> = Gateway::find(common)?.ask(path::DEVICES, &())?;
+            let devices: Vec<DeviceInfo> = common.gateway()?.ask(path::DEVICES, &())?;
             match common.json {
                 true => print_json(&devices),
                 false => print(&list(&devices)),
@@ -38,7 +38,7 @@ pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
 }
 
 fn revoke(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(common)?;
+    let gateway = common.gateway()?;
     let question = format!("revoke {name}? Its key and its waiting commands are deleted.");
     if !yes && has_terminal() && !confirm(&question)? {
         return print("nothing was done\n");
@@ -56,7 +56,7 @@ fn add(
     wanted: &AddDevice,
     format: Option<KeyFormat>,
 ) -> Result<ExitCode, Failure> {
-    let added: DeviceInfo = Gateway::find(common)?.ask(path::ADD_DEVICE, wanted)?;
+    let added: DeviceInfo = common.gateway()?.ask(path::ADD_DEVICE, wanted)?;
     match format {
         _ if common.json => print_json(&added),
         Some(format) => print(&format!("{}\n", key_as(format, &added))),
@@ -66,7 +66,7 @@ fn add(
 
 /// Prints frames until Ctrl-C.
 fn watch(common: &Common, name: &str) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(common)?;
+    let gateway = common.gateway()?;
     let named = DeviceNamed {
         name: name.to_owned(),
     };

@@ -1,6 +1,6 @@
 //! `tail --format`: kcat's letters. Pure.
 
-use crate::admin::record::{Blob, Line};
+use admin::record::{Blob, Line};
 
 /// One piece of a format.
 #[derive(Debug, Clone, PartialEq, Eq)]

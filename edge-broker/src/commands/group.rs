@@ -2,14 +2,13 @@
 
 use std::process::ExitCode;
 
+use admin::api::{Change, GroupInfo, SetGroup, UserNamed, path};
 use door::accounts::{ANONYMOUS, DEFAULT};
+use host::failure::Failure;
+use host::table::{Align, Table};
 
 use super::user::{answer, rules};
-use crate::admin::api::{Change, GroupInfo, SetGroup, UserNamed, path};
-use crate::admin::client::Gateway;
 use crate::cli::{GroupCommand, given};
-use crate::failure::Failure;
-use crate::view::{Align, Table};
 
 /// One of the three.
 pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
@@ -26,17 +25,17 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             };
             let name = name.clone();
             let wanted = SetGroup { name, change };
-            let group: GroupInfo = Gateway::find(common)?.ask(path::SET_GROUP, &wanted)?;
+            let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &wanted)?;
             answer(common, &group, |group| list(std::slice::from_ref(group)))
         }
         GroupCommand::List { common } => {
-            let groups: Vec<GroupInfo> = Gateway::find(common)?.ask(path::GROUPS, &())?;
+            let groups: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
             answer(common, &groups, |groups| list(groups))
         }
         GroupCommand::Remove { common, name } => {
             let named = UserNamed { name: name.clone() };
-            let group: GroupInfo = Gateway::find(common)?.ask(path::REMOVE_GROUP, &named)?;
-            let left: Vec<GroupInfo> = Gateway::find(common)?.ask(path::GROUPS, &())?;
+            let group: GroupInfo = common.gateway()?.ask(path::REMOVE_GROUP, &named)?;
+            let left: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
             let stays = left.iter().any(|one| one.name == *name);
             answer(common, &group, |group| removed(group, stays))
         }

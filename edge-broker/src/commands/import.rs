@@ -4,9 +4,10 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
+use host::failure::{Exit, Failure};
+
 use super::{print, take_over};
 use crate::cli::ImportCommand;
-use crate::failure::{Exit, Failure};
 use crate::import;
 
 /// Prints the configuration, or takes over what is stored.

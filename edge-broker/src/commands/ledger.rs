@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
+use admin::api::path;
+use admin::report::{Ledger, LedgerEntry, Report};
+use host::failure::Failure;
+use host::table::{Align, Table, cell};
+use host::units::{show_count, show_time};
 use serde::Serialize;
 
 use super::{print, print_json};
-use crate::admin::api::path;
-use crate::admin::client::Gateway;
-use crate::admin::report::{Ledger, LedgerEntry, Report};
 use crate::cli::Common;
-use crate::config::units::{show_count, show_time};
-use crate::failure::Failure;
-use crate::view::{Align, Table, cell};
 
 /// The ledger as `status --json` has it, and whether it makes the gateway degraded now.
 #[derive(Serialize)]
@@ -25,7 +24,7 @@ struct Answer {
 
 /// Prints the ledger.
 pub fn run(common: &Common) -> Result<ExitCode, Failure> {
-    let report: Report = Gateway::find(common)?.get(path::STATUS)?;
+    let report: Report = common.gateway()?.get(path::STATUS)?;
     let mut alarms = report.alarms.iter();
     let answer = Answer {
         degraded: alarms.any(|alarm| alarm.code == "messages.dropped"),

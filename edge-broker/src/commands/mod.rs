@@ -22,6 +22,18 @@ mod take_over;
 mod topic;
 mod user;
 
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use admin::client::Gateway;
+use door::{Syntax, escape_as};
+use host::failure::{Exit, Failure};
+use serde::Serialize;
+
+use crate::cli::{Common, ServeArgs};
+use crate::config::Config;
 pub use central::run as central;
 pub use certificate::run as certificate;
 pub use check_config::run as check_config;
@@ -38,15 +50,6 @@ pub use status::run as status;
 pub use tail::run as tail;
 pub use topic::run as topic;
 pub use user::run as user;
-
-use std::collections::BTreeMap;
-use std::io::Write;
-use std::process::ExitCode;
-
-use door::{Syntax, escape_as};
-use serde::Serialize;
-
-use crate::failure::{Exit, Failure};
 
 /// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
 ///
@@ -79,4 +82,19 @@ fn settings(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
         Ok((key.trim().to_owned(), value.trim().to_owned()))
     };
     arguments.iter().map(pair).collect()
+}
+
+impl Common {
+    /// `--data`, or else the folder that the configuration on this machine names.
+    fn data_folder(&self) -> Result<PathBuf, Failure> {
+        match &self.data {
+            Some(data) => Ok(data.clone()),
+            None => Ok(Config::load(&ServeArgs::default())?.storage.dir),
+        }
+    }
+
+    /// The gateway that the command is about.
+    fn gateway(&self) -> Result<Gateway, Failure> {
+        Ok(Gateway::at(self.data_folder()?))
+    }
 }

@@ -4,13 +4,13 @@ use std::io::Read;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use admin::api::{Publish, Published, path};
+use admin::record::Blob;
+use host::failure::{Exit, Failure};
+use host::units::show_duration;
+
 use super::{print, print_json};
-use crate::admin::api::{Publish, Published, path};
-use crate::admin::client::Gateway;
-use crate::admin::record::Blob;
 use crate::cli::PublishArgs;
-use crate::config::units::show_duration;
-use crate::failure::{Exit, Failure};
 
 /// Largest payload read from standard input.
 const PAYLOAD_BYTES_MAX: u64 = 1 << 20;
@@ -36,7 +36,7 @@ pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
             .collect::<Result<_, _>>()?,
         value: payload(&args.payload)?,
     };
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     let begun = Instant::now();
     let published: Published = gateway.ask(path::PUBLISH, &message)?;
     if args.common.json {

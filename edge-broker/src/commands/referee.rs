@@ -5,16 +5,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
-use ::peers::Identity;
-use ::peers::referee::Referee;
+use host::failure::{Exit, Failure};
+use host::logger::{self, Log};
+use host::signals::{Request, Signals};
+use host::units;
+use peers::Identity;
+use peers::referee::Referee;
 use serde::Serialize;
 
 use super::print_json;
 use crate::cli::RefereeArgs;
-use crate::config::{data_dir_by_default, units};
-use crate::failure::{Exit, Failure};
-use crate::logger::{self, Log};
-use crate::signals::{Signals, Wish};
+use crate::config::data_dir_by_default;
 
 /// Facts for programs that start one.
 #[derive(Serialize)]
@@ -33,7 +34,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
         None => data_dir_by_default().join("referee"),
     };
     let listen = listen(&args.listen)?;
-    let failed = |error: ::peers::OpenError| {
+    let failed = |error: peers::OpenError| {
         let fix = "name another port or folder: --listen :4884, --data DIR";
         Failure::new(Exit::UNAVAILABLE, error.to_string()).fix(fix)
     };
@@ -49,7 +50,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
         print_json(&facts)?;
     }
     smol::block_on(async {
-        while signals.next().await != Wish::Stop {}
+        while signals.next().await != Request::Stop {}
         referee.close().await;
     });
     Ok(ExitCode::SUCCESS)

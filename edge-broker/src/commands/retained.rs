@@ -2,17 +2,16 @@
 
 use std::process::ExitCode;
 
+use admin::api::{AskList, ClearRetained, Cleared, List, RetainedMessage, path};
+use admin::record::Blob;
+use host::failure::Failure;
+use host::table::{Align, Table, cell};
+use host::units::{show_age, show_bytes, show_count};
+
 use super::clients::show;
 use super::confirm::confirm;
 use super::{print, print_json};
-use crate::admin::api::{AskList, ClearRetained, Cleared, List, RetainedMessage, path};
-use crate::admin::client::Gateway;
-use crate::admin::record::Blob;
 use crate::cli::RetainedArgs;
-use crate::config::units::{show_age, show_bytes, show_count};
-use crate::failure::Failure;
-use crate::machine;
-use crate::view::{Align, Table, cell};
 
 /// Shows retained messages, or clears them.
 pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
@@ -24,7 +23,7 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
     match args.clear {
         true => clear(args, asked),
         false => {
-            let table = |found: &[RetainedMessage]| shown(found, machine::wall_ms());
+            let table = |found: &[RetainedMessage]| shown(found, door::wall_ms());
             let none = "no message is retained";
             show(&args.common, path::RETAINED, &asked, none, table)
         }
@@ -32,7 +31,7 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
 }
 
 fn clear(args: &RetainedArgs, mut asked: AskList) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     if !args.yes {
         asked.count_max = 0;
         let list: List<RetainedMessage> = gateway.ask(path::RETAINED, &asked)?;

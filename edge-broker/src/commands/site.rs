@@ -4,14 +4,15 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use admin::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite, path};
+use admin::client::Gateway;
+use admin::report::{Member, Report};
+use host::failure::{Exit, Failure};
+use host::table::{Align, Table, wrap};
+use host::units::{show_age, show_bytes, show_bytes_of, show_count};
+
 use super::{print, print_json};
-use crate::admin::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite, path};
-use crate::admin::client::Gateway;
-use crate::admin::report::{Member, Report};
 use crate::cli::{Common, JoinArgs, SiteCommand};
-use crate::config::units::{show_age, show_bytes, show_bytes_of, show_count};
-use crate::failure::{Exit, Failure};
-use crate::view::{Align, Table, wrap};
 
 /// A gateway that has restarted follows the site within seconds; a slow card takes longer.
 const RESTART_MAX: Duration = Duration::from_secs(600);
@@ -26,7 +27,7 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
         SiteCommand::Invite { common, name } => invite(common, name.clone()),
         SiteCommand::Join(args) => join(args),
         SiteCommand::Status { common } => {
-            let report: Report = Gateway::find(common)?.get(path::STATUS)?;
+            let report: Report = common.gateway()?.get(path::STATUS)?;
             match common.json {
                 true => print_json(&Site::of(&report)),
                 false => print(&shown(&report)),
@@ -34,14 +35,14 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
         }
         SiteCommand::Remove { common, name } => {
             let wanted = RemoveFromSite { name: name.clone() };
-            let done: RemoveFromSite = Gateway::find(common)?.ask(path::REMOVE_GATEWAY, &wanted)?;
+            let done: RemoveFromSite = common.gateway()?.ask(path::REMOVE_GATEWAY, &wanted)?;
             match common.json {
                 true => print_json(&done),
                 false => print(&format!("{} is out of the site\n", done.name)),
             }
         }
         SiteCommand::Promote { common, .. } => {
-            Gateway::find(common)?.ask::<_, ()>(path::PROMOTE, &())?;
+            common.gateway()?.ask::<_, ()>(path::PROMOTE, &())?;
             match common.json {
                 true => print_json(&()),
                 false => print("this gateway leads the site now\n"),
@@ -51,7 +52,9 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
 }
 
 fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
-    let invited: Invited = Gateway::find(common)?.ask(path::INVITE, &InviteToSite { name })?;
+    let invited: Invited = common
+        .gateway()?
+        .ask(path::INVITE, &InviteToSite { name })?;
     if common.json {
         return print_json(&invited);
     }
@@ -67,7 +70,7 @@ fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
 
 /// Joins, and waits until the gateway is back as a member.
 fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     let order = JoinSite {
         token: token(&args.token)?,
         name: args.name.clone(),
@@ -236,7 +239,7 @@ struct Site<'r> {
     acknowledged: String,
     members: &'r [Member],
     #[serde(skip_serializing_if = "Option::is_none")]
-    joining: &'r Option<crate::admin::report::Joining>,
+    joining: &'r Option<admin::report::Joining>,
     before_left: u64,
 }
 

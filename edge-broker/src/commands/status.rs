@@ -7,20 +7,20 @@ use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin::api::path;
+use admin::client::Gateway;
+use admin::report::{Alarm, Degree, Member, Report, Topic};
 use door::{Syntax, escape_as};
 use edge_site::{LostOffsets, is_internal};
+use host::failure::{Exit, Failure};
+use host::table::{Align, Table, wrap};
+use host::units::{
+    short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
+};
 
 use super::site::acknowledged;
 use super::{print, print_json};
-use crate::admin::api::path;
-use crate::admin::client::Gateway;
-use crate::admin::report::{Alarm, Degree, Member, Report, Topic};
 use crate::cli::StatusArgs;
-use crate::config::units::{
-    short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
-};
-use crate::failure::{Exit, Failure};
-use crate::view::{Align, Table, wrap};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -35,7 +35,7 @@ const VERDICT_INDENT: usize = 10;
 
 /// Prints the status once, or again and again.
 pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     if args.watch {
         return watch(&gateway, args.common.json);
     }

@@ -3,19 +3,17 @@
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
+use admin::api::path;
+use admin::record::{Blob, Line, Streamed, hex};
+use admin::tail::filter::Filter;
+use admin::tail::{Query, Start};
 use door::{Syntax, escape, escape_as};
+use host::failure::{Exit, Failure};
+use host::units::{DURATION_FORM, parse_duration_ms, show_time};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::format::Format;
-use crate::admin::api::path;
-use crate::admin::client::Gateway;
-use crate::admin::filter::Filter;
-use crate::admin::record::{Blob, Line, Streamed, hex};
-use crate::admin::stream::{Query, Start};
 use crate::cli::TailArgs;
-use crate::config::units::{DURATION_FORM, parse_duration_ms, show_time};
-use crate::failure::{Exit, Failure};
-use crate::machine;
 
 /// Without a start, the newest so many are shown first.
 const NEWEST: u64 = 10;
@@ -36,7 +34,7 @@ enum Style {
 pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
     let style = style(args)?;
     let query = query(args)?;
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     end_with_reader();
     smol::block_on(async {
         let mut lines = gateway.lines(path::TAIL, &query).await?;
@@ -105,7 +103,7 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
                 format!("--since takes {DURATION_FORM}: {since}"),
             )
         })?;
-        return Ok(Start::Timestamp(machine::wall_ms() - ms as i64));
+        return Ok(Start::Timestamp(door::wall_ms() - ms as i64));
     }
     Ok(match (args.offset, args.count) {
         (Some(back), _) if back < 0 => Start::Back(back.saturating_neg()),

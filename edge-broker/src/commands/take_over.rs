@@ -9,15 +9,15 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 
+use admin::api::{BODY_BYTES_MAX, StoredMessage, StoredSession, TakeOver, TakenOver, path};
+use admin::client::Gateway;
+use host::failure::{Exit, Failure};
+use host::machine;
 use serde::Serialize;
 
 use super::{print, print_json};
-use crate::admin::api::{BODY_BYTES_MAX, StoredMessage, StoredSession, TakeOver, TakenOver, path};
-use crate::admin::client::Gateway;
 use crate::cli::TakeOverArgs;
-use crate::failure::{Exit, Failure};
 use crate::import::{self, Kind, Stored, Summary, Waiting};
-use crate::machine;
 
 /// One request has about this much, and no more things than that.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -36,9 +36,9 @@ pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     if !args.anyway {
         check_is_newest(file, database.is_final)?;
     }
-    let gateway = Gateway::find(&args.common)?;
+    let gateway = args.common.gateway()?;
     let mut summary = Summary::default();
-    let stored = import::stored(&database, machine::wall_ms() / 1000, &mut summary);
+    let stored = import::stored(&database, door::wall_ms() / 1000, &mut summary);
     take_over(&gateway, stored, &mut summary)?;
     match args.common.json {
         true => print_json(&summary),

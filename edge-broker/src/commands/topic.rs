@@ -2,18 +2,17 @@
 
 use std::process::ExitCode;
 
+use admin::api::{CreateTopic, Named, SetTopic, TopicInfo, path};
+use admin::report::Report;
 use edge_site::is_internal;
+use host::failure::Failure;
+use host::table::{Align, Table};
+use host::units::{show_bytes, show_count};
 use serde::Serialize;
 
 use super::confirm::{confirm, has_terminal};
 use super::{print, print_json, settings};
-use crate::admin::api::{CreateTopic, Named, SetTopic, TopicInfo, path};
-use crate::admin::client::Gateway;
-use crate::admin::report::Report;
 use crate::cli::{Common, TopicCommand};
-use crate::config::units::{show_bytes, show_count};
-use crate::failure::Failure;
-use crate::view::{Align, Table};
 
 /// One of the five.
 pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
@@ -31,14 +30,14 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
                 partitions: partitions.or(as_setting),
                 settings,
             };
-            let made: TopicInfo = Gateway::find(common)?.ask(path::CREATE, &wanted)?;
+            let made: TopicInfo = common.gateway()?.ask(path::CREATE, &wanted)?;
             answer(common, &made, created)
         }
         TopicCommand::Describe { common, name } => {
             let named = Named {
                 topic: name.clone(),
             };
-            let topic: TopicInfo = Gateway::find(common)?.ask(path::DESCRIBE, &named)?;
+            let topic: TopicInfo = common.gateway()?.ask(path::DESCRIBE, &named)?;
             answer(common, &topic, describe)
         }
         TopicCommand::Set {
@@ -52,7 +51,7 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
                 partitions,
                 settings,
             };
-            let topic: TopicInfo = Gateway::find(common)?.ask(path::SET, &wanted)?;
+            let topic: TopicInfo = common.gateway()?.ask(path::SET, &wanted)?;
             answer(common, &topic, changed)
         }
         TopicCommand::Delete { common, name, yes } => run_delete(common, name, *yes),
@@ -60,7 +59,7 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
 }
 
 fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
-    let gateway = Gateway::find(common)?;
+    let gateway = common.gateway()?;
     let named = Named {
         topic: name.to_owned(),
     };
@@ -98,7 +97,7 @@ fn deletion_question(topic: &TopicInfo, has_central: bool) -> String {
 }
 
 fn run_list(common: &Common, all: bool) -> Result<ExitCode, Failure> {
-    let topics: Vec<TopicInfo> = Gateway::find(common)?.ask(path::TOPICS, &())?;
+    let topics: Vec<TopicInfo> = common.gateway()?.ask(path::TOPICS, &())?;
     let shown = |topic: &TopicInfo| all || !is_internal(&topic.name);
     let topics: Vec<TopicInfo> = topics.into_iter().filter(shown).collect();
     answer(common, &topics, |topics| list(topics))
@@ -126,7 +125,7 @@ fn partitions_apart(
     };
     let number = text.parse().map_err(|_| {
         Failure::new(
-            crate::failure::Exit::USAGE,
+            host::failure::Exit::USAGE,
             format!("partitions is a number: {text}"),
         )
     })?;
@@ -223,8 +222,8 @@ fn settings_of(topic: &TopicInfo) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::api::TopicFigures;
-    use crate::admin::report::Partition;
+    use admin::api::TopicFigures;
+    use admin::report::Partition;
 
     fn topic() -> TopicInfo {
         let marks = Partition {

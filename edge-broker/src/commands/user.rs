@@ -4,24 +4,23 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
+use admin::api::{AddUser, NewPassword, Password, SetUser, UserInfo, UserNamed, path};
 use door::accounts::DEFAULT;
 use door::rights::Rules;
+use host::failure::{Exit, Failure};
+use host::table::{Align, Table};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde::Serialize;
 
 use super::{print, print_json};
-use crate::admin::api::{AddUser, NewPassword, Password, SetUser, UserInfo, UserNamed, path};
-use crate::admin::client::Gateway;
 use crate::cli::{AddUserArgs, Common, UserCommand};
-use crate::failure::{Exit, Failure};
-use crate::view::{Align, Table};
 
 /// One of the five.
 pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
     match command {
         UserCommand::Add(args) => add(args),
         UserCommand::List { common } => {
-            let users: Vec<UserInfo> = Gateway::find(common)?.ask(path::USERS, &())?;
+            let users: Vec<UserInfo> = common.gateway()?.ask(path::USERS, &())?;
             answer(common, &users, |users| list(users))
         }
         UserCommand::Set(args) => {
@@ -30,7 +29,7 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
                 change: args.rights.change(),
                 locked: (args.lock || args.unlock).then_some(args.lock),
             };
-            let user: UserInfo = Gateway::find(&args.common)?.ask(path::SET_USER, &wanted)?;
+            let user: UserInfo = args.common.gateway()?.ask(path::SET_USER, &wanted)?;
             answer(&args.common, &user, |user| format!("{}\n", line(user)))
         }
         UserCommand::Password {
@@ -40,7 +39,7 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
         } => new_password(common, name, password_file.as_deref()),
         UserCommand::Remove { common, name } => {
             let named = UserNamed { name: name.clone() };
-            let done: UserNamed = Gateway::find(common)?.ask(path::REMOVE_USER, &named)?;
+            let done: UserNamed = common.gateway()?.ask(path::REMOVE_USER, &named)?;
             answer(common, &done, |done| format!("removed {}\n", done.name))
         }
     }
@@ -55,7 +54,7 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
             false => password(args.password_file.as_deref())?,
         },
     };
-    let added: UserInfo = Gateway::find(&args.common)?.ask(path::ADD_USER, &wanted)?;
+    let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &wanted)?;
     answer(&args.common, &added, added_to)
 }
 
@@ -64,7 +63,7 @@ fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitC
         name: name.to_owned(),
         password: password(file)?,
     };
-    let user: UserInfo = Gateway::find(common)?.ask(path::PASSWORD, &wanted)?;
+    let user: UserInfo = common.gateway()?.ask(path::PASSWORD, &wanted)?;
     answer(common, &user, added_to)
 }
 

@@ -9,9 +9,9 @@ use std::path::Path;
 use bridge::{ListenerConfig, StartError};
 use door::{parse_address, resolve};
 use edge_site::AckLevel;
+use host::machine::Medium;
 
 use super::{Config, Disk, Place, Problem, site_config};
-use crate::machine::Medium;
 
 impl Config {
     /// Every contradiction; empty is good.

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use door::escape;
+use host::nearest::nearest;
 use serde::{Deserialize, Serialize};
 use settings::Key;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
-use super::nearest::nearest;
 use super::schema::{self, SECTIONS, Section, key_named, section_named};
 
 /// One thing that is wrong, and where.

@@ -10,34 +10,32 @@
 
 mod across;
 mod check;
-pub mod nearest;
 mod paths;
 mod render;
 mod schema;
 mod site;
-pub mod units;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use admin::AdminSettings;
 use bridge::{BridgeConfig, MqttConfig, RouteConfig};
 use cloud_sync::CentralConfig;
+use device_door::DeviceSettings;
 use edge_site::{MemorySettings, StorageSettings, TopicsSettings};
+use host::failure::{Exit, Failure};
+use host::logger::Log;
+use kafka_door::KafkaSettings;
+use membership::SiteSettings;
 use serde::Deserialize;
 use toml::{Table, Value};
 
-pub use check::Problem;
-pub use paths::{Source, data_dir_by_default, first_folder_in, folder_in};
-pub use site::{Disk, site_config, wear_budget};
-
 use crate::cli::ServeArgs;
-use crate::device::DeviceSettings;
-use crate::failure::{Exit, Failure};
-use crate::kafka::KafkaSettings;
-use crate::logger::Log;
+pub use check::Problem;
+pub use paths::{Source, data_dir_by_default};
 use schema::SECTIONS;
-pub use schema::{Admin, Site};
+pub use site::{Disk, site_config, wear_budget};
 
 /// Everything that `serve` is told.
 #[derive(Debug)]
@@ -45,7 +43,7 @@ pub struct Config {
     /// The file it was read from.
     pub source: Source,
     /// `[site]`
-    pub site: Site,
+    pub site: SiteSettings,
     /// `[storage]`, with the real data folder.
     pub storage: StorageSettings,
     /// `[topics]`
@@ -59,7 +57,7 @@ pub struct Config {
     /// `[central]`, owned by cloud-sync.
     pub central: CentralConfig,
     /// `[admin]`
-    pub admin: Admin,
+    pub admin: AdminSettings,
     /// `[memory]`
     pub memory: MemorySettings,
     /// `[log]`
@@ -197,7 +195,7 @@ impl Config {
 /// The file as its tables type it; every key is there.
 #[derive(Deserialize)]
 struct Sections {
-    site: Site,
+    site: SiteSettings,
     storage: StorageSettings,
     topics: TopicsSettings,
     route: Vec<RouteConfig>,
@@ -205,7 +203,7 @@ struct Sections {
     device: DeviceSettings,
     kafka: KafkaSettings,
     central: CentralConfig,
-    admin: Admin,
+    admin: AdminSettings,
     memory: MemorySettings,
     log: Log,
 }

@@ -2,11 +2,11 @@
 //!
 //! Reads the environment and looks whether files exist; changes nothing.
 
-use std::env;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::failure::{Exit, Failure};
+use host::failure::{Exit, Failure};
+use host::machine::{first_folder_in, folder_in};
 
 /// The configuration of the machine.
 const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
@@ -87,20 +87,6 @@ pub fn data_dir_by_default() -> PathBuf {
     folder_in("XDG_STATE_HOME")
         .unwrap_or_else(|| home.join(".local/state"))
         .join("edge-broker")
-}
-
-/// The folder that a variable of the environment names.
-pub fn folder_in(variable: &str) -> Option<PathBuf> {
-    env::var_os(variable)
-        .filter(|value| !value.is_empty())
-        .map(PathBuf::from)
-}
-
-/// The same where systemd separates several by colons; ours is the first.
-pub fn first_folder_in(variable: &str) -> Option<PathBuf> {
-    let folders = folder_in(variable)?;
-    let text = folders.to_string_lossy();
-    text.split(':').next().map(PathBuf::from)
 }
 
 #[cfg(test)]

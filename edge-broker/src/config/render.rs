@@ -5,11 +5,11 @@
 use std::fmt::Write;
 
 use door::toml_string;
+use host::table::wrap;
 use settings::{Key, Kind};
 use toml::{Table, Value};
 
 use super::schema::{SECTIONS, Section};
-use crate::view::wrap;
 
 /// Comments start here, so that they stand below each other.
 const COMMENT_COLUMN: usize = 35;
@@ -97,7 +97,7 @@ fn quoted(name: &str) -> String {
 fn shown(key: &Key, value: &Value) -> String {
     match (key.kind, value) {
         (_, Value::Integer(number)) if *number >= 10_000 => {
-            super::units::show_count(*number as u64).replace(' ', "_")
+            host::units::show_count(*number as u64).replace(' ', "_")
         }
         (Kind::Number(..) | Kind::NumberAuto(..), Value::Float(number)) => number.to_string(),
         _ => on_one_line(value),

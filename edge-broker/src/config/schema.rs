@@ -4,17 +4,18 @@
 //! tables: name, default, range and sentence of a setting stand there and nowhere else. This file
 //! knows how each kind of setting looks in TOML.
 
+use admin::AdminSettings;
 use bridge::{ListenerConfig, MqttConfig, RouteConfig};
 use cloud_sync::{CentralConfig, SaslConfig, TlsConfig};
+use device_door::{DeviceSettings, SerialSettings};
 use edge_site::{MemorySettings, StorageSettings, TopicsSettings};
+use host::logger::{self, LEVELS, Log};
+use host::nearest::nearest;
+use host::units::parse_address;
+use kafka_door::{KafkaListener, KafkaSettings};
+use membership::SiteSettings;
 use settings::{Key, Kind, Settings, exact_bytes, parse_bytes};
 use toml::{Table, Value};
-
-use super::nearest::nearest;
-use super::units::parse_address;
-use crate::device::{DeviceSettings, SerialSettings};
-use crate::kafka::{KafkaListener, KafkaSettings};
-use crate::logger::{self, LEVELS, Log};
 
 /// A table of the file, or a list of tables (`[[route]]`).
 pub struct Section {
@@ -31,7 +32,7 @@ pub struct Section {
 
 /// All sections in the order of the file.
 pub const SECTIONS: &[Section] = &[
-    section::<Site>("site", ""),
+    section::<SiteSettings>("site", ""),
     section::<StorageSettings>("storage", ""),
     section::<TopicsSettings>(
         "topics",
@@ -50,7 +51,7 @@ pub const SECTIONS: &[Section] = &[
     section::<CentralConfig>("central", "your Apache Kafka cluster"),
     section::<TlsConfig>("central.tls", ""),
     section::<SaslConfig>("central.sasl", ""),
-    section::<Admin>("admin", ""),
+    section::<AdminSettings>("admin", ""),
     section::<MemorySettings>("memory", ""),
     section::<Log>("log", ""),
 ];
@@ -69,41 +70,6 @@ const fn repeated<T: Settings>(name: &'static str, about: &'static str) -> Secti
     Section {
         repeated: true,
         ..section::<T>(name, about)
-    }
-}
-
-settings::settings! {
-    /// `[site]`
-    pub struct Site {
-        name: String = String::new(), Name,
-            r#"shown in status, replaces {site}; a-z 0-9 -; "" = node id"#;
-        listen: String = ":4883".into(), Address,
-            "UDP address for the other gateways of the site; open as soon as there are others";
-        addresses: Vec<String> = Vec::new(), Addresses,
-            "host:port by which they reach this gateway, where a router translates addresses; [] = \
-             the addresses of this machine";
-        referee: String = "auto".into(), Text,
-            "says which one of two gateways goes on when they do not see each other: central | \
-             host:port of edge-broker referee | none = a person; auto = central where there is \
-             one, else none";
-        spool_after_ms: u64 = 1000, Int(100, 60_000),
-            "a message that the site has not stored by then is kept on this gateway's own disk, \
-             acknowledged, and handed in later";
-        #[serde(with = "settings::size")]
-        spool_bytes_max: Option<u64> = None, BytesAuto(4 << 20, 64 << 40),
-            "most that such messages may take; auto = a quarter of storage.bytes_max";
-        copy_mbit_max: u64 = 0, Int(0, 100_000),
-            "megabits a second for copying the log when a gateway joins; 0 = no limit";
-    }
-}
-
-settings::settings! {
-    /// `[admin]`
-    pub struct Admin {
-        socket: String = "auto".into(), Text,
-            "for commands of the same user; auto = admin.sock in storage.dir";
-        http: String = "localhost:9883".into(), AddressOrOff,
-            r#"only for reading: /health /ready /metrics /status; "" = off"#;
     }
 }
 

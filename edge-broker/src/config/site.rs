@@ -3,10 +3,10 @@
 //! Pure: facts about the filesystem are an argument. Called by `serve`.
 
 use edge_site::{MemorySettings, SiteConfig, StorageSettings};
+use host::machine::{Medium, MemoryLimit};
+use host::units::show_bytes;
 
 use super::Config;
-use super::units::show_bytes;
-use crate::machine::{Medium, MemoryLimit};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -79,9 +79,9 @@ pub fn site_config(config: &Config, disk: &Disk) -> SiteConfig {
     site.spool_after_ms = config.site.spool_after_ms;
     site.spool_bytes_max = config.site.spool_bytes_max;
     site.wear_gb_per_day = wear_budget(storage, &disk.medium).gb_per_day;
-    site.referee = crate::peers::referee_name(config).is_some();
+    site.referee = membership::referee_name(&config.site, &config.central).is_some();
     site.forwarding = !config.central.bootstrap.is_empty();
-    site.clock_trust = crate::machine::clock_trust;
+    site.clock_trust = host::machine::clock_trust;
     if storage.bytes_max.is_none() {
         // A quarter of the filesystem, at most 8 GiB, never less than four slices.
         site.store.bytes_max = (disk.bytes / 4).min(8 * GIB).max(4 * storage.slice_bytes);

@@ -5,11 +5,11 @@
 use std::path::{Path, PathBuf};
 
 use cloud_sync::CentralConfig;
+use host::machine::Medium;
 use settings::Kind;
 
 use super::check::check;
 use super::*;
-use crate::machine::Medium;
 
 const SAMPLE: &str = include_str!("../../../configs/edge-broker.toml");
 

@@ -1,9 +1,8 @@
 //! The lines of a `mosquitto.conf` and of the files that it includes, in the order in which they
 //! count.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 /// An option and where it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]

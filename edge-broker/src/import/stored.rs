@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
+use admin::api::{StoredMessage, StoredSession};
+use admin::record::Blob;
 use door::filter_matches;
 use edge_site::state::{ClientSession, Subscribed};
 
 use super::database::{Client, Database, Message, Subscription, UnderWay};
 use super::summary::{Kind, Summary};
-use crate::admin::api::{StoredMessage, StoredSession};
-use crate::admin::record::Blob;
 
 /// Everything that can come over, in the order in which it has to come.
 #[derive(Debug, Default)]

@@ -1,10 +1,9 @@
 //! The account of what came over from another broker, and of what did not.
 
+use admin::api::TakenOver;
+use host::table::cell;
+use host::units::show_count;
 use serde::Serialize;
-
-use crate::admin::api::TakenOver;
-use crate::config::units::show_count;
-use crate::view::cell;
 
 /// Things that can come over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -1,7 +1,8 @@
 //! Options of Mosquitto that become no setting here, and what to do about each.
 
+use host::nearest::nearest;
+
 use super::source::Line;
-use crate::config::nearest::nearest;
 
 /// Options that become settings, or that close a listener where they cannot.
 pub const TAKEN: &[&str] = &[

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use super::site::SITES;
 use crate::Options;
 use crate::client;
-use crate::histogram::Histogram;
 use crate::load;
 use crate::peers::site::Site;
 use crate::process::{self, Syncs};
 use crate::table::Table;
+use load_generator::histogram::Histogram;
 
 const KILLS: usize = 25;
 const KILLS_SHORT: usize = 3;

@@ -300,7 +300,7 @@ fn add_routes(facts: &mut Facts, gateway: &Gateway, released: &Facts) {
         .as_str()
         .unwrap()
         .to_owned();
-    let source = include_str!("../../../edge-broker/src/admin/api.rs");
+    let source = include_str!("../../../edge-broker/admin/src/api.rs");
     let today = source
         .lines()
         .filter_map(|line| line.split_once(": &str = \"")?.1.strip_suffix("\";"));

@@ -26,12 +26,15 @@ const FOREIGN: &[&str] = &[
 ];
 
 /// Sources that define dotted names other than keys: alarms and record headers.
-const DOTTED_NAMES: [&str; 2] = ["edge-broker/src/admin/alarms.rs", "bridge/src/message.rs"];
+const DOTTED_NAMES: [&str; 2] = [
+    "edge-broker/admin/src/status/alarms.rs",
+    "bridge/src/message.rs",
+];
 
 /// Sources that define metrics.
 const METRICS: [&str; 2] = [
-    "edge-broker/src/admin/metrics.rs",
-    "edge-broker/src/kafka/figures.rs",
+    "edge-broker/admin/src/metrics.rs",
+    "edge-broker/kafka-door/src/metrics.rs",
 ];
 
 const README_LINES_MAX: usize = 150;

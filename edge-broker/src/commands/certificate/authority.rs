@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use host::failure::{Exit, Failure};
+use host::machine;
+use host::units::show_day;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -14,9 +17,6 @@ use rustls_pki_types::pem::PemObject;
 
 use super::Made;
 use super::folder::Folder;
-use crate::config::units::show_day;
-use crate::failure::{Exit, Failure};
-use crate::machine;
 
 const AUTHORITY_DAYS: u64 = 20 * 365;
 const CERTIFICATE_DAYS: u64 = 5 * 365;

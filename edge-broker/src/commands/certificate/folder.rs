@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use super::data_folder;
+use host::failure::{Exit, Failure};
+
 use crate::cli::Common;
-use crate::failure::{Exit, Failure};
 
 /// The folder, and the owner that its files are to have.
 pub(super) struct Folder {
@@ -23,7 +23,7 @@ const CERTIFICATE_MODE: u32 = 0o644;
 impl Folder {
     /// `--out`, else `tls` in the data folder; made if it is not there.
     pub fn open(common: &Common, out: Option<&Path>) -> Result<Folder, Failure> {
-        let data = data_folder(common)?;
+        let data = common.data_folder()?;
         let owner = fs::metadata(&data)
             .map(|found| (found.uid(), found.gid()))
             .ok();

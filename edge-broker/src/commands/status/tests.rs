@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used)]
 
+use admin::report::*;
 use cloud_sync::LinkStatus;
+use device_door::DeviceStats;
 use serde_json::Value;
 
 use super::*;
-use crate::admin::report::*;
-use crate::device::DeviceStats;
 
 /// 2026-11-21T12:53:00Z
 const NOW_MS: i64 = 1_795_265_580_000;
@@ -276,8 +276,8 @@ fn what_is_not_known_has_no_line() {
 /// Zeros beside it would look like figures.
 #[test]
 fn while_the_log_is_opened_there_is_only_a_verdict() {
-    let lobby = crate::admin::Lobby::new(Doors::default());
-    let report = lobby.report();
+    let gate = admin::StartupGate::new(Doors::default());
+    let report = gate.report();
     let text =
         "NOT STORING  Messages are not stored yet: the log is being opened, for 0 s so far.\n";
     assert_eq!(shown(&report), text);

@@ -1,0 +1,367 @@
+//! Questions of commands over the socket, and their answers: plain data, JSON on the wire.
+//!
+//! `POST /topics/create` with a [`CreateTopic`] answers with a [`TopicInfo`], and so on; a refusal
+//! is a [`Refusal`] with a status of 400 or more.
+
+use std::collections::BTreeMap;
+
+use door::rights::Rules;
+pub use host::failure::Refusal;
+pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
+use serde::{Deserialize, Serialize};
+
+use super::record::Blob;
+pub use clients::{
+    AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
+    SessionState, Subscription,
+};
+pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
+
+mod clients;
+mod import;
+
+/// Largest body of a command: one message and its frame.
+pub const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// Paths.
+pub mod path {
+    /// `()` → `Vec<TopicInfo>`.
+    pub const TOPICS: &str = "/topics/list";
+    /// [`super::CreateTopic`] → [`super::TopicInfo`].
+    pub const CREATE: &str = "/topics/create";
+    /// [`super::Named`] → [`super::TopicInfo`].
+    pub const DESCRIBE: &str = "/topics/describe";
+    /// [`super::SetTopic`] → [`super::TopicInfo`].
+    pub const SET: &str = "/topics/set";
+    /// [`super::Named`] → [`super::Named`].
+    pub const DELETE: &str = "/topics/delete";
+    /// [`super::Publish`] → [`super::Published`].
+    pub const PUBLISH: &str = "/publish";
+    /// [`crate::tail::Query`] → lines of [`crate::record::Streamed`].
+    pub const TAIL: &str = "/tail";
+    /// [`super::Named`] → [`super::Named`].
+    pub const RETRY: &str = "/central/retry";
+    /// [`super::AskLetters`] → [`super::AboutLetters`].
+    pub const LETTERS: &str = "/central/letters";
+    /// [`super::AddDevice`] → [`super::DeviceInfo`].
+    pub const ADD_DEVICE: &str = "/devices/add";
+    /// `()` → `Vec<DeviceInfo>`.
+    pub const DEVICES: &str = "/devices/list";
+    /// [`super::DeviceNamed`] → [`super::DeviceNamed`].
+    pub const REVOKE: &str = "/devices/revoke";
+    /// [`super::DeviceNamed`] → lines of text.
+    pub const WATCH: &str = "/devices/watch";
+    /// [`super::AddUser`] → [`super::UserInfo`].
+    pub const ADD_USER: &str = "/users/add";
+    /// `()` → `Vec<UserInfo>`.
+    pub const USERS: &str = "/users/list";
+    /// [`super::SetUser`] → [`super::UserInfo`].
+    pub const SET_USER: &str = "/users/set";
+    /// [`super::NewPassword`] → [`super::UserInfo`].
+    pub const PASSWORD: &str = "/users/password";
+    /// [`super::UserNamed`] → [`super::UserNamed`].
+    pub const REMOVE_USER: &str = "/users/remove";
+    /// `()` → `Vec<GroupInfo>`.
+    pub const GROUPS: &str = "/groups/list";
+    /// [`super::SetGroup`] → [`super::GroupInfo`].
+    pub const SET_GROUP: &str = "/groups/set";
+    /// [`super::UserNamed`] → [`super::GroupInfo`], as it was.
+    pub const REMOVE_GROUP: &str = "/groups/remove";
+    /// [`super::AskList`] → [`super::List`] of [`super::Client`].
+    pub const CLIENTS: &str = "/clients/list";
+    /// [`super::AskList`] → [`super::List`] of [`super::Session`].
+    pub const SESSIONS: &str = "/clients/sessions";
+    /// [`super::AskList`] → [`super::List`] of [`super::Subscription`].
+    pub const SUBSCRIPTIONS: &str = "/clients/subscriptions";
+    /// [`super::Kick`] → [`super::Kicked`].
+    pub const KICK: &str = "/clients/kick";
+    /// [`super::AskList`] → [`super::List`] of [`super::RetainedMessage`].
+    pub const RETAINED: &str = "/retained/list";
+    /// [`super::ClearRetained`] → [`super::Cleared`].
+    pub const CLEAR_RETAINED: &str = "/retained/clear";
+    /// [`super::TakeOver`] → `Vec<TakenOver>`, one for each in their order.
+    pub const TAKE_OVER: &str = "/import";
+    /// [`super::InviteToSite`] → [`super::Invited`].
+    pub const INVITE: &str = "/site/invite";
+    /// [`super::JoinSite`] → lines of [`super::JoinStep`].
+    pub const JOIN: &str = "/site/join";
+    /// [`super::RemoveFromSite`] → the same.
+    pub const REMOVE_GATEWAY: &str = "/site/remove";
+    /// `()` → `()`.
+    pub const PROMOTE: &str = "/site/promote";
+    /// `()` → [`crate::report::Report`].
+    pub const STATUS: &str = "/status";
+}
+
+/// A topic by its name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Named {
+    /// Its local name.
+    pub topic: String,
+}
+
+/// A topic to be made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateTopic {
+    /// Name.
+    pub topic: String,
+    /// None = the default.
+    pub partitions: Option<u32>,
+    /// By their names.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A device to be let in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddDevice {
+    /// Name.
+    pub name: String,
+    /// Filters of the topics that it may use.
+    pub allow: Vec<String>,
+    /// Its key in hexadecimal digits; none = a new one.
+    pub key: Option<String>,
+}
+
+/// A device by its name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceNamed {
+    /// Its name.
+    pub name: String,
+}
+
+/// A device that may connect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceInfo {
+    /// Name.
+    pub name: String,
+    /// Filters of the topics that it may use.
+    pub allow: Vec<String>,
+    /// When it was added.
+    pub added_ms: i64,
+    /// Its key; only where it was just added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Addresses that it can connect to; only where it was just added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+}
+
+/// Lists of rules to be replaced; none = as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// Groups of a user.
+    pub groups: Option<Vec<String>>,
+    /// Client ids of a group.
+    pub client_ids: Option<Vec<String>>,
+    /// Topics to publish to.
+    pub publish: Option<Vec<String>>,
+    /// Topics to subscribe to.
+    pub subscribe: Option<Vec<String>>,
+    /// Topics not to publish to.
+    pub deny_publish: Option<Vec<String>>,
+    /// Topics not to subscribe to.
+    pub deny_subscribe: Option<Vec<String>>,
+}
+
+/// The password of a user.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Password {
+    /// A new one with 128 random bits.
+    Draw,
+    /// One that a person chose.
+    Chosen(String),
+    /// None: the user has a certificate.
+    None,
+}
+
+/// A user to be let in.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddUser {
+    /// Name.
+    pub name: String,
+    /// Its groups and rules; without any it may do what the group `default` may.
+    pub change: Change,
+    /// Its password.
+    pub password: Password,
+}
+
+/// Changes of a user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetUser {
+    /// Name.
+    pub name: String,
+    /// Groups and rules.
+    pub change: Change,
+    /// Whether it may connect; none = as it is.
+    pub locked: Option<bool>,
+}
+
+/// A new password for a user.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewPassword {
+    /// Name.
+    pub name: String,
+    /// Its password from now on.
+    pub password: Password,
+}
+
+/// A user or a group by its name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserNamed {
+    /// Its name.
+    pub name: String,
+}
+
+/// A user that may connect.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserInfo {
+    /// Name.
+    pub name: String,
+    /// Its groups.
+    pub groups: Vec<String>,
+    /// Rules for it alone.
+    pub rules: Rules,
+    /// It may use every topic, by its rules and its groups.
+    pub every_topic: bool,
+    /// It may not connect.
+    pub locked: bool,
+    /// Whether it has a password; else a certificate proves its name.
+    pub has_password: bool,
+    /// When it was added; none for a user of a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_ms: Option<i64>,
+    /// The file that it stands in; none for one that was added by a command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// Its password; only where it was just drawn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// It is the first one: from now on a name that a client gives has to be that of a user.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_first: bool,
+    /// A topic that it may publish to; only where it was just added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// Doors that it can connect to, as `mqtts://[::]:8883`; only where it was just added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+}
+
+/// A group to be made or changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetGroup {
+    /// Name.
+    pub name: String,
+    /// Its rules and client ids.
+    pub change: Change,
+}
+
+/// A group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupInfo {
+    /// Name.
+    pub name: String,
+    /// Client ids that belong to it.
+    pub client_ids: Vec<String>,
+    /// Its rules.
+    pub rules: Rules,
+    /// Users that are in it.
+    pub users: Vec<String>,
+}
+
+/// The outcome of a retry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retried {
+    /// Name.
+    pub topic: String,
+    /// Otherwise there was nothing to try again.
+    pub was_parked: bool,
+}
+
+/// Which records central refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskLetters {
+    /// They were seen: `status` need not name them any more.
+    pub seen: bool,
+}
+
+/// Records that central refused, and that nobody had seen before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AboutLetters {
+    /// How many, since when, and what the newest says.
+    #[serde(flatten)]
+    pub letters: super::report::Letters,
+    /// Noted as seen.
+    pub seen: bool,
+}
+
+/// Settings to be changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTopic {
+    /// Name.
+    pub topic: String,
+    /// More partitions than now.
+    pub partitions: Option<u32>,
+    /// By their names.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A topic as it is.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct TopicInfo {
+    /// Name.
+    pub name: String,
+    /// Id; never used twice, unlike the name.
+    pub id: String,
+    /// Settings by their names.
+    pub settings: BTreeMap<String, String>,
+    /// Figures, as in `status`.
+    #[serde(flatten)]
+    pub figures: TopicFigures,
+}
+
+/// Figures of a topic.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct TopicFigures {
+    /// Bytes of its batches.
+    pub stored_bytes: u64,
+    /// Records it holds.
+    pub records: u64,
+    /// Marks by partition.
+    pub partitions: Vec<super::report::Partition>,
+}
+
+/// A message to be stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publish {
+    /// A topic of the log, or an MQTT topic.
+    pub topic: String,
+    /// It is an MQTT topic: the routes say where it goes.
+    pub mqtt: bool,
+    /// Keep it as the last message of its MQTT topic.
+    #[serde(default)]
+    pub retain: bool,
+    /// None = by the key.
+    pub partition: Option<u32>,
+    /// Key of the record.
+    pub key: Option<Blob>,
+    /// Headers.
+    pub headers: Vec<(String, Blob)>,
+    /// Payload.
+    pub value: Blob,
+}
+
+/// The place of a message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Published {
+    /// Level of the acknowledgement.
+    pub level: String,
+    /// Topic of the log.
+    pub topic: String,
+    /// Partition.
+    pub partition: u32,
+    /// Offset; none at level `memory`, where none is known yet.
+    pub offset: Option<i64>,
+    /// From the request read to the ticket spent.
+    pub took_us: u64,
+}

@@ -1,0 +1,224 @@
+//! The running gateway as the admin server sees it: its parts, and what is sampled from them.
+
+pub(crate) mod dead_letters;
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use bridge::Bridge;
+use cloud_sync::{CloudSync, FileProblem};
+use device_door::Devices;
+use door::lock;
+use edge_site::Site;
+use host::failure::Failure;
+use host::machine;
+use kafka_door::Kafka;
+use membership::Membership;
+use users::Users;
+
+use crate::report::{Alarm, Clock, Report};
+use crate::status::alarm_log::AlarmLog;
+use crate::status::rates::{Rates, Sample};
+use crate::status::verdict::{sort_alarms, verdict};
+use crate::status::{alarms, members};
+use crate::{Facts, Parts, Snapshot};
+
+/// When the sampling task did not run for this long, the executor does not turn.
+const HEARTBEAT_MS_MAX: u64 = 10_000;
+
+/// Files of `[central]` are looked at this often.
+const FILES_INTERVAL_MS: u64 = 10_000;
+
+/// Files of `[central]` that cannot be used.
+#[derive(Debug, Default)]
+struct Files {
+    problems: Vec<FileProblem>,
+    /// When to look again.
+    next_ms: u64,
+}
+
+/// The parts that commands call directly.
+pub struct Handles {
+    /// The replicated log.
+    pub site: Site,
+    /// The MQTT door.
+    pub bridge: Arc<Bridge>,
+    /// The device door.
+    pub devices: Arc<Devices>,
+    /// The Kafka door.
+    pub kafka: Arc<Kafka>,
+    /// Users and groups.
+    pub users: Arc<Users>,
+    /// The forwarder.
+    pub central: CloudSync,
+    /// The links to the other gateways.
+    pub membership: Arc<Membership>,
+}
+
+/// The running gateway. It dereferences to its [`Handles`].
+pub struct App {
+    handles: Handles,
+    parts: Parts,
+    pub(crate) facts: Facts,
+    started: Instant,
+    rates: Mutex<Rates>,
+    alarms: Mutex<AlarmLog>,
+    files: Mutex<Files>,
+    newest_letter: dead_letters::Newest,
+    /// Stands from a reload that was refused to the next good one.
+    rejected: Mutex<Option<Alarm>>,
+    heartbeat_ms: AtomicU64,
+}
+
+impl std::ops::Deref for App {
+    type Target = Handles;
+
+    fn deref(&self) -> &Handles {
+        &self.handles
+    }
+}
+
+impl App {
+    /// Puts the parts together; nothing listens yet.
+    pub fn new(handles: Handles, parts: Parts, facts: Facts) -> App {
+        App {
+            handles,
+            parts,
+            facts,
+            started: Instant::now(),
+            rates: Mutex::default(),
+            alarms: Mutex::default(),
+            files: Mutex::default(),
+            newest_letter: dead_letters::Newest::default(),
+            rejected: Mutex::default(),
+            heartbeat_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Everything at this moment.
+    pub fn report(&self) -> Pin<Box<dyn Future<Output = Report> + Send + '_>> {
+        Box::pin(collect(self))
+    }
+
+    /// Whether the loops turn.
+    pub(crate) fn health(&self) -> Result<(), String> {
+        if let Some(what) = self.site.fatal() {
+            return Err(what);
+        }
+        let silent_ms = self.now_ms();
+        // Another thread may have beaten since.
+        let silent_ms = silent_ms.saturating_sub(self.heartbeat_ms.load(Ordering::Relaxed));
+        if silent_ms > HEARTBEAT_MS_MAX {
+            return Err(format!(
+                "the gateway hangs: its tasks have not run for {silent_ms} ms"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether messages can be stored.
+    pub(crate) async fn ready(&self) -> Result<(), String> {
+        self.health()?;
+        let status = self.site.status().await;
+        if members::takes_messages(&status) {
+            return Ok(());
+        }
+        let storage = status
+            .alarms
+            .iter()
+            .find(|alarm| alarm.code.starts_with("storage."));
+        Err(storage.map_or_else(
+            || "the gateway cannot store messages yet".to_owned(),
+            |alarm| alarm.message.clone(),
+        ))
+    }
+
+    /// Raises `config.rejected`, or clears it after a reload without a failure.
+    pub fn note_reload(&self, failure: Option<&Failure>) {
+        let alarm = failure.map(|failure| alarms::of_reload(failure, door::wall_ms()));
+        *lock(&self.rejected) = alarm;
+    }
+
+    /// Faults of the files of `[central]`, as they were when last looked at.
+    fn file_problems(&self) -> Vec<FileProblem> {
+        lock(&self.files).problems.clone()
+    }
+
+    async fn look_at_files(&self, now_ms: u64) {
+        if lock(&self.files).next_ms > now_ms {
+            return;
+        }
+        self.bridge.reload_certificates().await;
+        self.kafka.reload_certificates().await;
+        let config = self.facts.central.clone();
+        let problems = smol::unblock(move || cloud_sync::check_files(&config)).await;
+        *lock(&self.files) = Files {
+            problems,
+            next_ms: now_ms + FILES_INTERVAL_MS,
+        };
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    pub(crate) async fn sample(&self) {
+        self.look_at_files(self.now_ms()).await;
+        let report = self.report().await;
+        let now_ms = self.now_ms();
+        lock(&self.rates).handle_sample(now_ms, Sample::of(&report));
+        for line in lock(&self.alarms).handle_alarms(now_ms, &report.alarms) {
+            log::log!(line.level, "{}", line.text);
+        }
+        self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
+    }
+}
+
+/// Builds the report: each part adds its metrics and alarms, and the verdict follows from them.
+async fn collect(app: &App) -> Report {
+    let site = app.site.status().await;
+    let letters = dead_letters::unseen(app, &site).await;
+    let mut report = Report {
+        letters,
+        ..of_process(app)
+    };
+    let snapshot = Snapshot {
+        site: &site,
+        rates: &lock(&app.rates),
+        facts: &app.facts,
+    };
+    app.parts.status(&snapshot, &mut report);
+    report.alarms.extend(alarms::of_clock(&report));
+    report.alarms.extend(alarms::of_letters(&report));
+    alarms::add_files(&mut report.alarms, &app.file_problems(), report.time_ms);
+    report.alarms.extend(lock(&app.rejected).clone());
+    let known = lock(&app.alarms);
+    for alarm in &mut report.alarms {
+        // Some do not know since when they are; then it is since they were met first.
+        let met_ms = known.since_ms(alarm).unwrap_or(alarm.since_ms);
+        alarm.since_ms = alarm.since_ms.min(met_ms);
+    }
+    drop(known);
+    sort_alarms(&mut report.alarms);
+    report.verdict = verdict(&report, members::takes_messages(&site));
+    report
+}
+
+/// The fields that belong to no part.
+fn of_process(app: &App) -> Report {
+    Report {
+        version: env!("CARGO_PKG_VERSION").into(),
+        pid: std::process::id(),
+        node: app.facts.node.clone(),
+        up_s: app.started.elapsed().as_secs(),
+        time_ms: door::wall_ms(),
+        clock: Clock {
+            synced: machine::clock_synced(),
+            trusted: machine::clock_trusted(),
+        },
+        doors: app.facts.doors.clone(),
+        ..Report::default()
+    }
+}

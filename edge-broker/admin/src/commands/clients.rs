@@ -1,0 +1,172 @@
+//! Commands about MQTT clients: who is connected, what is kept for them, and sending them away.
+
+use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
+use hyper::StatusCode;
+
+use super::refuse_topic;
+use crate::App;
+use crate::api::{
+    AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
+    SessionState, Subscription,
+};
+use crate::http::Refused;
+use crate::record::Blob;
+use crate::tail::filter::Filter;
+
+/// Most items of one list. A client id has up to a kilobyte, a filter up to 64.
+const ITEMS_MAX: usize = 10_000;
+
+/// Clients that are connected.
+pub async fn clients(app: &App, asked: AskList) -> List<Client> {
+    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
+    list(app.bridge.clients(pattern, asked.order, count_max).await)
+}
+
+/// Kept sessions.
+pub async fn sessions(app: &App, asked: AskList) -> List<Session> {
+    let count_max = asked.count_max.min(ITEMS_MAX);
+    list(app.bridge.sessions(&asked.pattern, count_max).await)
+}
+
+/// Subscriptions of all clients.
+pub async fn subscriptions(app: &App, asked: AskList) -> List<Subscription> {
+    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
+    let found = app.bridge.subscriptions(pattern, asked.topic, count_max);
+    list(found.await)
+}
+
+/// Retained messages.
+pub async fn retained(app: &App, asked: AskList) -> Result<List<RetainedMessage>, Refused> {
+    check(&asked.pattern)?;
+    let count_max = asked.count_max.min(ITEMS_MAX);
+    Ok(list(app.bridge.retained(&asked.pattern, count_max).await))
+}
+
+/// Clears retained messages; their subscribers hear of it.
+pub async fn clear_retained(app: &App, asked: ClearRetained) -> Result<Cleared, Refused> {
+    check(&asked.filter)?;
+    let cleared = app.bridge.clear_retained(&asked.filter).await;
+    let cleared = cleared.map_err(|error| refuse_topic(app, error))?;
+    Ok(Cleared { cleared })
+}
+
+fn check(filter: &str) -> Result<(), Refused> {
+    let checked = Filter::parse(filter).map(drop);
+    checked.map_err(|what| Refused::new(StatusCode::BAD_REQUEST, what))
+}
+
+/// Sends clients away, or says how many it would be.
+pub async fn kick(app: &App, order: Kick) -> Result<Kicked, Refused> {
+    let concerned = match order.only_count {
+        true => app.bridge.concerned(&order.client),
+        false => app.bridge.kick(&order.client, order.forget).await,
+    };
+    let kicked = Kicked {
+        clients: concerned.clients,
+        sessions: if order.forget { concerned.sessions } else { 0 },
+    };
+    if kicked.clients + kicked.sessions > 0 {
+        return Ok(kicked);
+    }
+    let name = &order.client;
+    let refused = Refused::new(
+        StatusCode::NOT_FOUND,
+        format!("no such client is connected: {name}"),
+    );
+    Err(match concerned.sessions {
+        0 => refused
+            .fix("edge-broker clients")
+            .fix("edge-broker sessions"),
+        _ => refused.fix(format!(
+            "to end the session that waits for it: edge-broker kick '{name}' --forget"
+        )),
+    })
+}
+
+fn list<I, T: From<I>>(listed: Listed<I>) -> List<T> {
+    List {
+        total: listed.total,
+        items: listed.rows.into_iter().map(T::from).collect(),
+    }
+}
+
+impl From<ClientInfo> for Client {
+    fn from(info: ClientInfo) -> Client {
+        Client {
+            client: info.client_id,
+            user: info.user,
+            address: info.address.to_string(),
+            mqtt_version: info.mqtt_version.to_owned(),
+            connected_ms: info.connected_ms,
+            keep_alive_s: info.keep_alive_s,
+            subscriptions: info.subscriptions,
+            messages_in: info.messages_in,
+            messages_out: info.messages_out,
+            under_way: info.under_way,
+            held_bytes: info.held_bytes,
+        }
+    }
+}
+
+impl From<SessionInfo> for Session {
+    fn from(info: SessionInfo) -> Session {
+        let state = match info.state {
+            bridge::SessionState::Connected => SessionState::Connected,
+            bridge::SessionState::Away {
+                away_ms,
+                ends_in_ms,
+            } => SessionState::Away {
+                away_ms,
+                ends_in_ms,
+            },
+            bridge::SessionState::Group {
+                sessions,
+                connected,
+            } => SessionState::Shared {
+                sessions,
+                connected,
+            },
+        };
+        Session {
+            client: info.client_id,
+            state,
+            subscriptions: info.subscriptions,
+            waiting: info.waiting,
+            more_may_wait: info.more_may_wait,
+        }
+    }
+}
+
+impl From<SubscriptionInfo> for Subscription {
+    fn from(info: SubscriptionInfo) -> Subscription {
+        Subscription {
+            filter: info.filter,
+            client: info.client_id,
+            qos: info.qos,
+            no_local: info.no_local,
+            retain_as_published: info.retain_as_published,
+            subscription_id: info.subscription_id,
+        }
+    }
+}
+
+impl From<RetainedInfo> for RetainedMessage {
+    fn from(info: RetainedInfo) -> RetainedMessage {
+        let content = info.content.as_ref();
+        RetainedMessage {
+            topic: info.topic,
+            stored_ms: content.map(|content| content.stored_ms),
+            payload_bytes: content.map(|content| content.payload_bytes),
+            payload_begins: content.map(|content| begin_of(&content.payload_begins)),
+        }
+    }
+}
+
+/// The beginning of a payload; it may end in the middle of a letter.
+fn begin_of(bytes: &[u8]) -> Blob {
+    let whole = match std::str::from_utf8(bytes) {
+        Err(error) if error.error_len().is_none() => &bytes[..error.valid_up_to()],
+        _ => bytes,
+    };
+    Blob::compact(whole)
+}

@@ -1,0 +1,54 @@
+//! Imports the messages and sessions that another broker stored.
+
+use bytes::Bytes;
+use hyper::StatusCode;
+
+use crate::App;
+use crate::api::{StoredMessage, TakeOver, TakenOver};
+use crate::http::Refused;
+use crate::record::Blob;
+
+/// Takes over what is not here yet; one outcome for each, in their order.
+pub async fn take_over(app: &App, order: TakeOver) -> Result<Vec<TakenOver>, Refused> {
+    let bridge = &app.bridge;
+    let outcomes = match order {
+        TakeOver::Retained(messages) => bridge.take_over_retained(read(messages)?).await,
+        TakeOver::Waiting(messages) => bridge.take_over_waiting(read(messages)?).await,
+        TakeOver::Sessions(sessions) => {
+            let sessions = sessions.into_iter().map(|one| (one.client, one.kept));
+            bridge.take_over_sessions(sessions.collect()).await
+        }
+    };
+    Ok(outcomes.into_iter().map(TakenOver::from).collect())
+}
+
+fn read(messages: Vec<StoredMessage>) -> Result<Vec<bridge::StoredMessage>, Refused> {
+    let message = |from: StoredMessage| {
+        Ok(bridge::StoredMessage {
+            topic: from.topic,
+            payload: bytes_of(&from.payload)?,
+            qos: from.qos,
+            retain: from.retain,
+            properties: bytes_of(&from.properties)?,
+            expiry_s: from.expiry_s,
+            sender: from.sender,
+            only_for: from.only_for,
+        })
+    };
+    messages.into_iter().map(message).collect()
+}
+
+fn bytes_of(blob: &Blob) -> Result<Bytes, Refused> {
+    let refused = || Refused::new(StatusCode::BAD_REQUEST, "hex digits are wrong");
+    blob.bytes().map(Bytes::from).ok_or_else(refused)
+}
+
+impl From<bridge::TakenOver> for TakenOver {
+    fn from(outcome: bridge::TakenOver) -> TakenOver {
+        match outcome {
+            bridge::TakenOver::Done => TakenOver::Done,
+            bridge::TakenOver::Known => TakenOver::Known,
+            bridge::TakenOver::Refused(why) => TakenOver::Refused(why),
+        }
+    }
+}

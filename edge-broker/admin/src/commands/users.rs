@@ -1,0 +1,370 @@
+//! Commands about users and groups: who may connect, and what he may do.
+//!
+//! What they change is stored first and then counts, also for those who are connected.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use door::accounts::{DEFAULT, Group, User};
+use door::passwords::{PASSWORD_BYTES_MAX, draw};
+use door::rights::Rules;
+use edge_site::{ReadError, TopicError};
+use host::nearest::nearest;
+use hyper::StatusCode;
+
+use super::refuse_topic;
+use crate::App;
+use crate::api::{
+    AddUser, Change, GroupInfo, NewPassword, Password, SetGroup, SetUser, UserInfo, UserNamed,
+};
+use crate::http::Refused;
+
+/// Longest name of a user or a group.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Lets a user in. A password that was drawn is in the answer, and never shown again.
+pub async fn add(app: &App, wanted: AddUser) -> Result<UserInfo, Refused> {
+    check_name("user", &wanted.name)?;
+    let name = &wanted.name;
+    let before = app.users.users.get(name).await.map_err(unread)?;
+    if before.is_some_and(|user| !user.is_tombstone()) {
+        let text = format!("a user has this name already: {name}");
+        return Err(Refused::new(StatusCode::CONFLICT, text)
+            .fix(format!("for other rights: edge-broker user set {name}"))
+            .fix(format!(
+                "for a new password: edge-broker user password {name}"
+            )));
+    }
+    let mut user = User {
+        groups: vec![DEFAULT.to_owned()],
+        added_ms: door::wall_ms(),
+        ..User::default()
+    };
+    apply(app, wanted.change, &mut user).await?;
+    let had_passwords = app.users.accounts.tables().has_passwords();
+    let added = let_in(app, name, user, wanted.password).await?;
+    Ok(UserInfo {
+        is_first: !had_passwords && added.has_password,
+        ..added
+    })
+}
+
+/// Stores a user with a new password, and tells how it connects.
+async fn let_in(
+    app: &App,
+    name: &str,
+    user: User,
+    password: Password,
+) -> Result<UserInfo, Refused> {
+    let (user, drawn) = with_password(app, user, password).await?;
+    store(app, name, &user).await?;
+    Ok(UserInfo {
+        password: drawn,
+        topic: example(app, name, &user),
+        addresses: app
+            .bridge
+            .doors()
+            .iter()
+            .map(|door| door.url.clone())
+            .collect(),
+        ..info(app, name, &user)
+    })
+}
+
+/// All users by name, those of the password file, too.
+pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
+    let users = app.users.users.all().await.map_err(unread)?;
+    let mut all: BTreeMap<String, UserInfo> = BTreeMap::new();
+    let of_file = app.users.accounts.tables().passwords;
+    for name in of_file.iter().flat_map(|passwords| passwords.keys()) {
+        let user = UserInfo {
+            name: name.clone(),
+            groups: vec![DEFAULT.to_owned()],
+            every_topic: uses_all(app, name),
+            has_password: true,
+            file: Some("mqtt.password_file".to_owned()),
+            ..UserInfo::default()
+        };
+        all.insert(name.clone(), user);
+    }
+    for (name, user) in users.iter() {
+        match user.is_tombstone() {
+            true => all.remove(name),
+            false => all.insert(name.clone(), info(app, name, user)),
+        };
+    }
+    Ok(all.into_values().collect())
+}
+
+/// Changes rights of a user, or locks it.
+pub async fn set(app: &App, wanted: SetUser) -> Result<UserInfo, Refused> {
+    let mut user = known(app, &wanted.name).await?;
+    let was_default = user.groups.iter().any(|group| group == DEFAULT);
+    let names_groups = wanted.change.groups.is_some();
+    apply(app, wanted.change, &mut user).await?;
+    if was_default && !names_groups && !user.groups.iter().any(|group| group == DEFAULT) {
+        keep_default_denials(app, &mut user.rules).await?;
+    }
+    user.locked = wanted.locked.unwrap_or(user.locked);
+    store(app, &wanted.name, &user).await?;
+    Ok(info(app, &wanted.name, &user))
+}
+
+/// A user that gets rules of its own leaves the group `default`. It takes that group's denials
+/// along, or a narrower filter would open what they closed.
+async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refused> {
+    let Some(default) = app.users.groups.get(DEFAULT).await.map_err(unread)? else {
+        return Ok(());
+    };
+    let lists = [
+        (&default.rules.deny_publish, &mut rules.deny_publish),
+        (&default.rules.deny_subscribe, &mut rules.deny_subscribe),
+    ];
+    for (denied, own) in lists {
+        own.retain(|filter| !denied.contains(filter));
+        own.extend_from_slice(denied);
+    }
+    Ok(())
+}
+
+/// Gives a user a new password. Whoever is connected with the old one is sent away.
+pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refused> {
+    let user = known(app, &wanted.name).await?;
+    let_in(app, &wanted.name, user, wanted.password).await
+}
+
+/// Takes a user out. Its connections are closed, and its name stays out until it is added again.
+pub async fn remove(app: &App, named: UserNamed) -> Result<UserNamed, Refused> {
+    known(app, &named.name).await?;
+    store(app, &named.name, &User::tombstone()).await?;
+    Ok(named)
+}
+
+/// All groups by name.
+pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
+    let groups = app.users.groups.all().await.map_err(unread)?;
+    let mut all = Vec::new();
+    for (name, group) in groups.iter() {
+        all.push(about_group(app, name, group).await?);
+    }
+    Ok(all)
+}
+
+/// Makes a group, or changes its rules for all who are in it.
+pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused> {
+    check_name("group", &wanted.name)?;
+    let group = app.users.groups.get(&wanted.name).await.map_err(unread)?;
+    let mut group = group.map_or_else(Group::default, |group| (*group).clone());
+    let Change { client_ids, .. } = &wanted.change;
+    client_ids
+        .iter()
+        .for_each(|ids| group.client_ids.clone_from(ids));
+    change_rules(wanted.change, &mut group.rules)?;
+    let stored = app.users.groups.set(&wanted.name, &group).await;
+    settle(app, stored).await?;
+    about_group(app, &wanted.name, &group).await
+}
+
+/// Takes a group away, with the rights that users have by it. Where that would give anybody more,
+/// the group stays and allows nothing.
+pub async fn remove_group(app: &App, named: UserNamed) -> Result<GroupInfo, Refused> {
+    let groups = app.users.groups.all().await.map_err(unread)?;
+    let group = groups.get(&named.name);
+    let group = group.ok_or_else(|| unknown("group", &named.name, groups.keys()))?;
+    app.users.refresh().await.map_err(unread)?;
+    let removed = match app.users.accounts.tables().remainder_of(&named.name) {
+        Some(remainder) => app.users.groups.set(&named.name, &remainder).await,
+        None => app.users.groups.remove(&named.name).await,
+    };
+    settle(app, removed).await?;
+    about_group(app, &named.name, group).await
+}
+
+async fn about_group(app: &App, name: &str, group: &Group) -> Result<GroupInfo, Refused> {
+    let users = app.users.users.all().await.map_err(unread)?;
+    let is_in = |user: &&(&String, &Arc<User>)| user.1.groups.iter().any(|group| group == name);
+    let users = users.iter().collect::<Vec<_>>();
+    Ok(GroupInfo {
+        name: name.to_owned(),
+        client_ids: group.client_ids.clone(),
+        rules: group.rules.clone(),
+        users: users
+            .iter()
+            .filter(is_in)
+            .map(|(name, _)| (*name).clone())
+            .collect(),
+    })
+}
+
+/// A user that was added; one of the file is changed there.
+async fn known(app: &App, name: &str) -> Result<User, Refused> {
+    let users = app.users.users.all().await.map_err(unread)?;
+    let added = users.iter().filter(|(_, user)| !user.is_tombstone());
+    let unknown = || unknown("user", name, added.map(|(name, _)| name));
+    match users.get(name) {
+        Some(user) if user.is_tombstone() => return Err(unknown()),
+        Some(user) => return Ok((**user).clone()),
+        None => {}
+    }
+    let of_file = app.users.accounts.tables().passwords;
+    if of_file.is_some_and(|passwords| passwords.contains_key(name)) {
+        let text = format!("this user stands in the file of mqtt.password_file: {name}");
+        return Err(Refused::new(StatusCode::CONFLICT, text)
+            .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
+            .fix(format!(
+                "or let this gateway keep it: edge-broker user add {name}"
+            )));
+    }
+    Err(unknown())
+}
+
+fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Refused {
+    let refused = Refused::new(StatusCode::NOT_FOUND, format!("no such {what}: {name}"));
+    match nearest(name, known.map(String::as_str)) {
+        Some(near) => refused.fix(format!("did you mean {near}?")),
+        None => refused.fix(format!("edge-broker {what} list")),
+    }
+}
+
+async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused> {
+    if let Some(groups) = &change.groups {
+        let known = app.users.groups.all().await.map_err(unread)?;
+        let is_known = |name: &&String| known.contains_key(*name) || name.as_str() == DEFAULT;
+        if let Some(name) = groups.iter().find(|name| !is_known(name)) {
+            return Err(unknown("group", name, known.keys()).fix(format!(
+                "to make it: edge-broker group set {name} --publish FILTER"
+            )));
+        }
+        user.groups.clone_from(groups);
+    } else if change.publish.is_some() || change.subscribe.is_some() {
+        // Rules of its own say all that it may do.
+        user.groups.retain(|group| group != DEFAULT);
+    }
+    change_rules(change, &mut user.rules)
+}
+
+fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
+    let lists = [
+        (change.publish, &mut rules.publish),
+        (change.subscribe, &mut rules.subscribe),
+        (change.deny_publish, &mut rules.deny_publish),
+        (change.deny_subscribe, &mut rules.deny_subscribe),
+    ];
+    for (filters, list) in lists {
+        let Some(filters) = filters else { continue };
+        for filter in &filters {
+            let checked = door::check_filter(filter);
+            checked.map_err(|what| Refused::new(StatusCode::BAD_REQUEST, what))?;
+        }
+        *list = filters;
+    }
+    Ok(())
+}
+
+/// The user with its password, and the text of one that was drawn.
+async fn with_password(
+    app: &App,
+    mut user: User,
+    wanted: Password,
+) -> Result<(User, Option<String>), Refused> {
+    let (text, is_drawn) = match wanted {
+        Password::Draw => (draw(random()?), true),
+        Password::Chosen(text) => (text, false),
+        Password::None => {
+            (user.password, user.scram, user.scram_sha512) = (None, None, None);
+            return Ok((user, None));
+        }
+    };
+    let (bytes, bytes_max) = (text.len(), PASSWORD_BYTES_MAX);
+    if !(1..=bytes_max).contains(&bytes) {
+        let text = format!("a password has 1 to {bytes_max} bytes: {bytes}");
+        return Err(Refused::new(StatusCode::BAD_REQUEST, text));
+    }
+    let salts = [random()?, random()?];
+    // An older gateway of the site could not read a user with the keys for SHA-512.
+    let is_read = |state: &edge_site::state::State| state.level >= edge_site::Level::SIXTH;
+    let is_read = app.site.members().list.len() < 2 || app.site.ask(is_read).await == Ok(true);
+    let set = move || {
+        let is_set = user.set_password(&text, is_drawn, salts);
+        user.scram_sha512.take_if(|_| !is_read);
+        is_set.then(|| (user, is_drawn.then_some(text)))
+    };
+    smol::unblock(set).await.ok_or_else(|| {
+        let text = "there is no memory to store a password";
+        Refused::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    })
+}
+
+fn random() -> Result<[u8; 16], Refused> {
+    let refuse =
+        |error: std::io::Error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
+    door::random().map_err(refuse)
+}
+
+async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
+    let stored = app.users.users.set(name, user).await;
+    settle(app, stored).await
+}
+
+/// The change counts when the command ends.
+async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
+    stored.map_err(|error| refuse_topic(app, error))?;
+    app.users.refresh().await.map_err(unread)
+}
+
+/// A topic that the user may publish to, for a first try.
+fn example(app: &App, name: &str, user: &User) -> Option<String> {
+    let tables = app.users.accounts.tables();
+    let rights = app.users.accounts.rights_of(name, name);
+    let groups = user
+        .groups
+        .iter()
+        .filter_map(|group| tables.groups.get(group));
+    let rules = groups.map(|group| &group.rules).chain([&user.rules]);
+    let filters = rules.flat_map(|rules| rules.publish.iter());
+    let filters = filters.filter(|filter| !filter.starts_with("$kafka/"));
+    let topics = filters.map(|filter| {
+        let named = filter.replace("%u", name).replace("%c", name);
+        named.replace(['+', '#'], "test")
+    });
+    let mut topics = std::iter::once("test".to_owned()).chain(topics);
+    topics.find(|topic| rights.may_publish(topic.as_bytes()))
+}
+
+fn info(app: &App, name: &str, user: &User) -> UserInfo {
+    UserInfo {
+        name: name.to_owned(),
+        groups: user.groups.clone(),
+        rules: user.rules.clone(),
+        every_topic: uses_all(app, name),
+        locked: user.locked,
+        has_password: user.password.is_some(),
+        added_ms: Some(user.added_ms),
+        ..UserInfo::default()
+    }
+}
+
+fn uses_all(app: &App, name: &str) -> bool {
+    let rights = app.users.accounts.rights_of(name, name);
+    rights.reads_all() && rights.writes_all()
+}
+
+/// A name stands in rules for `%u`, where these letters would mean something.
+fn check_name(what: &str, name: &str) -> Result<(), Refused> {
+    let is_good = |letter: char| !letter.is_control() && !"+#/:".contains(letter);
+    let is_trimmed = name.trim() == name && !name.starts_with('$');
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_good) && is_trimmed {
+        return Ok(());
+    }
+    let text = format!(
+        "the name of a {what} has 1 to {NAME_BYTES_MAX} bytes without + # / : and does not begin \
+         with $: {name:?}"
+    );
+    Err(Refused::new(StatusCode::BAD_REQUEST, text))
+}
+
+#[allow(clippy::needless_pass_by_value)] // so that it can be named where an error is mapped
+fn unread(error: ReadError) -> Refused {
+    let text = format!("the list of users cannot be read: {error}");
+    Refused::new(StatusCode::SERVICE_UNAVAILABLE, text).fix("try again in a moment")
+}

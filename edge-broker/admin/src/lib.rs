@@ -1,0 +1,27 @@
+//! Internal to edge-broker: commands on a Unix socket, and status, health and metrics over HTTP.
+//!
+//! ```text
+//!  client ─▶ admin.sock (0600) ──┐             ┌─▶ commands, tail
+//!                                ├─▶ server ───┤
+//!  Prometheus ─▶ localhost:9883 ─┘             └─▶ app ─▶ parts ─▶ status ─▶ report, metrics
+//! ```
+//! `serve` starts the server before everything else, and gives it the [`App`] once the other parts
+//! run. Nothing here is on the path of a message.
+
+pub mod api;
+mod app;
+pub mod client;
+mod commands;
+mod http;
+mod metrics;
+mod parts;
+pub mod record;
+pub mod report;
+mod server;
+mod socket;
+mod status;
+pub mod tail;
+
+pub use app::{App, Handles};
+pub use parts::{Facts, Part, Parts, Snapshot, Stage};
+pub use server::{Admin, AdminSettings, StartupGate};

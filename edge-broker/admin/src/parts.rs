@@ -1,0 +1,145 @@
+//! The parts of a running gateway, and the four verbs that all of them have.
+//!
+//! A part starts with the `start` function of its package, whose arguments differ. It is then added
+//! to [`Parts`], which reloads it, asks for its status, and stops it.
+
+mod central;
+mod doors;
+mod site;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cloud_sync::CentralConfig;
+use edge_site::SiteStatus;
+use smol::future::Boxed;
+
+pub(crate) use self::site::partitions;
+use crate::report::{Doors, Report};
+use crate::status::rates::Rates;
+
+/// A part of the gateway that has been started.
+pub trait Part: Send + Sync {
+    /// Reads its files again, after SIGHUP.
+    fn reload(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async {})
+    }
+
+    /// Adds its metrics and alarms to the report, which has those of the parts that started before.
+    fn status(&self, _snapshot: &Snapshot<'_>, _report: &mut Report) {}
+
+    /// Ends its work.
+    fn stop(self: Arc<Self>) -> Boxed<()>;
+}
+
+/// The values that are read once for a report, so that all parts describe the same moment.
+pub struct Snapshot<'a> {
+    pub(crate) site: &'a SiteStatus,
+    pub(crate) rates: &'a Rates,
+    pub(crate) facts: &'a Facts,
+}
+
+/// Facts that do not change while the process runs.
+#[derive(Debug, Clone)]
+pub struct Facts {
+    /// Data folder.
+    pub data: PathBuf,
+    /// The file that the configuration was read from.
+    pub config: String,
+    /// This gateway's name for itself.
+    pub node: String,
+    /// `memory.bytes_max`.
+    pub memory_bytes_max: u64,
+    /// `[central]`, for the files it names.
+    pub central: CentralConfig,
+    /// `storage.wear_gb_per_day` and why it is so, in words.
+    pub wear_budget: String,
+    /// The filter of a route that asks for the level `site`.
+    pub wants_site: Option<String>,
+    /// Real addresses.
+    pub doors: Doors,
+}
+
+/// The order in which parts stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Doors stop first, so that no new message arrives.
+    Door,
+    /// An uplink records its progress in the log.
+    Uplink,
+    /// The admin server answers for as long as the log is open.
+    Admin,
+    /// The log stores all that it has taken before another gateway leads.
+    Log,
+    /// The links carry the leadership transfer, so they close last.
+    Links,
+}
+
+/// The parts that have started, in that order.
+#[derive(Clone, Default)]
+pub struct Parts(Vec<(Stage, Arc<dyn Part>)>);
+
+impl Parts {
+    /// Adds a part that has just started, and returns it.
+    pub fn add<P: Part + 'static>(&mut self, stage: Stage, part: Arc<P>) -> Arc<P> {
+        self.0.push((stage, part.clone()));
+        part
+    }
+
+    /// Reloads every part.
+    pub async fn reload(&self) {
+        for (_, part) in &self.0 {
+            part.clone().reload().await;
+        }
+    }
+
+    pub(crate) fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
+        for (_, part) in &self.0 {
+            part.status(snapshot, report);
+        }
+    }
+
+    /// Stops stage after stage. Within a stage, the part that started last stops first.
+    pub async fn stop(mut self) {
+        self.0.reverse();
+        self.0.sort_by_key(|(stage, _)| *stage);
+        for (_, part) in self.0 {
+            part.stop().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+
+    struct Named(&'static str, Arc<Mutex<Vec<&'static str>>>);
+
+    impl Part for Named {
+        fn stop(self: Arc<Self>) -> Boxed<()> {
+            Box::pin(async move { door::lock(&self.1).push(self.0) })
+        }
+    }
+
+    #[test]
+    fn parts_stop_by_stage_and_the_newest_of_a_stage_first() {
+        let (mut parts, stopped) = (Parts::default(), Arc::default());
+        let started = [
+            (Stage::Log, "log"),
+            (Stage::Links, "links"),
+            (Stage::Door, "mqtt"),
+            (Stage::Uplink, "central"),
+            (Stage::Door, "kafka"),
+        ];
+        for (stage, name) in started {
+            parts.add(stage, Arc::new(Named(name, Arc::clone(&stopped))));
+        }
+        smol::block_on(parts.stop());
+        assert_eq!(
+            *door::lock(&stopped),
+            ["kafka", "mqtt", "central", "log", "links"]
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! The three doors and the users that they admit, as parts.
+
+use std::sync::Arc;
+
+use bridge::Bridge;
+use device_door::Devices;
+use door::Tls;
+use kafka_door::Kafka;
+use smol::future::Boxed;
+use users::Users;
+
+use super::{Part, Snapshot};
+use crate::report::{self, LimitReached, Report};
+use crate::status::alarms;
+use crate::status::rates::Rates;
+
+impl Part for Bridge {
+    fn reload(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { self.reload_certificates().await })
+    }
+
+    fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
+        report.devices = mqtt_metrics(self, snapshot.rates);
+        let full = self
+            .retained_full_by()
+            .map(|key| alarms::of_retained(key, report.time_ms));
+        report.alarms.extend(full);
+        for door in self.doors() {
+            check_certificate(&door.url, door.tls(), report);
+        }
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Bridge::stop(&self).await })
+    }
+}
+
+impl Part for Kafka {
+    fn reload(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { self.reload_certificates().await })
+    }
+
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        for listener in &self.listeners {
+            check_certificate(&listener.address.to_string(), listener.tls(), report);
+        }
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Kafka::stop(&self) })
+    }
+}
+
+impl Part for Devices {
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        report.device_door = self.stats();
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Devices::stop(&self) })
+    }
+}
+
+impl Part for Users {
+    fn reload(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(Users::reload(self))
+    }
+
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        report
+            .alarms
+            .extend(alarms::of_accounts(&self.problems(), report.time_ms));
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Users::stop(&self) })
+    }
+}
+
+fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
+    let certificate = tls.map(|tls| (url, tls.fault(), tls.not_after()));
+    alarms::add_certificates(
+        &mut report.alarms,
+        certificate.into_iter(),
+        &report.clock,
+        report.time_ms,
+    );
+}
+
+fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
+    let stats = bridge.stats();
+    let known = |us: u64| (us > 0).then_some(us);
+    let limits = bridge.limits_reached().into_iter();
+    let limits = limits.map(|(key, count)| LimitReached {
+        key: key.to_owned(),
+        count,
+    });
+    report::Devices {
+        connected: stats.connected,
+        sessions: stats.sessions,
+        sessions_away: stats.sessions_away,
+        in_per_s: rates.received_per_s(),
+        received: stats.publishes_in,
+        refused: stats.publishes_refused,
+        id_conflicts: stats.id_conflicts,
+        limits: limits.collect(),
+        ack_us_p50: known(stats.puback_p50_us),
+        ack_us_p99: known(stats.puback_p99_us),
+    }
+}

@@ -1,0 +1,160 @@
+//! The log and the links to the other gateways, as parts.
+
+use std::sync::Arc;
+
+use edge_site::{Marks, Site, SiteStatus, TopicStatus};
+use host::machine;
+use membership::{Membership, swap};
+use smol::future::Boxed;
+
+use super::{Part, Snapshot};
+use crate::Facts;
+use crate::report::{Disk, Ledger, LedgerEntry, Log, Memory, Partition, Report, Topic};
+use crate::status::rates::Rates;
+use crate::status::{alarms, members};
+
+/// Below this many acknowledged messages a percentile says nothing.
+const SYNCS_MIN: u64 = 1;
+
+/// A wear figure of less than this long is a start-up artefact.
+const WEAR_S_MIN: u64 = 60;
+
+impl Part for Site {
+    fn status(&self, &Snapshot { site, rates, facts }: &Snapshot<'_>, report: &mut Report) {
+        report.site.clone_from(&site.name);
+        report.log = log(site);
+        report.disk = disk(facts, site, rates, report.up_s);
+        report.memory = Memory {
+            resident_bytes: machine::resident_bytes(),
+            buffers_bytes: self.memory().bytes() as u64,
+            bytes_max: facts.memory_bytes_max,
+        };
+        report.members = members::of(site);
+        report.topics = site.topics.iter().map(|one| topic(one, rates)).collect();
+        report.ledger = ledger(site);
+        report
+            .alarms
+            .extend(site.alarms.iter().map(alarms::of_site));
+        report
+            .alarms
+            .extend(alarms::of_memory(report, self.memory()));
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Site::stop(&self).await })
+    }
+}
+
+impl Part for Membership {
+    fn status(&self, &Snapshot { facts, .. }: &Snapshot<'_>, report: &mut Report) {
+        report.joining = self.joining();
+        report.before_left = self.left();
+        report.brings = self.brings();
+        members::add_alarms(report, self.link_state());
+        report
+            .alarms
+            .extend(members::missing(report, facts.wants_site.as_deref()));
+        let former_log = swap::before(&facts.data);
+        if former_log.exists() {
+            report
+                .alarms
+                .push(alarms::of_former_log(report, &former_log));
+        }
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { Membership::stop(&self).await })
+    }
+}
+
+fn log(site: &SiteStatus) -> Log {
+    let synced = site.sync.commits >= SYNCS_MIN;
+    Log {
+        end: site.last_index,
+        durable: site.durable_index,
+        committed: site.committed_index,
+        bytes_used: site.storage.bytes_used,
+        bytes_max: site.storage.bytes_max,
+        bytes_kept: site.storage.bytes_kept,
+        slices: site.storage.slices as u64,
+        oldest_age_ms: site.storage.oldest_age_ms,
+        sync_us_p50: synced.then_some(site.sync.sync_us_p50),
+        sync_us_p99: synced.then_some(site.sync.sync_us_p99),
+        commits: site.sync.commits,
+        records: site.sync.records,
+        queue_bytes: site.queue.bytes as u64,
+        queue_bytes_max: site.queue.bytes_max as u64,
+        opened_clean: site.open.clean,
+        opened_in_ms: site.open.opened_in_ms,
+    }
+}
+
+fn disk(facts: &Facts, site: &SiteStatus, rates: &Rates, up_s: u64) -> Disk {
+    let (bytes, free_bytes) = machine::filesystem(&facts.data).unwrap_or_default();
+    let storage = &site.storage;
+    let room = storage.bytes_max.saturating_sub(storage.bytes_kept);
+    let may_go = storage.bytes_used.saturating_sub(storage.bytes_kept);
+    let free_room = free_bytes.saturating_sub(storage.free_bytes_min) + may_go;
+    let per_day = (site.wear.gb_per_day * 1e9) as u64;
+    Disk {
+        free_bytes,
+        bytes,
+        free_bytes_min: site.storage.free_bytes_min,
+        written_bytes: site.wear.bytes_written,
+        payload_bytes: site.wear.bytes_payload,
+        written_bytes_per_day: (up_s >= WEAR_S_MIN).then_some(per_day),
+        written_bytes_per_day_max: (site.wear.gb_per_day_max * 1e9) as u64,
+        wear_budget: facts.wear_budget.clone(),
+        wear_left_bytes: site.wear.left_bytes,
+        room_s: rates.room_s(room.min(free_room)),
+    }
+}
+
+/// A topic as it is shown unless an uplink forwards it.
+fn topic(status: &TopicStatus, rates: &Rates) -> Topic {
+    Topic {
+        name: status.topic.name.to_string(),
+        in_per_s: rates.topic_per_s(&status.topic.name),
+        stored_bytes: status.bytes_stored,
+        state: "local".to_owned(),
+        partitions: partitions(&status.partitions),
+        ..Topic::default()
+    }
+}
+
+/// Marks in the shape of the report.
+pub fn partitions(marks: &[Marks]) -> Vec<Partition> {
+    let one = |(number, marks): (usize, &Marks)| Partition {
+        partition: number as u32,
+        start: marks.start,
+        committed_end: marks.committed_end,
+        end: marks.end,
+        forwarded: marks.forwarded,
+    };
+    marks.iter().enumerate().map(one).collect()
+}
+
+fn ledger(site: &SiteStatus) -> Ledger {
+    let sum = |on_purpose: bool| {
+        let entries = site
+            .ledger
+            .iter()
+            .filter(|entry| entry.cause.is_on_purpose() == on_purpose);
+        entries.map(|entry| entry.count).sum()
+    };
+    let one = |entry: &edge_site::LossEntry| LedgerEntry {
+        cause: entry.cause.to_string(),
+        words: entry.cause.words().to_owned(),
+        chosen: entry.cause.is_chosen(),
+        topic: entry.topic_name.clone(),
+        count: entry.count,
+        first_ms: entry.first_ms,
+        last_ms: entry.last_ms,
+    };
+    Ledger {
+        lost: sum(false),
+        shed: sum(true),
+        entries: site.ledger.iter().map(one).collect(),
+        lost_offsets: site.lost.clone(),
+    }
+}

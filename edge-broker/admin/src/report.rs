@@ -1,0 +1,429 @@
+//! The gateway's report about itself: the shape of `/status` and of `status --json`.
+//!
+//! Plain data; a figure that is not known is left out, never invented. Filled by `gather`, shown by
+//! the `status` command, kept stable by a test of the whole shape.
+
+use cloud_sync::LinkStatus;
+use device_door::DeviceStats;
+use edge_site::LostOffsets;
+use host::units::show_count;
+pub use membership::api::Joining;
+use serde::{Deserialize, Serialize};
+
+/// Everything at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// One word and one sentence.
+    pub verdict: Verdict,
+    /// Version of the program.
+    pub version: String,
+    /// Process id.
+    pub pid: u32,
+    /// Name of the site.
+    pub site: String,
+    /// This gateway; "" until its log is open, when nothing but the verdict is known.
+    pub node: String,
+    /// Seconds since the start of the process.
+    pub up_s: u64,
+    /// Wall clock when this was gathered.
+    pub time_ms: i64,
+    /// State of the wall clock.
+    pub clock: Clock,
+    /// Real addresses of the doors.
+    pub doors: Doors,
+    /// Clients and messages of the MQTT door.
+    pub devices: Devices,
+    /// Devices with `firmware-client`.
+    #[serde(default)]
+    pub device_door: DeviceStats,
+    /// The site's log.
+    pub log: Log,
+    /// Forwarding; none where nothing is forwarded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward: Option<Forward>,
+    /// The gateways of the site; none where this one is alone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Member>,
+    /// The site that this gateway is about to join.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joining: Option<Joining>,
+    /// Messages of before it joined that are on their way into the site's log.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub before_left: u64,
+    /// Its log of before is being handed in, also while its messages are not counted yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub brings: bool,
+    /// Records that central refused and nobody has seen; none = there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub letters: Option<Letters>,
+    /// The filesystem and what is written to it.
+    pub disk: Disk,
+    /// Bytes to central; none where nothing is forwarded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<LinkStatus>,
+    /// Memory of the process.
+    pub memory: Memory,
+    /// Topics by name.
+    pub topics: Vec<Topic>,
+    /// Alarms, worst first.
+    pub alarms: Vec<Alarm>,
+    /// Records that went without having been delivered.
+    pub ledger: Ledger,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// A gateway of the site.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// It is the one that reports.
+    pub is_self: bool,
+    /// It leads the site.
+    pub leads: bool,
+    /// It decides with the others; else it still copies the log.
+    pub votes: bool,
+    /// Since it was heard last; none = not since this gateway's start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silent_ms: Option<u64>,
+    /// Writes to the log that it lacks.
+    pub behind: u64,
+    /// It keeps messages that the site does not have yet.
+    pub spools: bool,
+    /// If it dies now, the others go on by themselves.
+    #[serde(default)]
+    pub may_fail: bool,
+    /// `HOST:PORT` for the other gateways.
+    pub addresses: Vec<String>,
+}
+
+/// How it is, in three degrees.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Degree {
+    /// Nothing to do.
+    #[default]
+    Ok,
+    /// Devices are served; something needs a person or patience.
+    Degraded,
+    /// Messages are not being stored.
+    NotStoring,
+}
+
+/// One word and one sentence.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// How it is.
+    pub degree: Degree,
+    /// Why, and what follows.
+    pub text: String,
+}
+
+/// State of the wall clock.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clock {
+    /// A time service says it is right; none where nobody knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synced: Option<bool>,
+    /// Synced, or past the date of this build.
+    pub trusted: bool,
+}
+
+/// Real addresses of the doors, ports filled in.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Doors {
+    /// MQTT.
+    pub mqtt: Vec<String>,
+    /// Devices with `firmware-client`.
+    #[serde(default)]
+    pub device: Vec<String>,
+    /// Kafka clients.
+    #[serde(default)]
+    pub kafka: Vec<String>,
+    /// Read-only HTTP.
+    pub http: Vec<String>,
+    /// Path of the admin socket; "" where no folder takes it.
+    pub socket: String,
+}
+
+/// Clients and messages of the MQTT door.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Devices {
+    /// Connected now.
+    pub connected: u64,
+    /// Sessions that are kept, of connected clients and of others.
+    #[serde(default)]
+    pub sessions: u64,
+    /// Those of them whose client is away.
+    #[serde(default)]
+    pub sessions_away: u64,
+    /// Messages in a second, lately.
+    pub in_per_s: f64,
+    /// Messages taken since the start.
+    pub received: u64,
+    /// Publishes refused since the start.
+    pub refused: u64,
+    /// Connections closed since the start because two devices have one client id.
+    #[serde(default)]
+    pub id_conflicts: u64,
+    /// Settings that refused something to a client since the start; the log names the clients.
+    #[serde(default)]
+    pub limits: Vec<LimitReached>,
+    /// From a publish read to its acknowledgement written, median of the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ack_us_p50: Option<u64>,
+    /// The same, 99th percentile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ack_us_p99: Option<u64>,
+}
+
+/// A setting that refused something.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitReached {
+    /// Its key in the configuration.
+    pub key: String,
+    /// How often.
+    pub count: u64,
+}
+
+/// The site's log.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Log {
+    /// Last index.
+    pub end: u64,
+    /// Synced up to here.
+    pub durable: u64,
+    /// Committed up to here.
+    pub committed: u64,
+    /// Bytes of all files of the store.
+    pub bytes_used: u64,
+    /// Their limit.
+    pub bytes_max: u64,
+    /// Those of them that must stay; all others make room for new records without harm.
+    #[serde(default)]
+    pub bytes_kept: u64,
+    /// Slices on disk.
+    pub slices: u64,
+    /// Age of the oldest record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_age_ms: Option<u64>,
+    /// One fdatasync, median of the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_us_p50: Option<u64>,
+    /// The same, 99th percentile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_us_p99: Option<u64>,
+    /// Commits since the start, one sync each.
+    pub commits: u64,
+    /// Records in them.
+    pub records: u64,
+    /// Bytes received that are not yet on disk.
+    pub queue_bytes: u64,
+    /// Their limit.
+    pub queue_bytes_max: u64,
+    /// Whether the store was stopped in order before this start.
+    pub opened_clean: bool,
+    /// How long opening took.
+    pub opened_in_ms: u64,
+}
+
+/// Forwarding to the central cluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Forward {
+    /// Central answers.
+    pub reachable: bool,
+    /// For how long everything has gone, or something has not.
+    pub since_ms: u64,
+    /// The promise, `at-least-once` for now.
+    pub guarantee: String,
+    /// Records acknowledged by central since the start.
+    pub forwarded: u64,
+    /// Records that wait.
+    pub waiting: u64,
+    /// Records in a second, lately.
+    pub out_per_s: f64,
+    /// Age of the oldest record that waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_age_ms: Option<u64>,
+    /// Until the next try.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_try_ms: Option<u64>,
+    /// Records that went to `_dead_letter` since the start.
+    pub dead_lettered: u64,
+}
+
+/// Records in `_dead_letter` that nobody has seen.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Letters {
+    /// How many, also if some went by retention meanwhile.
+    pub unseen: u64,
+    /// About since when.
+    pub since_ms: i64,
+    /// Place of the newest record, and why central refused it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest: Option<String>,
+}
+
+/// The filesystem and what is written to it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Disk {
+    /// Free.
+    pub free_bytes: u64,
+    /// Size.
+    pub bytes: u64,
+    /// Left to the rest of the machine.
+    pub free_bytes_min: u64,
+    /// Written by the store since the start.
+    pub written_bytes: u64,
+    /// Of which payload: values of messages, as they came.
+    pub payload_bytes: u64,
+    /// Written a day at the rate since the start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub written_bytes_per_day: Option<u64>,
+    /// `wear_gb_per_day` as bytes; 0 = no budget.
+    pub written_bytes_per_day_max: u64,
+    /// The same in words, and why it is so.
+    pub wear_budget: String,
+    /// Bytes of it that may be written at once; below 0, commits wait. None without a budget.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wear_left_bytes: Option<i64>,
+    /// How long there is room at the rate of the last hour.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub room_s: Option<u64>,
+}
+
+/// Memory of the process.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Memory {
+    /// Resident, as the kernel counts it; none where it does not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resident_bytes: Option<u64>,
+    /// Bytes in all big buffers.
+    pub buffers_bytes: u64,
+    /// `memory.bytes_max`: the most they may.
+    pub bytes_max: u64,
+}
+
+/// One topic.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Topic {
+    /// Name.
+    pub name: String,
+    /// Records in a second, lately.
+    pub in_per_s: f64,
+    /// Bytes of its batches.
+    pub stored_bytes: u64,
+    /// Records that central does not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    /// Its name at central.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub central_topic: Option<String>,
+    /// `local`, `idle`, `waiting`, `sending`, `held-up` or `parked`.
+    pub state: String,
+    /// Why it is parked or waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// For how long it has been parked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parked_ms: Option<u64>,
+    /// Marks by partition.
+    pub partitions: Vec<Partition>,
+}
+
+/// Marks of one partition: start ≤ forwarded ≤ committed end ≤ end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partition {
+    /// Number.
+    pub partition: u32,
+    /// First offset there is.
+    pub start: i64,
+    /// First offset that readers may not see yet.
+    pub committed_end: i64,
+    /// First offset not given away.
+    pub end: i64,
+    /// First offset that central does not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwarded: Option<i64>,
+}
+
+/// Something a person should know, until it is over.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alarm {
+    /// Name as in the documentation.
+    pub code: String,
+    /// The topic it is about; "" where it is about no topic.
+    #[serde(default)]
+    pub about: String,
+    /// Wall clock when it began.
+    pub since_ms: i64,
+    /// The cause in words.
+    pub message: String,
+    /// Failures since it last worked; 0 where nobody counts them.
+    #[serde(default)]
+    pub tries: u64,
+    /// The remedy; "" = nothing to do.
+    pub fix: String,
+}
+
+impl Alarm {
+    /// An alarm about no topic.
+    pub fn new(
+        code: &str,
+        since_ms: i64,
+        message: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Alarm {
+        Alarm {
+            code: code.to_owned(),
+            since_ms,
+            message: message.into(),
+            fix: fix.into(),
+            ..Alarm::default()
+        }
+    }
+
+    /// The message with the number of tries, from the second on.
+    pub fn text(&self) -> String {
+        match self.tries {
+            0 | 1 => self.message.clone(),
+            tries => format!("{}, {} tries", self.message, show_count(tries)),
+        }
+    }
+}
+
+/// Records that went without having been delivered.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    /// By a disk that lost them.
+    pub lost: u64,
+    /// By a limit or a setting.
+    pub shed: u64,
+    /// By cause and topic.
+    pub entries: Vec<LedgerEntry>,
+    /// Which records the disk lost; the oldest may be left out.
+    pub lost_offsets: Vec<LostOffsets>,
+}
+
+/// One line of the ledger.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerEntry {
+    /// Why, by its name in metrics.
+    pub cause: String,
+    /// The same for people.
+    pub words: String,
+    /// The operator chose such drops: by retention, expiry, a deletion or rights.
+    #[serde(default)]
+    pub chosen: bool,
+    /// Of which topic; "" where none is concerned.
+    pub topic: String,
+    /// How many.
+    pub count: u64,
+    /// Site time of the first.
+    pub first_ms: i64,
+    /// Site time of the last.
+    pub last_ms: i64,
+}

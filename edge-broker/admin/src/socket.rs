@@ -1,0 +1,291 @@
+//! The socket of the commands: a Unix socket of mode 0600.
+//!
+//! Making, finding and removing it; what is spoken there is `http`'s business.
+
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use host::failure::{Exit, Failure};
+use host::runtime_file::RuntimeFile;
+use rustix::fs::Mode;
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use smol::Async;
+
+const BACKLOG: i32 = 64;
+
+/// The admin socket while the gateway runs.
+#[derive(Debug)]
+pub struct Socket {
+    path: PathBuf,
+    /// Device and inode: what stands at the path later may be another's.
+    file: Option<(u64, u64)>,
+    listening: OwnedFd,
+    names: Names,
+}
+
+impl Socket {
+    /// Binds it for the gateway that holds `data`; what an earlier one left there is removed. None
+    /// where no folder takes it: the gateway can do without.
+    pub fn bind(data: &Path, setting: &str) -> Result<Option<Socket>, Failure> {
+        let Some((path, listening)) = make(data, setting)? else {
+            return Ok(None);
+        };
+        let names = Names::of(data, rustix::process::geteuid().as_raw());
+        names.remove();
+        if path != inside(data) {
+            names.write(&path);
+        }
+        Ok(Some(Socket {
+            file: file_at(&path),
+            path,
+            listening,
+            names,
+        }))
+    }
+
+    /// Its path, also when it is outside of the data folder.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// For the accepting task.
+    pub fn listener(&self) -> Result<Async<UnixListener>, Failure> {
+        let listener = self.listening.try_clone().map(UnixListener::from);
+        let listener = listener.and_then(Async::new);
+        listener.map_err(|error| Failure::new(Exit::IO, format!("admin socket: {error}")))
+    }
+
+    /// Takes it away: nobody answers there any more.
+    pub fn remove(&self) {
+        if self.file.is_some() && file_at(&self.path) == self.file {
+            // Gone already is as good.
+            let _ = fs::remove_file(&self.path);
+        }
+        self.names.remove();
+    }
+}
+
+/// The place where commands look first.
+fn inside(data: &Path) -> PathBuf {
+    data.join("admin.sock")
+}
+
+/// The name of a socket that is elsewhere: a file in the data folder, or outside of it.
+#[derive(Debug)]
+struct Names {
+    inside: PathBuf,
+    outside: RuntimeFile,
+}
+
+impl Names {
+    fn of(data: &Path, owner: u32) -> Names {
+        Names {
+            inside: data.join("admin.path"),
+            outside: RuntimeFile::of(data, "path", owner),
+        }
+    }
+
+    fn write(&self, socket: &Path) {
+        let text = socket.to_string_lossy();
+        let written = fs::write(&self.inside, text.as_bytes());
+        if let Err(error) = written.or_else(|_| self.outside.write(&text)) {
+            log::warn!("commands will not find the gateway, no folder takes a file: {error}");
+        }
+    }
+
+    /// One that is left from an earlier start may be among them.
+    fn read(&self) -> impl Iterator<Item = PathBuf> {
+        let inside = fs::read_to_string(&self.inside).ok();
+        let texts = inside.into_iter().chain(self.outside.read());
+        texts.map(|text| PathBuf::from(text.trim()))
+    }
+
+    fn remove(&self) {
+        // On a read-only filesystem it stays, and names a socket that does not answer.
+        let _ = fs::remove_file(&self.inside);
+        self.outside.remove();
+    }
+}
+
+/// Makes the socket where the setting says, or outside of a folder that takes none.
+fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failure> {
+    let path = match setting {
+        "auto" => inside(data),
+        path => PathBuf::from(path),
+    };
+    make_room(&path, setting)?;
+    let error = match listen(&path) {
+        Ok(listening) => return Ok(Some((path, listening))),
+        Err(error) => error,
+    };
+    if setting != "auto" && !takes_no_files(&error) {
+        let text = format!("admin socket cannot be made: {}: {error}", path.display());
+        return Err(Failure::new(Exit::IO, text)
+            .fix("name a path of at most 107 bytes in a folder of yours: admin.socket"));
+    }
+    let outside = RuntimeFile::own(data, "sock");
+    let made = outside.paths().iter().find_map(|path| {
+        make_room(path, setting).ok()?;
+        Some((path.clone(), listen(path).ok()?))
+    });
+    if made.is_none() {
+        log::warn!(
+            "no folder takes the socket of the commands, so `edge-broker status` finds no gateway: \
+             {}: {error}",
+            path.display()
+        );
+    }
+    Ok(made)
+}
+
+/// Takes away the socket that an earlier gateway left behind, and nothing else: a slip in
+/// `admin.socket` must not cost a file, or another program its socket.
+fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
+    let what = match fs::symlink_metadata(path) {
+        Ok(found) if !found.file_type().is_socket() => "is there and is no socket",
+        Ok(_) if UnixStream::connect(path).is_ok() => "is the socket of a running program",
+        // Anything else that is wrong with the path shows when the socket is made.
+        _ => {
+            let _ = fs::remove_file(path);
+            return Ok(());
+        }
+    };
+    let text = format!(
+        "admin socket cannot be made, this {what}: {}",
+        path.display()
+    );
+    Err(match setting {
+        "auto" => Failure::new(Exit::IO, text).fix(format!("move it away: {}", path.display())),
+        _ => Failure::new(Exit::CONFIG, text)
+            .fix("name a path that is free: admin.socket, or \"auto\" for one in the data folder"),
+    })
+}
+
+/// Which file stands at a path.
+fn file_at(path: &Path) -> Option<(u64, u64)> {
+    let found = fs::symlink_metadata(path).ok()?;
+    Some((found.dev(), found.ino()))
+}
+
+/// Listens with mode 0600 from the first moment: the mode is set before the name exists.
+fn listen(path: &Path) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
+    rustix::net::bind(&socket, &SocketAddrUnix::new(path)?)?;
+    rustix::fs::chmod(path, Mode::RUSR | Mode::WUSR)?;
+    rustix::net::listen(&socket, BACKLOG)?;
+    Ok(socket)
+}
+
+/// Whether a folder takes no new socket: it is full, or read-only, where an old one is in the way.
+fn takes_no_files(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::StorageFull | io::ErrorKind::AddrInUse
+    )
+}
+
+/// Connects to the gateway that holds `data`.
+pub async fn connect(data: &Path) -> io::Result<Async<UnixStream>> {
+    let mut outcome = Async::<UnixStream>::connect(inside(data)).await;
+    // Only the folder's owner and root are believed that their gateway holds it.
+    let Ok(owner) = fs::metadata(data).map(|folder| folder.uid()) else {
+        return outcome;
+    };
+    for path in Names::of(data, owner).read() {
+        if outcome.is_ok() {
+            break;
+        }
+        outcome = Async::<UnixStream>::connect(path).await;
+    }
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn bind(data: &Path) -> Socket {
+        Socket::bind(data, "auto").unwrap().unwrap()
+    }
+
+    #[test]
+    fn the_socket_is_for_its_owner_only() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = bind(folder.path());
+        let mode = fs::metadata(socket.path()).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        assert_eq!(socket.path(), folder.path().join("admin.sock"));
+        socket.remove();
+        assert!(!folder.path().join("admin.sock").exists());
+    }
+
+    #[test]
+    fn a_stale_socket_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = bind(folder.path());
+        drop(first);
+        bind(folder.path());
+    }
+
+    #[test]
+    fn what_is_no_left_over_socket_is_not_touched() {
+        let folder = tempfile::tempdir().unwrap();
+        let precious = folder.path().join("precious");
+        fs::write(&precious, "years of work").unwrap();
+        let failure = Socket::bind(folder.path(), precious.to_str().unwrap()).unwrap_err();
+        assert_eq!(failure.code, Exit::CONFIG, "{failure}");
+        assert_eq!(fs::read_to_string(&precious).unwrap(), "years of work");
+        // A socket that answers is another program's.
+        let other = folder.path().join("other.sock");
+        let _listening = UnixListener::bind(&other).unwrap();
+        let failure = Socket::bind(folder.path(), other.to_str().unwrap()).unwrap_err();
+        assert_eq!(failure.code, Exit::CONFIG, "{failure}");
+        UnixStream::connect(&other).unwrap();
+    }
+
+    #[test]
+    fn only_its_own_file_is_taken_away_at_the_end() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = bind(folder.path());
+        // The file keeps its inode while it has another name.
+        fs::rename(socket.path(), folder.path().join("aside")).unwrap();
+        fs::write(socket.path(), "of somebody else").unwrap();
+        socket.remove();
+        assert!(socket.path().exists());
+    }
+
+    #[test]
+    fn a_long_folder_names_its_socket_in_a_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("x".repeat(120));
+        fs::create_dir(&data).unwrap();
+        let socket = bind(&data);
+        assert!(data.join("admin.path").exists());
+        smol::block_on(connect(&data)).unwrap();
+        socket.remove();
+        assert!(!data.join("admin.path").exists());
+    }
+
+    /// With a socket of its own name, the commands did not find a gateway on a read-only card.
+    #[test]
+    fn a_folder_that_takes_no_file_has_its_socket_named_outside() {
+        let folder = tempfile::tempdir().unwrap();
+        // A folder stands where the file would be: it cannot be written, not even by root.
+        fs::create_dir(folder.path().join("admin.path")).unwrap();
+        let path = folder.path().join("other.sock");
+        let socket = Socket::bind(folder.path(), path.to_str().unwrap());
+        let socket = socket.unwrap().unwrap();
+        smol::block_on(connect(folder.path())).unwrap();
+        socket.remove();
+        smol::block_on(connect(folder.path())).unwrap_err();
+    }
+}

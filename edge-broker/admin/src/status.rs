@@ -1,0 +1,7 @@
+//! Pure rules that turn the state of the parts into rates, alarms and a verdict.
+
+pub mod alarm_log;
+pub mod alarms;
+pub mod members;
+pub mod rates;
+pub mod verdict;

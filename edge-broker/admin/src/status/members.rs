@@ -1,0 +1,256 @@
+//! The gateways of the site in the report, and what is wrong with them. Pure.
+
+use edge_site::{MemberStatus, SiteStatus};
+use host::units::show_age;
+use membership::{Exclusion, LinkState, RunningCopy};
+
+use crate::api::Refusal;
+use crate::report::{Alarm, Member, Report};
+
+/// A gateway that is silent for so long is worth a word: a restart takes less.
+const AWAY_MS: u64 = 60_000;
+/// Alarms after which nothing is stored, whoever leads.
+const STOPPED: [&str; 4] = [
+    "site.spool",
+    "storage.full",
+    "storage.poisoned",
+    "storage.readonly",
+];
+
+/// A gateway that was heard within this time runs.
+const RUNS_MS: u64 = 2000;
+
+/// All members; none where this gateway was never in a site.
+pub fn of(site: &SiteStatus) -> Vec<Member> {
+    let newest = site.members.iter().map(|one| one.applied_index).max();
+    let newest = newest.unwrap_or(0);
+    let member = |one: &MemberStatus| Member {
+        name: one.name.clone(),
+        is_self: one.is_self,
+        leads: one.leads,
+        votes: one.votes,
+        silent_ms: one.silent_ms,
+        behind: newest - one.applied_index,
+        spools: one.spools,
+        may_fail: may_fail(one, site),
+        addresses: one.addresses.clone(),
+    };
+    site.members.iter().map(member).collect()
+}
+
+/// Whether the others go on by themselves if this gateway dies now.
+fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
+    let runs = |one: &MemberStatus| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
+    let voters = site.members.iter().filter(|one| one.votes);
+    let left = voters
+        .clone()
+        .filter(|other| other.id != one.id && runs(other));
+    match (&left.collect::<Vec<_>>()[..], voters.count()) {
+        ([only], 2) => only.may_go_on,
+        (left, all) => left.len() > all / 2,
+    }
+}
+
+/// Whether messages can be stored here now. In a site every gateway takes them, whoever leads, and
+/// keeps them on its own disk while nobody does.
+pub fn takes_messages(site: &SiteStatus) -> bool {
+    let stops = |alarm: &edge_site::Alarm| STOPPED.contains(&alarm.code);
+    let shares = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
+    site.ready || (shares && !site.alarms.iter().any(stops))
+}
+
+/// Whether another gateway forwards to central.
+pub fn is_led_by_others(site: &SiteStatus) -> bool {
+    site.members.len() > 1 && !site.leader
+}
+
+/// Adds the alarms about the site. An excluded gateway has none about the other members: they are
+/// not away, and it must not be promoted.
+pub fn add_alarms(report: &mut Report, standing: LinkState) {
+    const MISLEADING: [&str; 3] = ["site.referee", "site.single_copy", "site.spooling"];
+    let now_ms = report.time_ms;
+    // The log of a gateway that has just joined may not have reached its entry yet.
+    let is_member = report.members.is_empty() || report.members.iter().any(|one| one.is_self);
+    let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
+    if let Some(exclusion) = standing.exclusion.or(removed) {
+        let alarms = &mut report.alarms;
+        alarms.retain(|alarm| !MISLEADING.contains(&alarm.code.as_str()));
+        return alarms.push(of_exclusion(exclusion, now_ms));
+    }
+    let port = standing.fault.map(|Refusal { error, fix }| {
+        let text = format!("the other gateways of the site cannot reach this one: {error}");
+        Alarm::new("site.port", now_ms, text, fix.join("; "))
+    });
+    let copy = standing.copy.map(|copy| of_copy(&copy, now_ms));
+    let away = report.members.iter().filter_map(|one| away(one, report));
+    let alarms: Vec<Alarm> = port.into_iter().chain(copy).chain(away).collect();
+    report.alarms.extend(alarms);
+}
+
+fn of_exclusion(exclusion: Exclusion, now_ms: i64) -> Alarm {
+    let code = match exclusion {
+        Exclusion::Removed => "site.removed",
+        Exclusion::Copy => "site.duplicate",
+    };
+    let text = format!("{}: its messages stay on this disk", exclusion.text());
+    Alarm::new(code, now_ms, text, Exclusion::FIX)
+}
+
+fn of_copy(RunningCopy { of, at, .. }: &RunningCopy, now_ms: i64) -> Alarm {
+    let text = format!("a copy of the data folder of {of} runs at {at}, and is refused");
+    let fix = format!(
+        "stop that gateway; or make it a member: run edge-broker site invite here, and the command \
+         that it prints on {at}"
+    );
+    Alarm::new("site.duplicate", now_ms, text, fix)
+}
+
+/// The alarm of a gateway without others, if the route with this filter asks for two disks.
+pub fn missing(report: &Report, filter: Option<&str>) -> Option<Alarm> {
+    let filter = filter.filter(|_| report.members.len() < 2)?;
+    let text = format!("messages to {filter} wait for a second gateway, and there is none");
+    let fix = "add one: edge-broker site invite; or give that route ack = \"disk\"";
+    Some(Alarm::new("site.single_copy", report.time_ms, text, fix))
+}
+
+fn away(member: &Member, report: &Report) -> Option<Alarm> {
+    let silent_ms = member.silent_ms.unwrap_or(report.up_s * 1000);
+    if silent_ms < AWAY_MS {
+        return None;
+    }
+    let (name, since_ms) = (&member.name, report.time_ms - silent_ms as i64);
+    let text = format!("{name} has not been heard for {}", show_age(silent_ms));
+    let fix = away_fix(name, &report.members);
+    Some(Alarm {
+        about: name.clone(),
+        ..Alarm::new("site.away", since_ms, text, fix)
+    })
+}
+
+/// The remedy for a gateway that is away. A site changes only while somebody leads it, and a
+/// gateway is promoted only while it hears no other.
+fn away_fix(name: &str, members: &[Member]) -> String {
+    let runs = |one: &&Member| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
+    let running: Vec<&Member> = members.iter().filter(runs).collect();
+    let remove = format!("edge-broker site remove {name}");
+    let otherwise = match (running.iter().any(|one| one.leads), running.len()) {
+        (true, _) => format!("if it does not come back: {remove}"),
+        (false, 0 | 1) => format!(
+            "if no other gateway comes back: edge-broker site promote --the-other-is-off, and \
+             then {remove}"
+        ),
+        (false, _) => "it can be removed only while a gateway leads the site".to_owned(),
+    };
+    format!("look at its power and its network; {otherwise}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alarms(mut report: Report, exclusion: Option<Exclusion>) -> Vec<Alarm> {
+        let standing = LinkState {
+            exclusion,
+            ..LinkState::default()
+        };
+        add_alarms(&mut report, standing);
+        report.alarms
+    }
+
+    fn report(silent_ms: Option<u64>, up_s: u64) -> Report {
+        let gw2 = Member {
+            name: "gw2".into(),
+            silent_ms,
+            ..Member::default()
+        };
+        let gw1 = Member {
+            is_self: true,
+            silent_ms: Some(0),
+            ..Member::default()
+        };
+        Report {
+            members: vec![gw1, gw2],
+            up_s,
+            time_ms: 1_000_000_000,
+            ..Report::default()
+        }
+    }
+
+    #[test]
+    fn a_gateway_that_restarts_is_no_alarm_and_one_that_stays_away_is() {
+        assert!(alarms(report(Some(20_000), 500), None).is_empty());
+        assert!(alarms(report(None, 20), None).is_empty());
+        let away = alarms(report(Some(300_000), 500), None);
+        assert_eq!(away[0].code, "site.away");
+        assert_eq!(away[0].message, "gw2 has not been heard for 5 min");
+        assert_eq!(away[0].since_ms, 1_000_000_000 - 300_000);
+    }
+
+    #[test]
+    fn a_removal_is_advised_only_with_the_steps_that_make_it_possible() {
+        let mut report = report(None, 500);
+        let fix = |report: &Report| alarms(report.clone(), None).remove(0).fix;
+        let both = "site promote --the-other-is-off, and then edge-broker site remove gw2";
+        assert!(fix(&report).ends_with(both), "{}", fix(&report));
+        report.members.push(Member {
+            silent_ms: Some(100),
+            ..Member::default()
+        });
+        assert!(!fix(&report).contains("edge-broker"), "{}", fix(&report));
+        report.members[2].leads = true;
+        assert!(fix(&report).ends_with("come back: edge-broker site remove gw2"));
+    }
+
+    #[test]
+    fn a_removed_gateway_gives_no_advice_about_the_others() {
+        let mut report = report(None, 500);
+        let codes = ["site.referee", "site.spooling", "site.spool"];
+        report.alarms = codes.map(|code| Alarm::new(code, 0, "", "")).into();
+        let left = alarms(report, Some(Exclusion::Removed));
+        let left: Vec<&str> = left.iter().map(|alarm| alarm.code.as_str()).collect();
+        assert_eq!(left, ["site.spool", "site.removed"]);
+    }
+
+    #[test]
+    fn a_gateway_may_fail_if_the_others_go_on() {
+        let member = |id, may_go_on| MemberStatus {
+            id,
+            may_go_on,
+            votes: true,
+            silent_ms: Some(0),
+            ..MemberStatus::default()
+        };
+        let may_fail = |members: &[MemberStatus]| {
+            let members = members.to_vec();
+            let members = of(&SiteStatus {
+                members,
+                ..SiteStatus::default()
+            });
+            members.iter().map(|one| one.may_fail).collect::<Vec<_>>()
+        };
+        let mut members = vec![member(1, true), member(2, true)];
+        assert_eq!(may_fail(&members), [true, true]);
+        // Without a referee only the one that leads goes on.
+        members[1].may_go_on = false;
+        assert_eq!(may_fail(&members), [false, true]);
+        members.push(member(3, false));
+        assert_eq!(may_fail(&members), [true; 3]);
+        members[1].silent_ms = None;
+        assert_eq!(may_fail(&members), [false, true, false]);
+    }
+
+    #[test]
+    fn every_gateway_of_a_site_takes_messages_whoever_leads() {
+        let mut site = SiteStatus::default();
+        assert!(!takes_messages(&site));
+        site.members = vec![MemberStatus::default(); 2];
+        assert!(takes_messages(&site));
+        site.alarms.push(edge_site::Alarm {
+            code: "storage.full",
+            since_ms: 0,
+            message: String::new(),
+            fix: String::new(),
+        });
+        assert!(!takes_messages(&site));
+    }
+}

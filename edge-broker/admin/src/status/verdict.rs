@@ -1,0 +1,358 @@
+//! From alarms and figures to one word and one sentence.
+//!
+//! Pure. Called by `gather`.
+
+use host::units::{show_age, show_count};
+
+use crate::report::{Alarm, Degree, Forward, Report, Topic, Verdict};
+
+/// Codes that alone do not make a gateway degraded: notes.
+const NOTES: [&str; 1] = ["clock.unsynced"];
+
+/// Records that are neither here nor there: said whatever else is the matter.
+const LETTERS: &str = "letters.unseen";
+
+/// Whether an alarm is nothing but a note.
+pub fn is_note(code: &str) -> bool {
+    NOTES.contains(&code)
+}
+
+/// Codes that mean that devices are refused.
+const STORAGE_STOPPED: [&str; 3] = ["storage.full", "storage.poisoned", "storage.readonly"];
+
+/// Worst first, then the oldest first.
+pub fn sort_alarms(alarms: &mut [Alarm]) {
+    let rank = |alarm: &Alarm| match alarm.code.as_str() {
+        code if STORAGE_STOPPED.contains(&code) => 0,
+        code if code.starts_with("storage.") => 1,
+        code if code.starts_with("central.") => 2,
+        code if is_note(code) => 9,
+        _ => 3,
+    };
+    alarms.sort_by_key(|alarm| (rank(alarm), alarm.since_ms));
+}
+
+/// How it is. `ready`: appends can be stored now. `alarms` sorted.
+pub fn verdict(report: &Report, ready: bool) -> Verdict {
+    let serious = |alarm: &&Alarm| !is_note(&alarm.code);
+    let worst = report.alarms.iter().find(serious);
+    let (degree, text) = match (worst, ready) {
+        (None, true) => (Degree::Ok, all_well(report)),
+        (None, false) => (Degree::NotStoring, starting()),
+        (Some(worst), false) => {
+            let text = format!("{} Messages are not stored.", full_stop(&worst.text()));
+            (Degree::NotStoring, text)
+        }
+        (Some(worst), true) if worst.code.starts_with("central.") => {
+            (Degree::Degraded, link_down(report, worst))
+        }
+        (Some(worst), true) => (Degree::Degraded, served(report, worst)),
+    };
+    let refused = report.alarms.iter().find(|alarm| alarm.code == LETTERS);
+    let text = match refused {
+        Some(refused) if worst != Some(refused) => {
+            format!("{text} Also: {}", full_stop(&refused.text()))
+        }
+        _ => text,
+    };
+    Verdict { degree, text }
+}
+
+/// Something is wrong that devices do not notice.
+fn served(report: &Report, worst: &Alarm) -> String {
+    let room = room(report)
+        .map(|room| format!(" {room}"))
+        .unwrap_or_default();
+    format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
+}
+
+/// Without a leader, some of what devices do has to wait.
+fn devices(report: &Report) -> &'static str {
+    match report.alarms.iter().any(|one| one.code == "site.spooling") {
+        true => "Devices are served, except for what the alarm site.spooling lists",
+        false => "Devices are served",
+    }
+}
+
+fn starting() -> String {
+    "Messages are not stored yet: the first write to the log is under way.".into()
+}
+
+fn all_well(report: &Report) -> String {
+    let well = devices_and_central(report);
+    let log = &report.log;
+    let is_full = log.bytes_max > 0 && log.bytes_used >= log.bytes_max / 5 * 4;
+    match log.oldest_age_ms.filter(|_| is_full) {
+        Some(age_ms) => format!(
+            "{well} The log is full: the oldest message is {} old, new ones take its place.",
+            show_age(age_ms)
+        ),
+        None => well,
+    }
+}
+
+fn devices_and_central(report: &Report) -> String {
+    match &report.forward {
+        None if report.link.is_some() => {
+            "All messages are stored here; the gateway that leads sends them to central.".into()
+        }
+        None => {
+            "All messages are stored here; none goes to Kafka, central.bootstrap is empty.".into()
+        }
+        Some(Forward { waiting: 0, .. }) if report.topics.iter().any(stays_here) => {
+            "All messages are stored here, and central has those of the forwarded topics.".into()
+        }
+        Some(Forward { waiting: 0, .. }) => {
+            "All messages are stored here, and central has them.".into()
+        }
+        Some(forward) => format!(
+            "All messages are stored here; {} on the way to central.",
+            messages(forward.waiting)
+        ),
+    }
+}
+
+/// Whether it is a topic of clients that is not forwarded.
+fn stays_here(topic: &Topic) -> bool {
+    topic.state == "local" && !edge_site::is_internal(&topic.name)
+}
+
+/// `central unreachable for 3 h 12 min. Devices are served; … wait on disk; room for …; next try …`
+fn link_down(report: &Report, alarm: &Alarm) -> String {
+    let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
+    let what = match alarm.code.as_str() {
+        "central.degraded" => disturbed(report, alarm, &age),
+        "central.auth" => format!("central refuses this gateway for {age}"),
+        "central.tls" => format!("no TLS to central for {age}"),
+        _ => format!("central unreachable for {age}"),
+    };
+    let mut parts = vec![format!("{what}. {}", devices(report))];
+    if let Some(forward) = &report.forward {
+        parts.push(match forward.waiting {
+            0 => "nothing waits".into(),
+            waiting => format!("{} wait on disk", messages(waiting)),
+        });
+    }
+    parts.extend(room(report).map(|room| room.trim_end_matches('.').to_owned()));
+    let next_try = report
+        .forward
+        .as_ref()
+        .and_then(|forward| forward.next_try_ms);
+    parts.extend(next_try.map(|ms| format!("next try in {}", whole_seconds(ms))));
+    full_stop(&parts.join("; "))
+}
+
+/// Names in a sentence; `status` lists them all.
+const TOPICS_NAMED: usize = 3;
+
+/// `central answers and has not taken everything for 2 min: …. Held up: alarms, mqtt`
+fn disturbed(report: &Report, alarm: &Alarm, age: &str) -> String {
+    let held_up = report
+        .topics
+        .iter()
+        .filter(|topic| topic.state == "held-up");
+    let names: Vec<&str> = held_up.map(|topic| topic.name.as_str()).collect();
+    let what = alarm.text();
+    let mut text = format!("central answers and has not taken everything for {age}: {what}");
+    if !names.is_empty() {
+        let named = names.len().min(TOPICS_NAMED);
+        text += &format!(". Held up: {}", names[..named].join(", "));
+    }
+    if names.len() > TOPICS_NAMED {
+        text += &format!(" and {} more", names.len() - TOPICS_NAMED);
+    }
+    text
+}
+
+fn room(report: &Report) -> Option<String> {
+    let room_s = report.disk.room_s?;
+    Some(format!(
+        "room for {} at this rate.",
+        show_age(room_s.saturating_mul(1000))
+    ))
+}
+
+fn whole_seconds(ms: u64) -> String {
+    format!("{} s", ms.div_ceil(1000))
+}
+
+fn messages(count: u64) -> String {
+    match count {
+        1 => "1 message".into(),
+        _ => format!("{} messages", show_count(count)),
+    }
+}
+
+fn full_stop(text: &str) -> String {
+    if text.ends_with('.') {
+        text.to_owned()
+    } else {
+        format!("{text}.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::{Disk, Topic};
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn alarm(code: &str, since_ms: i64, message: &str) -> Alarm {
+        Alarm::new(code, since_ms, message, "")
+    }
+
+    fn report(alarms: Vec<Alarm>) -> Report {
+        let forward = Forward {
+            waiting: 182_311,
+            next_try_ms: Some(20_400),
+            ..Forward::default()
+        };
+        Report {
+            time_ms: 10 * HOUR_MS,
+            alarms,
+            forward: Some(forward),
+            disk: Disk {
+                room_s: Some(19 * 86_400),
+                ..Disk::default()
+            },
+            ..Report::default()
+        }
+    }
+
+    #[test]
+    fn an_outage_says_what_waits_and_for_how_long_there_is_room() {
+        let report = report(vec![alarm("central.unreachable", 7 * HOUR_MS, "timed out")]);
+        let verdict = verdict(&report, true);
+        assert_eq!(verdict.degree, Degree::Degraded);
+        assert_eq!(
+            verdict.text,
+            "central unreachable for 3 h. Devices are served; 182 311 messages wait on disk; room \
+             for 19 d at this rate; next try in 21 s."
+        );
+    }
+
+    /// It said "central unreachable, check the uplink" while two of three brokers took records.
+    #[test]
+    fn a_central_that_answers_in_part_is_told_with_its_brokers_and_topics() {
+        let what = "kafka-2:9092: no connection: connection refused, 12 tries";
+        let mut report = report(vec![alarm("central.degraded", 7 * HOUR_MS, what)]);
+        let topic = |name: &str, state: &str| Topic {
+            name: name.into(),
+            state: state.into(),
+            ..Topic::default()
+        };
+        report.topics = vec![topic("alarms", "held-up"), topic("mqtt", "sending")];
+        report
+            .topics
+            .extend(["a", "b", "c"].map(|name| topic(name, "held-up")));
+        assert_eq!(
+            verdict(&report, true).text,
+            "central answers and has not taken everything for 3 h: kafka-2:9092: no connection: \
+             connection refused, 12 tries. Held up: alarms, a, b and 1 more. Devices are served; \
+             182 311 messages wait on disk; room for 19 d at this rate; next try in 21 s."
+        );
+    }
+
+    #[test]
+    fn an_unsynchronised_clock_alone_is_a_note() {
+        let mut report = report(vec![alarm("clock.unsynced", 0, "no time service")]);
+        assert_eq!(verdict(&report, true).degree, Degree::Ok);
+        report.forward = None;
+        assert!(
+            verdict(&report, true)
+                .text
+                .contains("central.bootstrap is empty")
+        );
+    }
+
+    /// It was "degraded, full in 0.0 days" for ever.
+    #[test]
+    fn a_log_full_of_what_may_go_is_well_and_says_how_far_it_reaches_back() {
+        let mut report = report(vec![]);
+        report.forward = Some(Forward::default());
+        report.log.oldest_age_ms = Some(26 * HOUR_MS as u64);
+        (report.log.bytes_used, report.log.bytes_max) = (870, 1000);
+        let full = verdict(&report, true);
+        assert_eq!(full.degree, Degree::Ok);
+        assert_eq!(
+            full.text,
+            "All messages are stored here, and central has them. The log is full: the oldest \
+             message is 1 d 2 h old, new ones take its place."
+        );
+        report.log.bytes_used = 100;
+        assert!(verdict(&report, true).text.ends_with("central has them."));
+    }
+
+    #[test]
+    fn central_is_not_said_to_have_topics_that_stay_here() {
+        let mut report = report(vec![]);
+        report.forward = Some(Forward::default());
+        report.topics = vec![Topic {
+            name: "_users".into(),
+            state: "local".into(),
+            ..Topic::default()
+        }];
+        assert!(verdict(&report, true).text.ends_with("central has them."));
+        report.topics[0].name = "orders".into();
+        assert!(verdict(&report, true).text.ends_with("forwarded topics."));
+    }
+
+    #[test]
+    fn a_stopped_store_outranks_everything() {
+        let mut alarms = vec![
+            alarm("clock.unsynced", 0, "no time service"),
+            alarm("central.unreachable", 1, "timed out"),
+            alarm("storage.full", 2, "the filesystem is full"),
+        ];
+        sort_alarms(&mut alarms);
+        assert_eq!(alarms[0].code, "storage.full");
+        assert_eq!(alarms[2].code, "clock.unsynced");
+        let verdict = verdict(&report(alarms), false);
+        assert_eq!(verdict.degree, Degree::NotStoring);
+        assert_eq!(
+            verdict.text,
+            "the filesystem is full. Messages are not stored."
+        );
+    }
+
+    /// Twenty records lay in `_dead_letter`, and the verdict was "central has everything".
+    #[test]
+    fn records_that_central_refused_are_said_whatever_else_is_the_matter() {
+        let refused = alarm(
+            "letters.unseen",
+            0,
+            "central refused 20 records; the newest, x",
+        );
+        let alone = verdict(&report(vec![refused.clone()]), true);
+        assert_eq!(alone.degree, Degree::Degraded);
+        assert!(
+            alone
+                .text
+                .starts_with("central refused 20 records; the newest, x. Devices")
+        );
+        let away = alarm("central.unreachable", 7 * HOUR_MS, "timed out");
+        let both = verdict(&report(vec![away, refused]), true).text;
+        assert!(both.starts_with("central unreachable for 3 h."), "{both}");
+        assert!(
+            both.ends_with(" Also: central refused 20 records; the newest, x."),
+            "{both}"
+        );
+    }
+
+    #[test]
+    fn a_parked_topic_degrades() {
+        let report = report(vec![alarm(
+            "topic.parked",
+            0,
+            "recipes: central refuses Write",
+        )]);
+        let verdict = verdict(&report, true);
+        assert_eq!(verdict.degree, Degree::Degraded);
+        assert!(
+            verdict
+                .text
+                .starts_with("recipes: central refuses Write. Devices are served.")
+        );
+    }
+}

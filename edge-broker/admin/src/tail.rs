@@ -1,0 +1,397 @@
+//! Reads topics for `tail`: from a start, through what is there, and on as it commits.
+//!
+//! ```text
+//!  cursors (one per partition) ─▶ Site::read ─▶ records that fit the filter ─▶ lines of JSON
+//!        ▲                                                  nothing left: wait for a commit
+//!        └────────── new partitions and topics ◀────────────┘
+//! ```
+//! Memory is one chunk per stream: the next one is read when the socket took the last.
+//!
+//! It reads as Kafka's `read_committed`: no markers, no aborted records, and an open transaction
+//! holds its partition up.
+
+mod damage;
+pub mod filter;
+mod newest;
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use bytes::Bytes;
+use edge_site::{
+    CommitWatch, ReadError, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked,
+    read_up_to_damage,
+};
+use serde::{Deserialize, Serialize};
+
+use self::filter::Filter;
+use super::record::{Line, Streamed};
+use damage::Damage;
+
+/// Asked of the store at one time.
+const READ_BYTES_MAX: usize = 256 << 10;
+
+/// A chunk of lines ends behind the one that makes it as long as this.
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// The records to read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Query {
+    /// One topic; none = all that devices or people made.
+    pub topic: Option<String>,
+    /// One partition of it.
+    pub partition: Option<u32>,
+    /// The place to begin at.
+    pub start: Start,
+    /// Only messages whose MQTT topic fits.
+    pub mqtt: Option<String>,
+    /// Only this key.
+    pub key: Option<String>,
+    /// End after so many messages.
+    pub count: Option<u64>,
+    /// Go on when the end is reached.
+    pub follow: bool,
+}
+
+/// The place to begin at in each partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Start {
+    /// With the oldest.
+    Beginning,
+    /// With what commits from now on.
+    #[default]
+    End,
+    /// At this offset.
+    Offset(i64),
+    /// So many before the end, in each partition.
+    Back(i64),
+    /// With the newest so many that fit, over all partitions.
+    Newest(u64),
+    /// With the first that is not older than this wall clock.
+    Timestamp(i64),
+}
+
+/// The place of the stream in one partition.
+struct Cursor {
+    topic: String,
+    partition: TopicPartition,
+    next: i64,
+    /// Nothing is read from here on. Without `follow` that is where the log ended when the stream
+    /// began.
+    end: i64,
+    /// The record at `next` cannot be read for now.
+    damage: Option<Damage>,
+}
+
+/// One `tail` under way.
+pub struct Tail {
+    site: Site,
+    query: Query,
+    filter: Option<Filter>,
+    cursors: Vec<Cursor>,
+    known: BTreeSet<TopicPartition>,
+    watch: CommitWatch,
+    left: u64,
+    /// Notes about where it begins, to be said first.
+    notes: Vec<u8>,
+    /// The partition that is read next, so that all have their turn.
+    turn: usize,
+}
+
+/// Why a tail cannot begin.
+#[derive(Debug)]
+pub enum TailError {
+    /// No such topic.
+    UnknownTopic(String),
+    /// No such partition.
+    UnknownPartition(u32),
+    /// The filter is none.
+    Filter(String),
+    /// The store cannot be read.
+    Read(ReadError),
+}
+
+impl Tail {
+    /// Finds the partitions and where to begin in them.
+    pub async fn open(site: Site, query: Query) -> Result<Tail, TailError> {
+        let filter = query.mqtt.as_deref().map(Filter::parse).transpose();
+        let filter = filter.map_err(TailError::Filter)?;
+        let watch = site.watch();
+        let left = query.count.unwrap_or(u64::MAX);
+        let mut tail = Tail {
+            site,
+            query,
+            filter,
+            cursors: Vec::new(),
+            known: BTreeSet::new(),
+            watch,
+            left,
+            notes: Vec::new(),
+            turn: 0,
+        };
+        tail.check_names()?;
+        let start = tail.query.start;
+        tail.find_partitions(start).await.map_err(TailError::Read)?;
+        if let Start::Newest(count) = start {
+            tail.seek_newest(count).await;
+        }
+        Ok(tail)
+    }
+
+    fn check_names(&self) -> Result<(), TailError> {
+        let Some(name) = &self.query.topic else {
+            return Ok(());
+        };
+        let topics = self.site.topics();
+        let topic = topics
+            .get(name)
+            .ok_or_else(|| TailError::UnknownTopic(name.clone()))?;
+        match self.query.partition {
+            Some(number) if number >= topic.partitions => Err(TailError::UnknownPartition(number)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The next lines; none at the end. Dropped midway, the lines of this call are read again.
+    pub async fn next_chunk(&mut self) -> Option<Bytes> {
+        if !self.notes.is_empty() {
+            return Some(Bytes::from(std::mem::take(&mut self.notes)));
+        }
+        loop {
+            if self.left == 0 {
+                return None;
+            }
+            let lines = self.read_round().await;
+            if !lines.is_empty() {
+                return Some(Bytes::from(lines));
+            }
+            let Some(retry_at) = self.next_read_at() else {
+                if !self.query.follow {
+                    return None;
+                }
+                self.wait(None).await;
+                continue;
+            };
+            if retry_at > Instant::now() {
+                self.wait(Some(retry_at)).await;
+            }
+        }
+    }
+
+    /// When something is left to read: now, or when damage is looked at again.
+    fn next_read_at(&self) -> Option<Instant> {
+        let left = self.cursors.iter().filter(|c| self.end_of(c).is_some());
+        let retry_at = |damage: Damage| damage.retry_at;
+        left.map(|cursor| cursor.damage.map_or_else(Instant::now, retry_at))
+            .min()
+    }
+
+    /// Up to where a partition can be read now, if it has anything left.
+    fn end_of(&self, cursor: &Cursor) -> Option<i64> {
+        let marks = self.site.marks(cursor.partition)?;
+        Some(marks.stable_end.min(cursor.end)).filter(|end| cursor.next < *end)
+    }
+
+    /// Until something commits, or until that moment.
+    async fn wait(&mut self, until: Option<Instant>) {
+        let timer = async {
+            match until {
+                Some(at) => drop(smol::Timer::at(at).await),
+                None => smol::future::pending().await,
+            }
+        };
+        smol::future::or(self.watch.changed(), timer).await;
+        if self.query.follow
+            && let Err(error) = self.find_partitions(Start::Beginning).await
+        {
+            log::warn!("edge-broker tail cannot find new topics: {error}");
+        }
+    }
+
+    /// One read of each partition that has something, until a chunk is full.
+    async fn read_round(&mut self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for _ in 0..self.cursors.len() {
+            if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
+                break;
+            }
+            let position = self.turn % self.cursors.len();
+            self.turn = position + 1;
+            let cursor = &self.cursors[position];
+            let is_early = cursor.damage.is_some_and(|damage| damage.is_left_alone());
+            if let Some(end) = self.end_of(cursor).filter(|_| !is_early) {
+                self.read_some(position, end, &mut out).await;
+            }
+        }
+        out
+    }
+
+    async fn read_some(&mut self, position: usize, end: i64, out: &mut Vec<u8>) {
+        let cursor = &mut self.cursors[position];
+        let (partition, next, site) = (cursor.partition, cursor.next, &self.site);
+        let read = |at, bytes_max| site.read(partition, at, bytes_max);
+        let committed = site.committed(partition, next);
+        match read_up_to_damage(&read, next, READ_BYTES_MAX).await {
+            Ok(mut batches) => {
+                // Without any, all that was there is gone.
+                let found = batches.first().map_or(end, RecordBatch::base_offset);
+                self.leave_damage(position, found, out);
+                let behind = committed.sift(&mut batches).unwrap_or(end);
+                self.take(position, &batches, behind, out);
+            }
+            Err(ReadError::Storage(_)) => self.meet_damage(position, end, out).await,
+            Err(ReadError::OffsetOutOfRange { start, .. }) if start > next => {
+                let (name, last) = (cursor.name(), start - 1);
+                let why = "too old, or their room was needed";
+                note(out, format!("{name}@{next} to {last} are gone: {why}"));
+                cursor.next = start;
+            }
+            Err(error) => {
+                let name = cursor.name();
+                failure(out, format!("{name} cannot be read any further: {error}"));
+                cursor.end = next;
+            }
+        }
+    }
+
+    /// Writes the records that are asked for, and goes on at `behind`. Once the chunk is full, the
+    /// rest is read again.
+    fn take(&mut self, position: usize, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
+        for batch in batches {
+            let cursor = &mut self.cursors[position];
+            cursor.next = cursor.next.max(batch.base_offset());
+            let unpacked = Unpacked::new(batch, cursor.next);
+            for (offset, record) in unpacked.records() {
+                if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
+                    return;
+                }
+                let cursor = &mut self.cursors[position];
+                if offset >= cursor.end {
+                    break;
+                }
+                cursor.next = offset + 1;
+                match record {
+                    Ok(record) => {
+                        let line = cursor.line(offset, &record);
+                        if self.fits(&line, &record) {
+                            write_line(out, &Streamed::Record(line));
+                            self.left -= 1;
+                        }
+                    }
+                    Err(error) => {
+                        failure(out, format!("{}@{offset}: {error}", cursor.name()));
+                        cursor.next = batch.next_offset();
+                    }
+                }
+            }
+        }
+        let cursor = &mut self.cursors[position];
+        cursor.next = cursor.next.max(behind);
+    }
+
+    /// Whether key and MQTT topic are what is asked for.
+    fn fits(&self, line: &Line, record: &RecordView) -> bool {
+        let fits_key = |key: &String| record.key == Some(key.as_bytes());
+        let fits_topic = |filter: &Filter| {
+            let topic = line.header("mqtt.topic");
+            topic.is_some_and(|topic| filter.fits(topic))
+        };
+        self.query.key.as_ref().is_none_or(fits_key) && self.filter.as_ref().is_none_or(fits_topic)
+    }
+
+    /// Adds cursors for partitions that are not followed yet.
+    async fn find_partitions(&mut self, start: Start) -> Result<(), ReadError> {
+        let topics = self.site.topics();
+        let wanted: Vec<_> = topics
+            .iter()
+            .filter(|topic| self.wants(topic))
+            .cloned()
+            .collect();
+        for topic in wanted {
+            for number in 0..topic.partitions {
+                let partition = topic.partition(number);
+                let chosen = self.query.partition.is_none_or(|only| only == number);
+                if chosen && self.known.insert(partition) {
+                    self.follow(&topic, partition, start).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn wants(&self, topic: &Topic) -> bool {
+        match &self.query.topic {
+            Some(name) => *topic.name == **name,
+            None => !topic.is_internal(),
+        }
+    }
+
+    async fn follow(
+        &mut self,
+        topic: &Topic,
+        partition: TopicPartition,
+        start: Start,
+    ) -> Result<(), ReadError> {
+        let Some(marks) = self.site.marks(partition) else {
+            return Ok(());
+        };
+        let end = marks.stable_end;
+        let next = match start {
+            Start::Beginning => marks.start,
+            Start::End | Start::Newest(_) => end,
+            Start::Offset(offset) => offset,
+            Start::Back(count) => end.saturating_sub(count).max(marks.start),
+            Start::Timestamp(ms) => {
+                let found = self.site.offset_for_timestamp(partition, ms).await?;
+                found.unwrap_or(end)
+            }
+        };
+        let cursor = Cursor {
+            topic: topic.name.to_string(),
+            partition,
+            next,
+            end: if self.query.follow { i64::MAX } else { end },
+            damage: None,
+        };
+        if next > end {
+            let text = format!("{} ends at {end}, there is no {next} yet", cursor.name());
+            note(&mut self.notes, text);
+        }
+        self.cursors.push(cursor);
+        Ok(())
+    }
+}
+
+impl Cursor {
+    fn name(&self) -> String {
+        format!("{}[{}]", self.topic, self.partition.partition)
+    }
+
+    fn line(&self, offset: i64, record: &RecordView) -> Line {
+        let place = (self.partition.partition, offset);
+        Line::new(&self.topic, place, record.timestamp_ms, record.parts())
+    }
+}
+
+/// Says that records are gone by retention.
+fn note(out: &mut Vec<u8>, note: String) {
+    let failed = false;
+    write_line(out, &Streamed::Note { note, failed });
+}
+
+/// Says that records should be there and cannot be read.
+fn failure(out: &mut Vec<u8>, note: String) {
+    write_line(out, &Streamed::Note { note, failed: true });
+}
+
+fn write_line(out: &mut Vec<u8>, line: &Streamed) {
+    // Plain data: it cannot fail to be JSON.
+    if serde_json::to_writer(&mut *out, line).is_ok() {
+        out.push(b'\n');
+    }
+}
+
+#[cfg(test)]
+mod tests;

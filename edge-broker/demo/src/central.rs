@@ -1,0 +1,106 @@
+//! The central cluster of the demo: a second gateway, or with `--central` a Kafka cluster.
+//!
+//! ```text
+//!  gateway ──▶ uplink ──▶ relays ──▶ the Kafka door of a second gateway, or a cluster ──▶ reader
+//! ```
+//!
+//! The second gateway is this program in a child, as the first one. It is never killed. Used by
+//! `stage`.
+
+mod reader;
+mod relay;
+mod wire;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use door::within;
+
+use super::TOPIC;
+use super::gateway::{ANY_PORT, GatewaySpec, Process};
+use super::metrics::Metrics;
+use super::payloads::Sighting;
+use super::uplink::Uplink;
+use relay::Relays;
+use wire::Wire;
+
+/// The cluster that the gateway forwards to.
+pub struct Central {
+    /// Address for the gateway.
+    pub address: SocketAddr,
+    /// In words, for the picture.
+    pub name: String,
+    /// First letters of its topics: a real cluster keeps those of every demo apart.
+    pub prefix: String,
+    /// Its own address, past the uplink.
+    bootstrap: String,
+    /// The second gateway; it ends with this value.
+    own: Option<(GatewaySpec, Process)>,
+}
+
+/// How long a real cluster may take to answer the first connection.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// Whether anybody is there: better said now than after the devices have played.
+async fn answers(bootstrap: &str) -> io::Result<()> {
+    let what = match within(ANSWER_MAX, Wire::connect(bootstrap)).await {
+        Some(Ok(_)) => return Ok(()),
+        Some(Err(error)) => error.to_string(),
+        None => format!("no answer in {} s", ANSWER_MAX.as_secs()),
+    };
+    Err(io::Error::other(format!("--central {bootstrap}: {what}")))
+}
+
+impl Central {
+    /// Starts a gateway as central, in a folder of its own below this one.
+    pub async fn start(folder: &Path, uplink: Uplink) -> io::Result<Central> {
+        let spec = GatewaySpec {
+            folder: folder.join("central"),
+            central: None,
+            mqtt: ANY_PORT,
+            kafka: Some(ANY_PORT),
+        };
+        fs::create_dir(&spec.folder)?;
+        fs::write(spec.config(), "# Central of the demo: built-in defaults.\n")?;
+        let (process, report) = spec.start().await?;
+        let door = report.doors.kafka.into_iter().next();
+        let bootstrap = door.ok_or_else(|| io::Error::other("central has no Kafka door"))?;
+        Ok(Central {
+            address: Relays::new(uplink).to(&bootstrap)?,
+            name: format!("a second gateway, kafka {bootstrap}"),
+            prefix: String::new(),
+            bootstrap,
+            own: Some((spec, process)),
+        })
+    }
+
+    /// The way to a real cluster.
+    pub async fn reach(bootstrap: &str, seed: u64, uplink: Uplink) -> io::Result<Central> {
+        answers(bootstrap).await?;
+        let prefix = format!("edge-demo-{seed:06x}-{:04x}-", fastrand::u16(..));
+        Ok(Central {
+            address: Relays::new(uplink).to(bootstrap)?,
+            name: format!("{bootstrap}, topic {prefix}{TOPIC}"),
+            prefix,
+            bootstrap: bootstrap.to_owned(),
+            own: None,
+        })
+    }
+
+    /// Records it has, if it answers soon; a real cluster does not say.
+    pub async fn count(&self) -> Option<u64> {
+        let (spec, _) = self.own.as_ref()?;
+        let figures = Metrics {
+            report: spec.answer().await?,
+            ..Metrics::default()
+        };
+        Some(figures.on_disk())
+    }
+
+    /// Everything it has, partition by partition.
+    pub async fn sightings(&self) -> io::Result<Vec<Vec<Sighting>>> {
+        reader::read_topic(&self.bootstrap, &format!("{}{TOPIC}", self.prefix)).await
+    }
+}

@@ -1,0 +1,119 @@
+//! Reading a topic of central back: every record, partition by partition.
+//!
+//! A consumer without a group, on its own connections, past the relays. Nothing here is shared
+//! with the forwarder, so that a mistake there is not repeated here.
+
+use std::io;
+
+use bytes::Bytes;
+use kafka_wire::protocol::{
+    ErrorCode, FetchPartition, FetchRequest, FetchTopic, MetadataRequest, MetadataRequestTopic,
+    Request, parse_response, request_frame,
+};
+use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch};
+
+use super::wire::{SIZE_BYTES, Wire};
+use crate::payloads::{Sighting, sighting};
+
+/// Both are spoken by Kafka from 2.4 on.
+const METADATA_VERSION: i16 = 9;
+const FETCH_VERSION: i16 = 11;
+const FETCH_BYTES: i32 = 8 << 20;
+const FETCH_WAIT_MS: i32 = 500;
+
+/// Everything in a topic, from offset 0 to the high watermarks.
+pub async fn read_topic(bootstrap: &str, topic: &str) -> io::Result<Vec<Vec<Sighting>>> {
+    let wanted = MetadataRequestTopic::default().with_name(Some(topic.to_owned().into()));
+    let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
+    let mut connection = Wire::connect(bootstrap).await?;
+    let response = ask(&mut connection, METADATA_VERSION, &request).await?;
+    let found = response.topics.into_iter().next();
+    let found = found.ok_or_else(|| io::Error::other("no answer about the topic"))?;
+    refuse(found.error_code)?;
+    let mut partitions = Vec::new();
+    for partition in found.partitions {
+        let mut brokers = response.brokers.iter();
+        let leader = brokers.find(|broker| broker.node_id == partition.leader_id);
+        let leader = leader.ok_or_else(|| io::Error::other("a partition has no leader"))?;
+        let mut leader = Wire::connect(&format!("{}:{}", leader.host, leader.port)).await?;
+        partitions.push(read_partition(&mut leader, topic, partition.partition_index).await?);
+    }
+    Ok(partitions)
+}
+
+async fn read_partition(
+    leader: &mut Wire,
+    topic: &str,
+    partition: i32,
+) -> io::Result<Vec<Sighting>> {
+    let mut seen = Vec::new();
+    let mut next_offset = 0;
+    loop {
+        let request = fetch(topic, partition, next_offset);
+        let response = ask(leader, FETCH_VERSION, &request).await?;
+        let topics = response.responses.into_iter();
+        let found = topics.flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or_else(|| io::Error::other("no answer about the partition"))?;
+        refuse(found.error_code)?;
+        let records = found.records.unwrap_or_default();
+        take(records, &mut next_offset, &mut seen).map_err(io::Error::other)?;
+        if next_offset >= found.high_watermark {
+            return Ok(seen);
+        }
+    }
+}
+
+/// Sends one request and waits for its answer.
+pub async fn ask<R: Request>(to: &mut Wire, version: i16, request: &R) -> io::Result<R::Response> {
+    let frame = request_frame(version, 0, Some("edge-broker-demo"), request);
+    to.send(&frame.map_err(io::Error::other)?[SIZE_BYTES..])
+        .await?;
+    let answer = to.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let (_, response) = parse_response::<R>(version, answer).map_err(io::Error::other)?;
+    Ok(response)
+}
+
+fn fetch(topic: &str, partition: i32, fetch_offset: i64) -> FetchRequest {
+    let partition = FetchPartition::default()
+        .with_partition(partition)
+        .with_fetch_offset(fetch_offset)
+        .with_partition_max_bytes(FETCH_BYTES);
+    let topic = FetchTopic::default()
+        .with_topic(topic.to_owned().into())
+        .with_partitions(vec![partition]);
+    FetchRequest::default()
+        .with_max_wait_ms(FETCH_WAIT_MS)
+        .with_min_bytes(1)
+        .with_max_bytes(FETCH_BYTES)
+        .with_topics(vec![topic])
+}
+
+/// Takes whole batches apart; the last one of an answer may be cut short and comes again.
+fn take(
+    mut records: Bytes,
+    next_offset: &mut i64,
+    seen: &mut Vec<Sighting>,
+) -> Result<(), BatchError> {
+    loop {
+        let batch = match RecordBatch::split_first(&mut records) {
+            Ok(Some(batch)) => batch,
+            Ok(None) | Err(BatchError::Truncated { .. }) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        for record in batch.records(DECOMPRESSED_BYTES_MAX)? {
+            let (offset, record) = record?;
+            // Control records are of transactions, which nobody makes here.
+            if offset >= *next_offset {
+                seen.push(sighting(record.value.as_deref().unwrap_or_default()));
+            }
+        }
+        *next_offset = batch.next_offset().max(*next_offset);
+    }
+}
+
+fn refuse(error: i16) -> io::Result<()> {
+    match ErrorCode(error) {
+        ErrorCode::NONE => Ok(()),
+        error => Err(io::Error::other(error.to_string())),
+    }
+}

@@ -1,0 +1,88 @@
+//! The way to central: one relay per broker, so that the demo can cut it.
+//!
+//! ```text
+//!  gateway ──▶ relay of broker 1 ──▶ broker 1       answers to Metadata name brokers: their
+//!          ──▶ relay of broker 2 ──▶ broker 2       addresses are replaced by those of relays
+//! ```
+//!
+//! Everything else passes as it is, one request of a connection after the other. Plain connections
+//! only: a relay cannot read TLS.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use kafka_wire::protocol::{
+    ApiKey, KafkaString, MetadataRequest, parse_request_header, parse_response, response_frame,
+};
+use load_generator::lock;
+
+use super::wire::{SIZE_BYTES, Wire, accept, listen};
+use crate::uplink::Uplink;
+
+/// All relays.
+#[derive(Clone)]
+pub struct Relays {
+    uplink: Uplink,
+    /// By the address of the broker, `host:port`.
+    addresses: Arc<Mutex<HashMap<String, SocketAddr>>>,
+}
+
+impl Relays {
+    /// No relay yet.
+    pub fn new(uplink: Uplink) -> Relays {
+        let addresses = Arc::default();
+        Relays { uplink, addresses }
+    }
+
+    /// The relay to a broker; it is started when it is asked for the first time.
+    pub fn to(&self, broker: &str) -> io::Result<SocketAddr> {
+        let mut addresses = lock(&self.addresses);
+        if let Some(address) = addresses.get(broker) {
+            return Ok(*address);
+        }
+        let listener = listen()?;
+        let address = listener.local_addr()?;
+        addresses.insert(broker.to_owned(), address);
+        let (relays, broker) = (self.clone(), broker.to_owned());
+        let serve = move |near| relays.clone().pass(near, broker.clone());
+        smol::spawn(accept(listener, self.uplink.clone(), serve)).detach();
+        Ok(address)
+    }
+
+    async fn pass(self, mut near: Wire, broker: String) -> io::Result<()> {
+        let mut far = Wire::connect(&broker).await?;
+        while let Some(request) = near.next().await? {
+            far.send(&request).await?;
+            let answer = far.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            let header = parse_request_header(&mut request.clone()).map_err(io::Error::other)?;
+            let answer = match header.api_key == ApiKey::Metadata as i16 {
+                true => self.redirect(header.api_version, answer)?,
+                false => answer,
+            };
+            near.send(&answer).await?;
+        }
+        Ok(())
+    }
+
+    /// The same answer with relays in the place of brokers.
+    fn redirect(&self, version: i16, answer: Bytes) -> io::Result<Bytes> {
+        let parsed = parse_response::<MetadataRequest>(version, answer);
+        let (id, mut response) = parsed.map_err(io::Error::other)?;
+        for broker in &mut response.brokers {
+            let relay = self.to(&format!("{}:{}", broker.host, broker.port))?;
+            broker.host = KafkaString::from(relay.ip().to_string());
+            broker.port = i32::from(relay.port());
+        }
+        let frame = response_frame::<MetadataRequest>(version, id, &response);
+        Ok(frame
+            .map_err(io::Error::other)?
+            .freeze()
+            .slice(SIZE_BYTES..))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,170 @@
+//! The check at the end: what the devices know against what was found.
+//!
+//! Pure. The devices' book says which ids were acknowledged and which were sent more than once;
+//! the log and central are lists of sightings in their order. Called once, at the end.
+
+use std::fmt;
+
+use load_generator::{Book, Id, Verdict, compare};
+
+use super::payloads::{Payloads, Sighting, name};
+
+/// Messages that were found in two places: in the order of each partition, partition by partition.
+pub struct Found(pub [(Place, Vec<Vec<Sighting>>); 2]);
+
+/// A place where a message should be.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Place {
+    /// The log of the gateway.
+    #[default]
+    Log,
+    /// The central cluster.
+    Central,
+    /// The log of this gateway of a site.
+    LogOf(&'static str),
+}
+
+impl Place {
+    /// Its name where there is little room.
+    pub fn short(self) -> &'static str {
+        match self {
+            Place::Log => "log",
+            Place::Central => "central",
+            Place::LogOf(name) => name,
+        }
+    }
+
+    /// Copies beyond the first that may be there of a message that was sent so often.
+    fn copies_max(self, sent: u32) -> u32 {
+        match self {
+            Place::Log | Place::LogOf(_) => sent - 1,
+            Place::Central => u32::MAX,
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Place::Log => out.write_str("the log"),
+            Place::Central => out.write_str("central"),
+            Place::LogOf(name) => write!(out, "the log of {name}"),
+        }
+    }
+}
+
+/// An acknowledged message that is not where it should be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Missing {
+    /// The id that it carries.
+    pub id: u64,
+    /// Its device and number.
+    pub message: Id,
+    /// The place that lacks it.
+    pub place: Place,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (id, (device, n), place) = (self.id, self.message, self.place);
+        let name = name(device);
+        write!(out, "{id:016x} ({name}, message {n}) is not in {place}")
+    }
+}
+
+/// The result.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Messages whose PUBACK came.
+    pub acked: u64,
+    /// Of these, found in each place.
+    pub found: [(Place, u64); 2],
+    /// Acknowledged and missing in one of the places, or in both.
+    pub lost: u64,
+    /// Every missing message, in the order of the devices.
+    pub missing: Vec<Missing>,
+    /// Messages that came after a later one of their device, in any place.
+    pub order_broken: u64,
+    /// Copies beyond the first in the first place, of messages that their device sent again.
+    pub repeated: u64,
+    /// Copies beyond the first that no device can have caused.
+    pub unexplained: u64,
+    /// Copies in the second place beyond those in the first.
+    pub repeated_later: u64,
+    /// Records whose bytes are not those that were sent, or that nobody sent.
+    pub foreign: u64,
+}
+
+impl Findings {
+    /// Nothing lost, nothing invented, nothing out of order.
+    pub fn pass(&self) -> bool {
+        // A device that goes to another gateway may be there before its last messages are.
+        let devices_move = matches!(self.found[0].0, Place::LogOf(_));
+        self.lost == 0
+            && self.acked > 0
+            && (self.order_broken == 0 || devices_move)
+            && self.unexplained == 0
+            && self.foreign == 0
+    }
+
+    /// Copies beyond the first, wherever they are.
+    pub fn duplicates(&self) -> u64 {
+        self.repeated + self.unexplained + self.repeated_later
+    }
+}
+
+/// Compares the devices' book with what was found.
+pub fn check(book: &Book, machines: &Payloads, found: &Found) -> Findings {
+    let sent = machines.sent(book);
+    let verdicts = found.0.each_ref().map(|(place, partitions)| {
+        // A device has one key, so all its messages are in one partition.
+        let records = partitions.iter().flatten();
+        let records = records.map(|sighting| Some((*sent.get(sighting)?, ())));
+        let times = |(device, n): Id| book.devices[device as usize][n as usize].times;
+        let copies = |id| place.copies_max(times(id));
+        (*place, compare(records, book.acked_ids(), copies))
+    });
+    let missing = verdicts.iter();
+    let missing = missing.flat_map(|(place, verdict)| named(machines, verdict, *place));
+    let mut missing: Vec<Missing> = missing.collect();
+    missing.sort_by_key(|missing| missing.message);
+    let acked = book.acked_ids().count() as u64;
+    let sum = |count: fn(&Verdict) -> usize| {
+        let counts = verdicts.iter().map(|(_, verdict)| count(verdict) as u64);
+        counts.sum::<u64>()
+    };
+    let [(_, first), (_, second)] = &verdicts;
+    let twice_in_first = first.repeats + first.doubled.len();
+    let later = second.repeats.saturating_sub(twice_in_first) as u64;
+    // Gateways of a site have one log: a copy that only one of them has is nobody's.
+    let (repeated_later, unexplained) = match found.0[1].0 {
+        Place::Central => (later, 0),
+        Place::Log | Place::LogOf(_) => (0, later),
+    };
+    Findings {
+        acked,
+        found: verdicts
+            .each_ref()
+            .map(|(place, verdict)| (*place, acked - verdict.lost.len() as u64)),
+        lost: missing.chunk_by(|a, b| a.id == b.id).count() as u64,
+        missing,
+        order_broken: sum(|verdict| verdict.disordered.len()),
+        repeated: first.repeats as u64,
+        unexplained: unexplained + sum(|verdict| verdict.doubled.len()),
+        repeated_later,
+        foreign: sum(|verdict| verdict.foreign),
+    }
+}
+
+/// The messages that a place lacks.
+fn named(machines: &Payloads, verdict: &Verdict, place: Place) -> Vec<Missing> {
+    let named = |message: &Id| Missing {
+        id: machines.id(*message),
+        message: *message,
+        place,
+    };
+    verdict.lost.iter().map(named).collect()
+}
+
+#[cfg(test)]
+mod tests;

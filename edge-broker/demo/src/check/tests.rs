@@ -1,0 +1,196 @@
+//! A small language: two devices send, then things happen to what they sent.
+
+use load_generator::book::{Book, Sent};
+use load_generator::{Id, Script};
+
+use super::{Findings, Found, Missing, Place, check};
+use crate::payloads::{Payloads, Sighting, sighting};
+
+const MACHINES: Payloads = Payloads { seed: 7 };
+
+/// A message as it was sent.
+fn payload(id: Id) -> Vec<u8> {
+    MACHINES.message(id).1
+}
+
+/// Two devices, three acknowledged messages each, found everywhere.
+fn world() -> (Book, Found) {
+    let mut book = Book::new(2);
+    let mut log = Vec::new();
+    for n in 0..3 {
+        for device in 0..2 {
+            let (times, acked) = (1, true);
+            book.devices[device as usize].push(Sent { times, acked });
+            log.push(sighting(&payload((device, n))));
+        }
+    }
+    let log = vec![log];
+    let found = Found([(Place::Log, log.clone()), (Place::Central, log)]);
+    (book, found)
+}
+
+/// The only partition of the log.
+fn log(found: &mut Found) -> &mut Vec<Sighting> {
+    &mut found.0[0].1[0]
+}
+
+/// The same of central.
+fn central(found: &mut Found) -> &mut Vec<Sighting> {
+    &mut found.0[1].1[0]
+}
+
+fn expected() -> Findings {
+    Findings {
+        acked: 6,
+        found: [(Place::Log, 6), (Place::Central, 6)],
+        ..Findings::default()
+    }
+}
+
+#[test]
+fn everything_found_once_passes() {
+    let (book, found) = world();
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!(findings, expected());
+    assert!(findings.pass());
+}
+
+#[test]
+fn an_acked_id_missing_in_the_log_is_named_and_fails() {
+    let (book, mut found) = world();
+    log(&mut found).remove(3);
+    let findings = check(&book, &MACHINES, &found);
+    let (message, place) = ((1, 1), Place::Log);
+    let id = MACHINES.id(message);
+    let missing = vec![Missing { id, message, place }];
+    assert!(!findings.pass());
+    let text = format!("{id:016x} (press02, message 1) is not in the log");
+    assert_eq!(missing[0].to_string(), text);
+    assert_eq!(
+        findings,
+        Findings {
+            found: [(Place::Log, 5), (Place::Central, 6)],
+            lost: 1,
+            missing,
+            ..expected()
+        }
+    );
+}
+
+#[test]
+fn an_acked_id_missing_in_central_fails() {
+    let (book, mut found) = world();
+    central(&mut found).pop();
+    let findings = check(&book, &MACHINES, &found);
+    let counts = findings.found.map(|(_, count)| count);
+    assert_eq!((counts, findings.lost), ([6, 5], 1));
+    assert!(!findings.pass());
+}
+
+#[test]
+fn missing_in_both_places_is_lost_once() {
+    let (book, mut found) = world();
+    central(&mut found).pop();
+    log(&mut found).pop();
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!((findings.lost, findings.missing.len()), (1, 2));
+}
+
+#[test]
+fn a_message_never_acked_may_be_missing() {
+    let (mut book, found) = world();
+    book.devices[0].push(Sent {
+        times: 1,
+        acked: false,
+    });
+    assert!(check(&book, &MACHINES, &found).pass());
+}
+
+#[test]
+fn a_copy_is_explained_only_by_a_device_that_sent_again() {
+    let (mut book, mut found) = world();
+    let copy = log(&mut found)[0];
+    log(&mut found).push(copy);
+    central(&mut found).push(copy);
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!((findings.repeated, findings.unexplained), (0, 1));
+    assert!(!findings.pass());
+
+    book.devices[0][0].times = 2;
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!(
+        findings,
+        Findings {
+            repeated: 1,
+            ..expected()
+        }
+    );
+    assert!(findings.pass());
+}
+
+#[test]
+fn a_copy_in_central_only_is_counted_there() {
+    let (book, mut found) = world();
+    let copy = central(&mut found)[5];
+    central(&mut found).push(copy);
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!(
+        findings,
+        Findings {
+            repeated_later: 1,
+            ..expected()
+        }
+    );
+    assert_eq!(findings.duplicates(), 1);
+}
+
+#[test]
+fn a_later_message_before_an_earlier_one_breaks_order() {
+    let (book, mut found) = world();
+    log(&mut found).swap(0, 2); // both of the first device
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!(findings.order_broken, 1);
+    assert!(!findings.pass());
+    log(&mut found).swap(0, 2);
+    log(&mut found).swap(0, 1); // of two devices: no order between them is promised
+    assert!(check(&book, &MACHINES, &found).pass());
+}
+
+#[test]
+fn a_changed_byte_is_not_the_message() {
+    let (book, mut found) = world();
+    let mut bytes = payload((0, 0));
+    bytes[30] ^= 1;
+    log(&mut found)[0] = sighting(&bytes);
+    let findings = check(&book, &MACHINES, &found);
+    assert_eq!((findings.foreign, findings.lost), (1, 1));
+}
+
+#[test]
+fn records_of_nobody_are_foreign() {
+    let (book, mut found) = world();
+    central(&mut found).push(sighting(b"71.3"));
+    assert_eq!(check(&book, &MACHINES, &found).foreign, 1);
+    assert!(!check(&book, &MACHINES, &found).pass());
+}
+
+#[test]
+fn a_run_in_which_nothing_was_acked_proves_nothing() {
+    let nothing = Found([(Place::Log, vec![]), (Place::Central, vec![])]);
+    assert!(!check(&Book::new(0), &MACHINES, &nothing).pass());
+}
+
+#[test]
+fn gateways_of_a_site_have_the_same_copies() {
+    let (mut book, mut found) = world();
+    found.0[0].0 = Place::LogOf("gw1");
+    found.0[1].0 = Place::LogOf("gw2");
+    book.devices[0][0].times = 2;
+    let copy = log(&mut found)[0];
+    found.0[1].1[0].push(copy);
+    assert_eq!(check(&book, &MACHINES, &found).unexplained, 1);
+    log(&mut found).push(copy);
+    let findings = check(&book, &MACHINES, &found);
+    assert!(findings.pass());
+    assert_eq!(findings.duplicates(), 1);
+}

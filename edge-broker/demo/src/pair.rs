@@ -1,0 +1,294 @@
+//! The demo with a site: two gateways and a referee, and each gateway loses its power once.
+//!
+//! ```text
+//!  devices ──MQTT──▶ gw1 ═══ one log ═══ gw2 ◀──MQTT── devices
+//!     │               ▲ SIGKILL, 5 s off  ▲                │      a device whose gateway is gone
+//!     └── ids ──▶ check ◀── both logs, read by fresh processes    goes to the other one
+//! ```
+//! The site is made by the commands that a person types. `gateways` has the processes, `picture`
+//! the text. Called by `demo`.
+
+mod gateways;
+mod picture;
+
+use std::io;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use load_generator::Field;
+use smol::Timer;
+use smol::future::zip;
+
+use self::gateways::Gateway;
+use self::picture::{Counters, Watch};
+use super::check::{Found, Place};
+use super::disk::{self, Folder};
+use super::gateway::{ANY_PORT, GatewaySpec, Process};
+use super::metrics::Metrics;
+use super::payloads::{Payloads, Sighting};
+use super::picture::Head;
+use super::readback::stream;
+use super::report::Facts;
+use super::run::{self, Run, Scenario};
+use super::screen::Screen;
+use super::{DemoArgs, plan, text};
+
+/// Gateways that came back have everything again within this time, unless something is wrong.
+const TOGETHER_MAX: Duration = Duration::from_secs(60);
+const LOOK_UP: Duration = Duration::from_millis(50);
+
+/// Something that happens to the gateways.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// SIGKILL for this one.
+    Cut(usize),
+    /// It starts again, on the same data.
+    Restore(usize),
+    /// Devices publish nothing new; what is unacknowledged they repeat until it is.
+    StopDevices,
+}
+
+/// The script in 30 s.
+const SCRIPT: [(u64, Step); 5] = [
+    (6, Step::Cut(0)),
+    (11, Step::Restore(0)),
+    (17, Step::Cut(1)),
+    (22, Step::Restore(1)),
+    (26, Step::StopDevices),
+];
+
+/// Two gateways, and everything around them.
+pub struct Pair {
+    run: Run,
+    head: Head,
+    gateways: [Gateway; 2],
+    _referee: Process,
+    watch: Watch,
+    /// A cut whose first PUBACK is awaited, with its time since the start.
+    goes_on: Option<(usize, Duration)>,
+    /// Each gateway that was cut, and the longest that a device waited then.
+    pauses: Vec<(&'static str, Duration)>,
+    tamper: bool,
+}
+
+impl Pair {
+    /// Starts the gateways, and makes them a site.
+    pub async fn build(
+        args: &DemoArgs,
+        folder: &Folder,
+        interrupted: Arc<AtomicBool>,
+    ) -> io::Result<Pair> {
+        let mut screen = Screen::new(args.json);
+        let (gateways, referee) = gateways::start(folder.path()).await?;
+        gateways::bring_together(&gateways, &mut screen).await?;
+        let seed = args.seed();
+        let doors = gateways.iter().map(|gateway| gateway.spec.mqtt).collect();
+        let field = Field::new(doors, args.load(), Arc::new(Payloads { seed }));
+        let length = Duration::from_secs(args.seconds);
+        Ok(Pair {
+            run: Run::new(field, screen, length, interrupted),
+            head: args.head(seed),
+            gateways,
+            _referee: referee,
+            watch: Watch::default(),
+            goes_on: None,
+            pauses: Vec::new(),
+            tamper: args.tamper,
+        })
+    }
+
+    async fn cut(&mut self, at: usize) -> io::Result<()> {
+        self.wait_for_both().await?;
+        self.note_pause();
+        let gateway = &mut self.gateways[at];
+        let (name, pid) = (gateway.name, gateway.figures.pid.unwrap_or_default());
+        let part = match picture::state(gateway) {
+            "leads" => "which leads the site",
+            _ => "which follows",
+        };
+        gateway.cut();
+        self.run.field.book().await_first_ack();
+        self.run
+            .event(&format!("kill -9 {name}"), &format!("pid {pid}, {part}"));
+        self.pauses.push((name, Duration::ZERO));
+        self.goes_on = Some((1 - at, self.run.elapsed()));
+        Ok(())
+    }
+
+    /// A gateway that has just come back copies what it missed. Until then the other one has to
+    /// stay, and the script waits.
+    async fn wait_for_both(&mut self) -> io::Result<()> {
+        let begun = Instant::now();
+        let may_fail = |gateway: &Gateway| {
+            let members = &gateway.figures.report.members;
+            members.len() == 2 && members.iter().all(|one| one.may_fail)
+        };
+        while !self.gateways.iter().all(may_fail) && !self.run.interrupted() {
+            if begun.elapsed() > TOGETHER_MAX {
+                let seconds = TOGETHER_MAX.as_secs();
+                let text = format!("after {seconds} s one gateway could not go on alone yet");
+                return Err(io::Error::other(text));
+            }
+            run::tick(self).await;
+        }
+        self.run.hold(begun.elapsed());
+        Ok(())
+    }
+
+    /// The pause after the last cut is over.
+    fn note_pause(&mut self) {
+        if let Some((_, waited)) = self.pauses.last_mut() {
+            *waited = self.run.field.book().waited_max;
+        }
+    }
+
+    async fn restore(&mut self, at: usize) -> io::Result<()> {
+        let gateway = &mut self.gateways[at];
+        gateway.restore().await?;
+        let book = self.run.field.book();
+        let more = match book.awaited_took {
+            Some(_) => format!("devices waited {} at most", text::seconds(book.waited_max)),
+            None => "devices still wait".to_owned(),
+        };
+        drop(book);
+        self.run.event(&format!("{} is back", gateway.name), &more);
+        Ok(())
+    }
+
+    fn tell_who_goes_on(&mut self) {
+        let first = self.run.field.book().awaited_took;
+        if let Some((first, (other, at))) = first.zip(self.goes_on) {
+            self.goes_on = None;
+            let what = format!("{} goes on", self.gateways[other].name);
+            let more = format!("first PUBACK after {}", text::seconds(first));
+            self.run.event_at(at, &what, &more);
+        }
+    }
+
+    /// Both logs, read by new processes, and which of them could not be read.
+    async fn read_back(&mut self) -> io::Result<(Found, Option<(Place, String)>)> {
+        let records = self.gateways.each_ref().map(|one| one.figures.on_disk());
+        let records = records.into_iter().max().unwrap_or(0);
+        let [first, second] = &mut self.gateways;
+        let stopped = zip(first.stop(), second.stop()).await;
+        stopped.0.and(stopped.1)?;
+        if self.tamper {
+            for gateway in &self.gateways {
+                disk::damage(&gateway.spec.data())?;
+            }
+        }
+        let recipes = self.gateways.each_ref().map(|gateway| GatewaySpec {
+            mqtt: ANY_PORT,
+            ..gateway.spec.clone()
+        });
+        let (first, second) = zip(recipes[0].start(), recipes[1].start()).await;
+        let _running = (first?, second?);
+        wait_for_records(&recipes, records).await;
+        let mut unread = None;
+        let mut logs: Vec<(Place, Vec<Vec<Sighting>>)> = Vec::new();
+        for (name, spec) in gateways::NAMES.into_iter().zip(&recipes) {
+            let place = Place::LogOf(name);
+            let log = stream(spec).await.unwrap_or_else(|failure| {
+                unread = Some((place, failure.to_string()));
+                Vec::new()
+            });
+            logs.push((place, log));
+        }
+        let [first, second] = logs.try_into().unwrap_or_default();
+        Ok((Found([first, second]), unread))
+    }
+}
+
+/// A gateway that has just started knows what is committed once one of them leads.
+async fn wait_for_records(recipes: &[GatewaySpec; 2], records: u64) {
+    let begun = Instant::now();
+    for spec in recipes {
+        let mut known = Metrics::default();
+        while known.on_disk() < records && begun.elapsed() < TOGETHER_MAX {
+            Timer::after(LOOK_UP).await;
+            if let Some(report) = spec.answer().await {
+                known.handle_report(report);
+            }
+        }
+    }
+}
+
+impl Scenario for Pair {
+    type Step = Step;
+
+    fn run(&mut self) -> &mut Run {
+        &mut self.run
+    }
+
+    fn head(&self) -> String {
+        picture::lines(&self.head, &self.gateways)
+    }
+
+    fn script(&self) -> Vec<(Duration, Step)> {
+        plan::stretch(&SCRIPT, self.head.seconds)
+    }
+
+    async fn act(&mut self, step: Step) -> io::Result<()> {
+        match step {
+            Step::Cut(at) => self.cut(at).await?,
+            Step::Restore(at) => self.restore(at).await?,
+            Step::StopDevices => self.run.stop_devices(),
+        }
+        Ok(())
+    }
+
+    async fn look(&mut self) {
+        self.tell_who_goes_on();
+        let [first, second] = &mut self.gateways;
+        zip(first.look(), second.look()).await;
+        let book = self.run.field.book();
+        let counters = Counters {
+            published: book.published,
+            acked: book.acked,
+            in_logs: self.gateways.each_ref().map(|one| one.figures.on_disk()),
+        };
+        self.watch.ack_us = book.ack_us();
+        drop(book);
+        self.watch.flow.handle_sample(self.run.elapsed(), counters);
+        let (head, gateways, watch) = (&self.head, &self.gateways, &self.watch);
+        let picture = || picture::draw(head, gateways, watch);
+        self.run.show(picture, || picture::line(gateways, watch));
+    }
+
+    /// Messages that one of the gateways lacks.
+    fn backlog(&self) -> u64 {
+        let in_logs = self.gateways.each_ref().map(|one| one.figures.on_disk());
+        let acked = self.watch.flow.of(|of| of.acked).0;
+        let all = in_logs.into_iter().fold(acked, u64::max);
+        in_logs.into_iter().map(|count| all - count).sum()
+    }
+
+    async fn finish(&mut self) -> io::Result<ExitCode> {
+        self.note_pause();
+        let (found, unread) = self.read_back().await?;
+        let figures = self.gateways.each_ref().map(|one| &one.figures);
+        let folder = &self.gateways[0].spec.folder;
+        let facts = Facts {
+            unread,
+            pauses: std::mem::take(&mut self.pauses),
+            ..Facts::of(&self.run.field, &figures, folder).await
+        };
+        Ok(self.run.conclude(self.head.seed, &found, &facts))
+    }
+
+    fn look_inside(&self) -> String {
+        let folder = &self.gateways[0].spec.folder;
+        let folder = folder.parent().unwrap_or(folder).display();
+        let [first, second] = gateways::NAMES;
+        format!(
+            "\nkept {folder}\n  \
+             for gw in {first} {second}; do edge-broker serve --data {folder}/$gw/data --config \
+             {folder}/$gw/edge-broker.toml --mqtt localhost:0 --admin \"\" --kafka \"\" & done\n  \
+             edge-broker site status --data {folder}/{first}/data\n  \
+             edge-broker tail mqtt --from-beginning --data {folder}/{second}/data\n  \
+             rm -r {folder}\n"
+        )
+    }
+}

@@ -1,0 +1,150 @@
+//! The processes of the demo's site: two gateways and a referee, and the commands that bring them
+//! together.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+use admin::api::Invited;
+
+use crate::gateway::{GatewaySpec, Process};
+use crate::metrics::Metrics;
+use crate::screen::Screen;
+
+/// Names of the gateways.
+pub const NAMES: [&str; 2] = ["gw1", "gw2"];
+
+/// One of the two gateways.
+pub struct Gateway {
+    /// Its name in the site.
+    pub name: &'static str,
+    /// How it is started.
+    pub spec: GatewaySpec,
+    /// None while it has no power.
+    pub process: Option<Process>,
+    /// Everything that it told.
+    pub figures: Metrics,
+}
+
+impl Gateway {
+    async fn start(name: &'static str, folder: &Path, referee: SocketAddr) -> io::Result<Gateway> {
+        let spec = GatewaySpec {
+            folder: folder.join(name),
+            central: None,
+            mqtt: free_address()?,
+            kafka: None,
+        };
+        fs::create_dir(&spec.folder)?;
+        fs::write(spec.config(), configuration(spec.mqtt, referee))?;
+        let (process, _) = spec.start().await?;
+        Ok(Gateway {
+            name,
+            spec,
+            figures: Metrics::of(process.pid()),
+            process: Some(process),
+        })
+    }
+
+    /// Kills it.
+    pub fn cut(&mut self) {
+        self.process = None;
+        self.figures.handle_end();
+    }
+
+    /// Stops it in order.
+    pub async fn stop(&mut self) -> io::Result<()> {
+        let stopped = match self.process.take() {
+            Some(process) => process.stop().await,
+            None => Ok(()),
+        };
+        self.figures.handle_end();
+        stopped
+    }
+
+    /// Starts it again, on what it left.
+    pub async fn restore(&mut self) -> io::Result<()> {
+        let (process, _) = self.spec.start().await?;
+        self.figures.pid = Some(process.pid());
+        self.process = Some(process);
+        Ok(())
+    }
+
+    /// Asks it how it is, if it runs. Without an answer the last one stands.
+    pub async fn look(&mut self) {
+        if self.process.is_some()
+            && let Some(report) = self.spec.answer().await
+        {
+            self.figures.handle_report(report);
+        }
+    }
+}
+
+/// Starts a referee and both gateways, each for itself.
+pub async fn start(folder: &Path) -> io::Result<([Gateway; 2], Process)> {
+    let referee = free_address()?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["referee", "--listen", &referee.to_string(), "--data"]);
+    command.arg(folder.join("referee"));
+    let process = Process::spawn(command, &folder.join("referee.log"))?;
+    let [first, second] = NAMES;
+    let gateways = [
+        Gateway::start(first, folder, referee).await?,
+        Gateway::start(second, folder, referee).await?,
+    ];
+    Ok((gateways, process))
+}
+
+/// Makes the gateways a site, by the commands that a person types.
+pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io::Result<()> {
+    let [first, second] = gateways;
+    let invite = ["invite", "--name", first.name, "--json"];
+    let invited: Invited = serde_json::from_str(&first.command(&invite).await?)?;
+    screen.say(&format!("  {}  edge-broker site invite\n", first.name));
+    let token = &invited.token;
+    screen.say(&format!(
+        "  {}  edge-broker site join {token}\n",
+        second.name
+    ));
+    let join = ["join", token, "--name", second.name];
+    let joined = second.command(&join).await?;
+    screen.say(&format!("       {joined}\n"));
+    Ok(())
+}
+
+impl Gateway {
+    /// Runs a command of `edge-broker site`, and gives what it printed.
+    async fn command(&self, words: &[&str]) -> io::Result<String> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("site").args(words);
+        command.arg("--data").arg(self.spec.data());
+        // Ctrl-C ends the demo, which then ends the others.
+        command.stdin(Stdio::null()).process_group(0);
+        let output = smol::unblock(move || command.output()).await?;
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            false => {
+                let why = String::from_utf8_lossy(&output.stderr);
+                Err(io::Error::other(format!("site {}: {why}", words[0])))
+            }
+        }
+    }
+}
+
+/// Settings that differ from the defaults: on one machine both cannot have the usual port.
+fn configuration(listen: SocketAddr, referee: SocketAddr) -> String {
+    format!("[site]\nname = \"demo\"\nlisten = \"{listen}\"\nreferee = \"{referee}\"\n")
+}
+
+/// Ports that systems do not give to connections by themselves: a gateway that comes back still
+/// finds its own.
+const PORTS: std::ops::Range<u16> = 10_000..32_000;
+
+/// An address of this machine whose port is free, for TCP and for UDP.
+fn free_address() -> io::Result<SocketAddr> {
+    let address = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, fastrand::u16(PORTS)));
+    let is_free = |at: &SocketAddr| TcpListener::bind(at).is_ok() && UdpSocket::bind(at).is_ok();
+    let free = (0..100).map(address).find(is_free);
+    free.ok_or_else(|| io::Error::other("this machine has no free port"))
+}

@@ -1,0 +1,89 @@
+//! The text of the demo with two gateways while it runs. Pure.
+
+use super::gateways::{Gateway, NAMES};
+use crate::picture::{Head, bar, columns, process, sent};
+use crate::rate::Rate;
+
+/// Figures of the devices.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// Microseconds from sending to PUBACK: median and 99th percentile.
+    pub ack_us: (u64, u64),
+    /// Messages since the start.
+    pub flow: Rate<Counters>,
+}
+
+/// Messages since the start.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Counters {
+    /// Sent by devices.
+    pub published: u64,
+    /// Acknowledged to devices.
+    pub acked: u64,
+    /// In the log of each gateway.
+    pub in_logs: [u64; 2],
+}
+
+/// The first two lines of everything.
+pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
+    let places = gateways.each_ref().map(|gateway| {
+        let (name, pid) = (gateway.name, process(gateway.figures.pid));
+        format!("  {name}  {pid}  mqtt {}", gateway.spec.mqtt)
+    });
+    let line = head.line("edge-broker demo --site");
+    format!("{line}\n{}\n", places.join("   "))
+}
+
+/// The picture.
+pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
+    let flow = &watch.flow;
+    let mut lines = vec![
+        bar(head, flow.elapsed()),
+        sent(
+            flow.of(|of| of.published),
+            flow.of(|of| of.acked),
+            watch.ack_us,
+        ),
+    ];
+    lines.extend(gateways.iter().enumerate().map(|(at, gateway)| {
+        let in_log = columns(watch.flow.of(|of| of.in_logs[at]));
+        let devices = gateway.figures.report.devices.connected;
+        let state = match state(gateway) {
+            OFF => OFF.to_owned(),
+            state => format!("{state:<9}{devices} devices"),
+        };
+        format!("  {:<9}{in_log}   {state}", gateway.name)
+    }));
+    format!("{}{}\n", self::lines(head, gateways), lines.join("\n"))
+}
+
+/// The line for a file or a pipe.
+pub fn line(gateways: &[Gateway; 2], watch: &Watch) -> String {
+    let [first, second] = gateways.each_ref().map(state);
+    let counter = |count: fn(&Counters) -> u64| watch.flow.of(count).0;
+    format!(
+        "t={}s {}={first} {}={second} published={} acked={} in_{}={} in_{}={}\n",
+        watch.flow.elapsed().as_secs(),
+        NAMES[0],
+        NAMES[1],
+        counter(|of| of.published),
+        counter(|of| of.acked),
+        NAMES[0],
+        counter(|of| of.in_logs[0]),
+        NAMES[1],
+        counter(|of| of.in_logs[1]),
+    )
+}
+
+const OFF: &str = "off";
+
+/// A gateway's part in the site, as it says itself.
+pub fn state(gateway: &Gateway) -> &'static str {
+    let mut members = gateway.figures.report.members.iter();
+    match members.find(|one| one.is_self) {
+        _ if gateway.process.is_none() => OFF,
+        Some(own) if own.leads => "leads",
+        Some(own) if own.votes => "follows",
+        _ => "copies",
+    }
+}

@@ -1,0 +1,72 @@
+//! Reading the log back from a fresh gateway, so that it went through the disk and through nothing
+//! that was there before.
+
+use std::io;
+
+use admin::api::path;
+use admin::record::Streamed;
+use admin::tail::{Query, Start};
+use host::failure::{Exit, Failure};
+
+use super::TOPIC;
+use super::gateway::{ANY_PORT, GatewaySpec};
+use super::payloads::{Sighting, sighting};
+
+/// Every record of the devices, partition by partition: read by a new gateway on the same data,
+/// without devices and without central.
+pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
+    let spec = GatewaySpec {
+        central: None,
+        mqtt: ANY_PORT,
+        ..spec.clone()
+    };
+    let (gateway, _) = spec.start().await?;
+    let read = stream(&spec).await;
+    gateway.stop().await?;
+    read.map_err(|failure| io::Error::other(failure.to_string()))
+}
+
+/// The same from a gateway that runs.
+pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
+    let query = Query {
+        topic: Some(TOPIC.to_owned()),
+        start: Start::Beginning,
+        ..Query::default()
+    };
+    let mut lines = spec.admin().lines(path::TAIL, &query).await?;
+    let mut partitions = Vec::new();
+    while let Some(line) = lines.next().await? {
+        take(&line, &mut partitions)?;
+    }
+    Ok(partitions)
+}
+
+fn take(line: &[u8], partitions: &mut Vec<Vec<Sighting>>) -> Result<(), Failure> {
+    let streamed = serde_json::from_slice(line)
+        .map_err(|error| Failure::new(Exit::SOFTWARE, format!("not a record: {error}")))?;
+    // A note tells of records that cannot be read: they are missing, and the check names them.
+    if let Streamed::Record(record) = streamed {
+        let number = record.partition as usize;
+        if partitions.len() <= number {
+            partitions.resize(number + 1, Vec::new());
+        }
+        let payload = record.value.and_then(|value| value.bytes());
+        partitions[number].push(sighting(&payload.unwrap_or_default()));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{sighting, take};
+
+    #[test]
+    fn a_line_is_a_partition_and_a_payload() {
+        let line = br#"{"topic":"mqtt","partition":1,"offset":0,"timestamp_ms":5,"key":null,
+            "value":"21.5","headers":[]}"#;
+        let mut partitions = Vec::new();
+        take(line, &mut partitions).unwrap();
+        assert_eq!(partitions, [vec![], vec![sighting(b"21.5")]]);
+        assert!(take(b"error", &mut partitions).is_err());
+    }
+}

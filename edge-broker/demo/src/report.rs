@@ -1,0 +1,214 @@
+//! The end of the demo: what was checked, in words, and the verdict.
+//!
+//! Pure. The last line is the one that the README shows.
+
+use std::path::Path;
+use std::time::Duration;
+
+use load_generator::Field;
+
+use super::check::{Findings, Place};
+use super::metrics::Metrics;
+use super::{disk, text};
+
+/// Missing ids that are named.
+const NAMED_MAX: usize = 10;
+
+/// Facts reported beside the findings.
+#[derive(Debug, Clone)]
+pub struct Facts {
+    /// From sending to PUBACK, microseconds: median and 99th percentile.
+    pub ack_us: (u64, u64),
+    /// One fdatasync of 4 KB on this disk.
+    pub bare_sync: Option<Duration>,
+    /// The longest time without a PUBACK.
+    pub gap_max: Duration,
+    /// Most memory any of the gateway processes held.
+    pub peak_bytes: u64,
+    /// Bytes all of them wrote to the device.
+    pub written_bytes: u64,
+    /// Payload bytes the devices published.
+    pub payload_bytes: u64,
+    /// The place that could not be read, and why.
+    pub unread: Option<(Place, String)>,
+    /// The longest that a device waited for a PUBACK after a gateway of a site was killed.
+    pub pauses: Vec<(&'static str, Duration)>,
+}
+
+impl Facts {
+    /// The facts that devices and gateways know. The gateways have stopped.
+    pub async fn of(field: &Field, gateways: &[&Metrics], folder: &Path) -> Facts {
+        let folder = folder.to_owned();
+        let bare_sync = smol::unblock(move || disk::bare_sync(&folder)).await.ok();
+        let book = field.book();
+        let peaks = gateways.iter().map(|gateway| gateway.peak_bytes);
+        let written = gateways.iter().map(|gateway| gateway.written_before);
+        Facts {
+            ack_us: book.ack_us(),
+            bare_sync,
+            gap_max: book.gap_max,
+            peak_bytes: peaks.max().unwrap_or(0),
+            written_bytes: written.sum(),
+            payload_bytes: book.payload_bytes,
+            unread: None,
+            pauses: Vec::new(),
+        }
+    }
+}
+
+/// Whether the demo may say PASS.
+pub fn pass(findings: &Findings, facts: &Facts) -> bool {
+    facts.unread.is_none() && findings.pass()
+}
+
+/// The whole text.
+pub fn report(findings: &Findings, facts: &Facts) -> String {
+    let mut lines = vec!["Checked, by ids that only the devices know".to_owned()];
+    lines.extend(counts(findings, facts));
+    lines.push(String::new());
+    lines.extend(figures(facts));
+    let crash = "kill -9 leaves the kernel's cache alone. For power cuts: tests/run crash";
+    lines.extend([String::new(), crash.to_owned()]);
+    lines.extend(verdict(findings, facts));
+    lines.join("\n") + "\n"
+}
+
+fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
+    let acked = text::count(findings.acked);
+    let unread = facts.unread.as_ref().map(|(place, _)| *place);
+    let found = |count, place| match unread == Some(place) {
+        true => "not read".to_owned(),
+        false => format!("{} of {acked}", text::count(count)),
+    };
+    // Nobody knows what is lost of what could not be read.
+    let lost = match unread {
+        Some(_) => "not known".to_owned(),
+        None => text::count(findings.lost),
+    };
+    let disorder = text::count(findings.order_broken);
+    let mut rows = vec![row("acked to devices", &acked)];
+    rows.extend(findings.found.map(|(place, count)| {
+        let row = row(&format!("found in {place}"), &found(count, place));
+        match place {
+            Place::Log | Place::LogOf(_) => row + "   read from disk by a fresh process",
+            Place::Central => row,
+        }
+    }));
+    rows.push(row("lost", &lost));
+    rows.push(row("order broken within a device", &disorder));
+    rows.extend(copies(findings));
+    if findings.foreign > 0 {
+        let why = "their bytes are not what a device sent";
+        rows.push(explained("nobody's records", findings.foreign, why));
+    }
+    rows
+}
+
+fn copies(findings: &Findings) -> Vec<String> {
+    let in_log = findings.repeated + findings.unexplained;
+    let why = match findings.unexplained {
+        0 => "devices repeated them: their PUBACK died with the gateway".to_owned(),
+        count => format!("of which no device repeated {}", text::count(count)),
+    };
+    let mut rows = vec![explained("twice in the log", in_log, &why)];
+    if findings.found[1].0 == Place::Central {
+        let (later, why) = (findings.repeated_later, "at-least-once forwarding");
+        rows.push(explained("twice in central only", later, why));
+    }
+    rows
+}
+
+fn row(name: &str, value: &str) -> String {
+    // Numbers end in one column, "of" stands behind it.
+    let (number, rest) = value.split_at(value.find(" of ").unwrap_or(value.len()));
+    format!("  {name:<30}{number:>14}{rest}")
+}
+
+/// A row that says why there are some, if there are.
+fn explained(name: &str, number: u64, why: &str) -> String {
+    let row = row(name, &text::count(number));
+    match number {
+        0 => row,
+        _ => format!("{row}             {why}"),
+    }
+}
+
+fn figures(facts: &Facts) -> Vec<String> {
+    let (p50, p99) = (text::latency(facts.ack_us.0), text::latency(facts.ack_us.1));
+    let gap = text::seconds(facts.gap_max);
+    let sync = facts.bare_sync.map(|sync| sync.as_micros() as u64);
+    let sync = sync.map_or("not measured".to_owned(), text::latency);
+    let (peak, written) = (
+        text::bytes(facts.peak_bytes),
+        text::bytes(facts.written_bytes),
+    );
+    let payload = text::bytes(facts.payload_bytes);
+    let mut lines = vec![
+        format!(
+            "  acks           p50 {p50}   p99 {p99}   one fdatasync on this disk {sync}   \
+             longest gap {gap}"
+        ),
+        format!("  gateway peak   {peak} memory   {written} written for {payload} payload"),
+    ];
+    lines.extend(facts.pauses.iter().map(|(name, waited)| {
+        let waited = text::seconds(*waited);
+        format!("  without {name}    devices waited {waited} at most, from publishing to PUBACK")
+    }));
+    lines
+}
+
+fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
+    let acked = text::count(findings.acked);
+    if let Some((place, why)) = &facts.unread {
+        return vec![
+            format!("  {place} could not be read: {why}"),
+            format!("FAIL  acked {acked}, lost not known: {place} was not read"),
+        ];
+    }
+    let named = findings.missing.iter().take(NAMED_MAX);
+    let mut lines: Vec<String> = named
+        .map(|missing| format!("  missing  {missing}"))
+        .collect();
+    let rest = findings.missing.len() - lines.len();
+    if rest > 0 {
+        lines.push(format!("  missing  and {} more", text::count(rest as u64)));
+    }
+    let found = findings.found.map(|(place, count)| {
+        let (place, count) = (place.short(), text::count(count));
+        format!("in {place} {count}")
+    });
+    lines.push(format!(
+        "{}  acked {acked}, found {}, lost {}, duplicates {}",
+        if findings.pass() { "PASS" } else { "FAIL" },
+        found.join(", "),
+        text::count(findings.lost),
+        text::count(findings.duplicates()),
+    ));
+    lines
+}
+
+/// The same for programs.
+pub fn json(findings: &Findings, facts: &Facts) -> serde_json::Value {
+    let unread = facts.unread.as_ref();
+    let mut result = serde_json::json!({
+        "pass": pass(findings, facts),
+        "acked": findings.acked,
+        "lost": unread.is_none().then_some(findings.lost),
+        "duplicates": findings.duplicates(),
+        "order_broken": findings.order_broken,
+        "foreign": findings.foreign,
+        "unread": unread.map(|(place, why)| format!("{place}: {why}")),
+        "ack_us_p50": facts.ack_us.0,
+        "ack_us_p99": facts.ack_us.1,
+        "memory_bytes_max": facts.peak_bytes,
+        "written_bytes": facts.written_bytes,
+        "payload_bytes": facts.payload_bytes,
+    });
+    for (place, count) in findings.found {
+        result[format!("in_{}", place.short())] = count.into();
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests;

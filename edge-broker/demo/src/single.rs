@@ -1,0 +1,248 @@
+//! The demo with one gateway: the way to central is cut, and the gateway is killed twice.
+
+use std::io;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use load_generator::Field;
+
+use super::central::Central;
+use super::check::{Found, Place};
+use super::disk::{self, Folder};
+use super::gateway::{ANY_PORT, GatewaySpec, Process};
+use super::payloads::Payloads;
+use super::picture::{self, Head, Places};
+use super::plan::{Step, script};
+use super::readback::read_log;
+use super::report::Facts;
+use super::run::{Run, Scenario};
+use super::screen::Screen;
+use super::uplink::{State, Uplink};
+use super::watch::{Counters, Watch};
+use super::{DemoArgs, text};
+
+/// One gateway, and everything around it.
+pub struct Single {
+    run: Run,
+    head: Head,
+    places: Places,
+    spec: GatewaySpec,
+    gateway: Option<Process>,
+    central: Central,
+    uplink: Uplink,
+    /// A restart whose first PUBACK is awaited.
+    restart: Option<Restart>,
+    watch: Watch,
+    tamper: bool,
+}
+
+/// Figures of a restart, told once its first PUBACK came.
+struct Restart {
+    at: Duration,
+    pid: u32,
+    opened_in: Duration,
+}
+
+impl Single {
+    /// Starts central and the gateway.
+    pub async fn build(
+        args: &DemoArgs,
+        folder: &Folder,
+        interrupted: Arc<AtomicBool>,
+    ) -> io::Result<Single> {
+        let seed = args.seed();
+        let uplink = Uplink::new();
+        let central = match &args.central {
+            Some(bootstrap) => Central::reach(bootstrap, seed, uplink.clone()).await?,
+            None => Central::start(folder.path(), uplink.clone()).await?,
+        };
+        let (spec, gateway) = first_start(folder, &central).await?;
+        let field = Field::new(vec![spec.mqtt], args.load(), Arc::new(Payloads { seed }));
+        let length = Duration::from_secs(args.seconds);
+        Ok(Single {
+            run: Run::new(field, Screen::new(args.json), length, interrupted),
+            head: args.head(seed),
+            places: Places {
+                mqtt: spec.mqtt,
+                central: central.name.clone(),
+            },
+            spec,
+            watch: Watch::of(gateway.pid()),
+            gateway: Some(gateway),
+            central,
+            uplink,
+            restart: None,
+            tamper: args.tamper,
+        })
+    }
+
+    async fn kill(&mut self) -> io::Result<()> {
+        let pid = self.gateway.as_ref().map_or(0, Process::pid);
+        self.gateway = None;
+        self.run.field.book().await_first_ack();
+        let wait = format!("while {} messages wait", text::count(self.backlog()));
+        self.watch.gateway.handle_end();
+        self.run.event(&format!("kill -9 pid {pid}"), &wait);
+        let at = self.run.elapsed();
+        let (gateway, report) = self.spec.start().await?;
+        self.restart = Some(Restart {
+            at,
+            pid: gateway.pid(),
+            opened_in: Duration::from_millis(report.log.opened_in_ms),
+        });
+        self.gateway = Some(gateway);
+        Ok(())
+    }
+
+    /// Says how the restart went, once it is known.
+    fn tell_restart(&mut self) {
+        let Some(first) = self.run.field.book().awaited_took else {
+            return;
+        };
+        if let Some(restart) = self.restart.take() {
+            let (opened, first) = (text::seconds(restart.opened_in), text::seconds(first));
+            let started = format!("started pid {}", restart.pid);
+            let more = format!("log open in {opened}, first PUBACK after {first}");
+            self.run.event_at(restart.at, &started, &more);
+        }
+    }
+
+    /// Everything in the log and in central, and which of them could not be read.
+    async fn read_back(&mut self) -> io::Result<(Found, Option<(Place, String)>)> {
+        let mut unread = None;
+        let mut note = |place, error: io::Error| unread = Some((place, error.to_string()));
+        if let Some(gateway) = self.gateway.take() {
+            let stopped = gateway.stop().await;
+            stopped.unwrap_or_else(|error| note(Place::Log, error));
+            self.watch.gateway.handle_end();
+        }
+        if self.tamper {
+            disk::damage(&self.spec.data())?;
+        }
+        let log = read_log(&self.spec).await.unwrap_or_else(|error| {
+            note(Place::Log, error);
+            Vec::new()
+        });
+        let central = self.central.sightings().await.unwrap_or_else(|error| {
+            note(Place::Central, error);
+            Vec::new()
+        });
+        let found = Found([(Place::Log, log), (Place::Central, central)]);
+        Ok((found, unread))
+    }
+}
+
+impl Scenario for Single {
+    type Step = Step;
+
+    fn run(&mut self) -> &mut Run {
+        &mut self.run
+    }
+
+    fn head(&self) -> String {
+        picture::lines(&self.head, &self.places, self.watch.gateway.pid)
+    }
+
+    fn script(&self) -> Vec<(Duration, Step)> {
+        script(self.head.seconds)
+    }
+
+    async fn act(&mut self, step: Step) -> io::Result<()> {
+        match step {
+            Step::CutUplink => {
+                self.uplink.set(State::BlackHole);
+                let (_, per_s) = self.watch.flow.of(|of| of.acked);
+                let acks = format!("acks go on at {}/s", text::count(per_s));
+                self.run.event("uplink cut", &acks);
+            }
+            Step::RefuseUplink => self.uplink.set(State::Refused),
+            Step::Kill => self.kill().await?,
+            Step::RestoreUplink => {
+                self.uplink.set(State::Up);
+                let count = text::count(self.backlog());
+                self.run
+                    .event("uplink back", &format!("{count} messages to send"));
+            }
+            Step::StopDevices => self.run.stop_devices(),
+        }
+        Ok(())
+    }
+
+    async fn look(&mut self) {
+        self.tell_restart();
+        let acked_before = self.run.field.book().acked;
+        // Without an answer the last one stands.
+        if let Some(report) = self.spec.answer().await {
+            self.watch.handle_report(report, acked_before);
+        }
+        self.watch.gateway.pid = self.gateway.as_ref().map(Process::pid);
+        self.watch.uplink = self.uplink.state();
+        // A real cluster does not say what it has, but the gateway knows.
+        let known = self.watch.gateway.on_disk().saturating_sub(self.backlog());
+        let central = self.central.count().await.unwrap_or(known);
+        let book = self.run.field.book();
+        let counters = Counters {
+            published: book.published,
+            acked: book.acked,
+            central,
+        };
+        self.watch.ack_us = book.ack_us();
+        drop(book);
+        self.watch.flow.handle_sample(self.run.elapsed(), counters);
+        let (head, places, watch) = (&self.head, &self.places, &self.watch);
+        let picture = || picture::draw(head, places, watch);
+        self.run.show(picture, || picture::line(watch));
+    }
+
+    fn backlog(&self) -> u64 {
+        self.watch.gateway.backlog()
+    }
+
+    async fn finish(&mut self) -> io::Result<ExitCode> {
+        let (found, unread) = self.read_back().await?;
+        let facts = Facts {
+            unread,
+            ..Facts::of(&self.run.field, &[&self.watch.gateway], &self.spec.folder).await
+        };
+        Ok(self.run.conclude(self.head.seed, &found, &facts))
+    }
+
+    fn look_inside(&self) -> String {
+        let (folder, data, config) = (&self.spec.folder, self.spec.data(), self.spec.config());
+        let (folder, data, config) = (folder.display(), data.display(), config.display());
+        format!(
+            "\nkept {folder}\n  \
+             edge-broker serve --data {data} --config {config} --mqtt localhost:0 --admin \"\" \
+             --kafka \"\"\n  \
+             edge-broker tail mqtt --from-beginning --data {data}\n  \
+             edge-broker status --data {data}\n  \
+             rm -r {folder}\n"
+        )
+    }
+}
+
+/// Starts the gateway with a configuration of its own.
+async fn first_start(folder: &Folder, central: &Central) -> io::Result<(GatewaySpec, Process)> {
+    let mut spec = GatewaySpec {
+        folder: folder.path().to_owned(),
+        central: Some(central.address),
+        mqtt: ANY_PORT,
+        kafka: None,
+    };
+    std::fs::write(spec.config(), configuration(&central.prefix))?;
+    let gateway = spec.start_first().await?;
+    Ok((spec, gateway))
+}
+
+/// Settings that differ from the defaults, and why.
+fn configuration(prefix: &str) -> String {
+    format!(
+        "# The demo's gateway: built-in defaults but for these.\n\
+         [central]\n\
+         topic = \"{prefix}{{topic}}\"\n\
+         drain_jitter_s = 0    # one gateway: nobody else drains at the same moment\n\
+         retry_ms_max = 1000   # outages of seconds, not of hours\n"
+    )
+}

@@ -1,0 +1,583 @@
+//! One device on a connection, from its first frame on.
+//!
+//! `firmware_client::gateway::Session` knows the protocol and decides; this module acts. One append
+//! is in flight at a time, so that no later number is in the log without an earlier one.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bridge::{Ends, Numbered, Numbers, UnderWay};
+use door::rights::{Action, Resource, Rights};
+use door::within;
+use edge_site::{AckLevel, Held, LossCause, Pressure, Refused, TopicError};
+use firmware_client::Level;
+use firmware_client::gateway::{CommandError, Message, Output, Session};
+use firmware_client::wire::down::{Denial, Refusal};
+use host::machine;
+use smol::future::or;
+
+use super::central_acks::CentralAcks;
+use super::commands::{Command, Commands};
+use super::presence::Lease;
+use super::registry::Device;
+use super::{Door, PAUSE};
+
+/// Time between two looks at a quiet device's permission, which another gateway may have changed.
+const LOOK_MS: u64 = 4000;
+
+/// The same while the device waits for central.
+const LOOK_AT_CENTRAL_MS: u64 = 500;
+
+/// How long a device waits for the end of its earlier conversation.
+const ENTER_MAX: Duration = Duration::from_secs(5);
+
+/// After so many challenges without a proof, the key is probably another one.
+const CHALLENGES_MAX: u32 = 3;
+
+/// Why a device has to begin anew.
+#[derive(Debug)]
+pub enum End {
+    /// The line is closed.
+    Gone,
+    /// The device came by another line, was revoked, or the gateway stops.
+    SentAway,
+    /// Its messages or commands cannot be stored now; it sends them again.
+    Refused(Refused),
+}
+
+/// Something that happened besides bytes.
+pub enum ClientEvent {
+    /// The append under way came to its end.
+    Stored(Result<(AckLevel, Ends), Refused>),
+    /// A command waits for the device.
+    Command(Command),
+    /// The device has to go.
+    SentAway,
+}
+
+/// A device on a line.
+pub struct Client {
+    door: Arc<Door>,
+    /// The line by its name.
+    line: Arc<str>,
+    /// The device whose key was asked for last.
+    asked: Option<(String, Arc<Device>)>,
+    /// Challenges since the last proof.
+    challenges: u32,
+    open: Option<Open>,
+    /// Messages that wait for the append under way.
+    waiting: Vec<Message>,
+    /// Memory that they take.
+    held: Held,
+    under_way: Option<Appending>,
+    looked_ms: u64,
+    /// Until then nobody is let in.
+    closed_to_ms: u64,
+}
+
+/// The part that begins when the device has proved its key.
+struct Open {
+    device: Arc<Device>,
+    rights: Rights,
+    numbers: Numbers,
+    seat: Lease,
+    has_filters: bool,
+    /// The command that the device has and did not confirm.
+    command: Option<Command>,
+    /// Kept while other things happen, so that a slow read from the log comes to its end.
+    next_command: Option<Pin<Box<dyn Future<Output = Command> + Send>>>,
+    central: CentralAcks,
+}
+
+struct Appending {
+    append: UnderWay,
+    /// The number after the last one.
+    to: u64,
+    asks_for_central: bool,
+    /// Messages that were acknowledged already.
+    at_memory: u64,
+}
+
+impl Open {
+    /// Sends the device away if it was revoked or changed, also at another gateway.
+    async fn check(&mut self, door: &Door) -> Result<(), End> {
+        let name = &self.numbers.device;
+        let now = door.registry.get(name).await;
+        if now.is_ok_and(|now| now.is_none_or(|now| now != self.device)) {
+            log::info!("device {name} was revoked or changed: it is sent away");
+            return Err(End::SentAway);
+        }
+        Ok(())
+    }
+
+    /// Hands messages to the site, unless the device has to go before there is room.
+    async fn append(
+        &mut self,
+        door: &Door,
+        messages: Vec<Message>,
+        asks_for_central: bool,
+    ) -> Result<UnderWay, End> {
+        self.check(door).await?;
+        // Central is compared with their offsets.
+        let in_log = asks_for_central || !self.central.is_empty();
+        let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
+        let Open {
+            numbers,
+            rights,
+            seat,
+            ..
+        } = self;
+        let append = async {
+            let messages = numbered(messages);
+            let appended = door
+                .bridge
+                .append_numbered_with(numbers, rights, messages, in_log);
+            appended.await.map_err(End::Refused)
+        };
+        let sent_away = async {
+            poll_fn(|cx| seat.poll_lost(cx)).await;
+            Err(End::SentAway)
+        };
+        // Told to go, it must not write behind the back of the next conversation.
+        or(sent_away, append).await
+    }
+
+    /// The next command, unless the device has one already.
+    fn poll_command(&mut self, commands: &Arc<Commands>, cx: &mut Context<'_>) -> Poll<Command> {
+        if !self.has_filters || self.command.is_some() {
+            return Poll::Pending;
+        }
+        let next = self.next_command.get_or_insert_with(|| {
+            let (commands, name) = (commands.clone(), self.numbers.device.clone());
+            Box::pin(async move { commands.next(&name).await })
+        });
+        let command = ready!(next.as_mut().poll(cx));
+        self.next_command = None;
+        Poll::Ready(command)
+    }
+}
+
+impl Client {
+    pub fn new(door: Arc<Door>, line: Arc<str>) -> Client {
+        Client {
+            waiting: Vec::new(),
+            held: Held::of(door.site.memory().doors()),
+            door,
+            line,
+            asked: None,
+            challenges: 0,
+            open: None,
+            under_way: None,
+            looked_ms: 0,
+            closed_to_ms: 0,
+        }
+    }
+
+    /// Lets nobody in for a while: what the device has cannot be stored now.
+    pub fn close_for_now(&mut self) {
+        self.closed_to_ms = self.door.now_ms() + PAUSE.as_millis() as u64;
+    }
+
+    /// Whether nothing more should be read for now.
+    pub fn is_full(&self) -> bool {
+        self.under_way.is_some()
+            && !self.waiting.is_empty()
+            && self.door.site.memory().pressure() >= Pressure::ShedQos0
+    }
+
+    /// Whether the device has proved its key.
+    pub fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// The name of its device, which is not proved unless it is open; "?" if it said none.
+    pub fn name(&self) -> &str {
+        match (&self.open, &self.asked) {
+            (Some(open), _) => &open.numbers.device,
+            (None, Some((name, _))) => name,
+            (None, None) => "?",
+        }
+    }
+
+    /// When to look again.
+    pub fn deadline_ms(&self) -> Option<u64> {
+        let open = self.open.as_ref()?;
+        let every_ms = match open.central.is_empty() {
+            true => LOOK_MS,
+            false => LOOK_AT_CENTRAL_MS,
+        };
+        Some(self.looked_ms + every_ms)
+    }
+
+    /// News, when there are any.
+    pub fn poll_news(&mut self, cx: &mut Context<'_>) -> Poll<ClientEvent> {
+        if let Some(under_way) = &mut self.under_way
+            && let Poll::Ready(outcome) = Pin::new(&mut under_way.append).poll(cx)
+        {
+            return Poll::Ready(ClientEvent::Stored(outcome));
+        }
+        let Some(open) = &mut self.open else {
+            return Poll::Pending;
+        };
+        if open.seat.poll_lost(cx).is_ready() {
+            return Poll::Ready(ClientEvent::SentAway);
+        }
+        open.poll_command(&self.door.commands, cx)
+            .map(ClientEvent::Command)
+    }
+
+    pub async fn handle_news(
+        &mut self,
+        session: &mut Session,
+        news: ClientEvent,
+    ) -> Result<(), End> {
+        match news {
+            ClientEvent::Stored(outcome) => self.handle_stored(session, outcome).await,
+            ClientEvent::Command(command) => self.send(session, command).await,
+            ClientEvent::SentAway => Err(End::SentAway),
+        }
+    }
+
+    pub async fn handle_output(
+        &mut self,
+        session: &mut Session,
+        output: Output,
+    ) -> Result<(), End> {
+        match output {
+            Output::WantKey { name } => self.give_key(session, &name).await,
+            Output::Opened {
+                name,
+                boot,
+                first,
+                received,
+                filters,
+            } => {
+                let numbers = Numbers { device: name, boot };
+                self.handle_opened(session, numbers, first, received, filters)
+                    .await?;
+            }
+            Output::Message(message) => self.take(session, message),
+            Output::Done { id } => self.handle_done(id).await?,
+            Output::Closed(reason) => {
+                log::debug!("device {}: {reason:?}", self.name());
+                self.open = None;
+            }
+            Output::Heard(text) => self.tell(&format!("▶ {text}")),
+            Output::Said(text) => self.tell(&format!("◀ {text}")),
+        }
+        Ok(())
+    }
+
+    fn tell(&self, text: &str) {
+        self.door.watchers.tell(self.name(), &self.line, text);
+    }
+
+    async fn give_key(&mut self, session: &mut Session, name: &str) {
+        if self.door.now_ms() < self.closed_to_ms {
+            return session.deny(Denial::Busy);
+        }
+        match self.door.registry.get(name).await {
+            Ok(device) => {
+                session.handle_key(device.as_ref().map(|device| &device.key));
+                self.challenges += 1;
+                self.warn_of_key(name, device.is_some());
+                self.asked = device.map(|device| (name.to_owned(), device));
+            }
+            Err(error) => {
+                log::warn!("the keys of devices cannot be read: {error}");
+                session.deny(Denial::Busy);
+            }
+        }
+    }
+
+    fn warn_of_key(&self, name: &str, is_known: bool) {
+        if !is_known && self.door.may_say(name, "unknown") {
+            log::warn!(
+                "a device on {} is not known, or was revoked: {name:?}; to let it in: \
+                 edge-broker device add",
+                self.line
+            );
+        }
+        let is_wrong = is_known && self.challenges > CHALLENGES_MAX;
+        if is_wrong && self.door.may_say(name, "no proof") {
+            log::warn!(
+                "device {name} on {} does not prove its key, which is probably another one: \
+                 edge-broker device revoke {name}, then add it again",
+                self.line
+            );
+        }
+    }
+
+    /// The device whose key was proved, and its place, if there is one.
+    async fn admit(&mut self, name: &str) -> Option<(Arc<Device>, Lease)> {
+        // Messages of an earlier session on this line come again.
+        self.waiting.clear();
+        self.held.set(0);
+        (self.under_way, self.open) = (None, None);
+        self.challenges = 0;
+        let live = &self.door.presence;
+        let is_full = live.count() >= self.door.settings.connections_max && !live.has(name);
+        if is_full && self.door.may_say(name, "full") {
+            log::warn!("device {name} has to wait: device.connections_max devices are connected");
+        }
+        let (_, device) = self.asked.take().filter(|_| !is_full)?;
+        // Its earlier conversation may wait for something itself.
+        let seat = within(ENTER_MAX, self.door.presence.enter(name)).await?;
+        // It may have been revoked since it said who it is.
+        let now = self.door.registry.get(name).await.ok()??;
+        (now == device).then_some((device, seat))
+    }
+
+    /// The device proved its key. Everything that it sent earlier is settled before it goes on.
+    async fn handle_opened(
+        &mut self,
+        session: &mut Session,
+        numbers: Numbers,
+        first: u64,
+        received: u32,
+        filters: Vec<String>,
+    ) -> Result<(), End> {
+        let name = &numbers.device;
+        let Some((device, seat)) = self.admit(name).await else {
+            session.deny(Denial::Busy);
+            return Ok(());
+        };
+        let (next, central) = settled(&self.door, &numbers, first).await?;
+        let rights = device.rights(name);
+        let (filters, refused) = permitted(&rights, filters);
+        let subscribed = self.door.commands.subscribe(name, &filters, received).await;
+        subscribed.map_err(End::Refused)?;
+        session.handle_opened(next, trusted_ms(), refused);
+        self.open = Some(Open {
+            device,
+            rights,
+            numbers,
+            seat,
+            has_filters: !filters.is_empty(),
+            command: None,
+            next_command: None,
+            central,
+        });
+        Ok(())
+    }
+
+    fn take(&mut self, session: &mut Session, message: Message) {
+        let Some(open) = &self.open else { return };
+        self.door.counters.received();
+        let topic = Resource::Topic(message.topic.as_bytes());
+        if open.rights.allows(Action::Write, topic) {
+            self.held.set(self.held.bytes() + bytes_of(&message));
+            return self.waiting.push(message);
+        }
+        let (name, topic) = (&open.numbers.device, &message.topic);
+        if self.door.may_say(name, "not permitted") {
+            let allow = open.device.allow.join(" ");
+            log::warn!("device {name} may not write to {topic:?}, only to {allow}");
+        }
+        self.refuse(session, message.number, Refusal::NotPermitted);
+    }
+
+    fn refuse(&self, session: &mut Session, number: u64, reason: Refusal) {
+        self.door.counters.refused();
+        session.handle_refused(number, reason);
+    }
+
+    /// Hands what waits to the site, if nothing is under way.
+    pub async fn append(&mut self, session: &mut Session) -> Result<(), End> {
+        let Some(open) = &mut self.open else {
+            return Ok(());
+        };
+        if self.under_way.is_some() || self.waiting.is_empty() {
+            return Ok(());
+        }
+        let messages = std::mem::take(&mut self.waiting);
+        self.held.set(0);
+        let to = messages.last().map_or(0, |last| last.number + 1);
+        let asking = |level| {
+            messages
+                .iter()
+                .filter(move |one| one.level == level)
+                .count()
+        };
+        let asks_for_central = self.door.has_central && asking(Level::Central) > 0;
+        let at_memory = asking(Level::Memory) as u64;
+        let mut append = open.append(&self.door, messages, asks_for_central).await?;
+        self.refuse_all(session, &mut append);
+        session.handle_stored(to, Level::Memory, false);
+        self.under_way = Some(Appending {
+            append,
+            to,
+            asks_for_central,
+            at_memory,
+        });
+        Ok(())
+    }
+
+    fn refuse_all(&self, session: &mut Session, append: &mut UnderWay) {
+        for number in std::mem::take(&mut append.not_permitted) {
+            if self.door.may_say(self.name(), "foreign key") {
+                log::warn!(
+                    "a message of device {} is refused: in a compacted topic, its key would \
+                     replace the message of an MQTT topic that the device may not write to",
+                    self.name()
+                );
+            }
+            self.refuse(session, number, Refusal::NotPermitted);
+        }
+        for (number, why) in std::mem::take(&mut append.refused) {
+            if self.door.may_say(self.name(), "refused") {
+                log::warn!("a message of device {} is refused: {why}", self.name());
+            }
+            self.refuse(session, number, reason_of(&why));
+        }
+    }
+
+    async fn handle_stored(
+        &mut self,
+        session: &mut Session,
+        outcome: Result<(AckLevel, Ends), Refused>,
+    ) -> Result<(), End> {
+        let Some(done) = self.under_way.take() else {
+            return Ok(());
+        };
+        let (level, ends) = match outcome {
+            Ok((AckLevel::Site, ends)) => (Level::Site, ends),
+            Ok((_, ends)) => (Level::Disk, ends),
+            Err(why) => {
+                // Nobody sends those again.
+                if done.at_memory > 0 {
+                    let cause = LossCause::StorageFull;
+                    self.door.site.count_dropped(cause, None, done.at_memory);
+                }
+                return Err(End::Refused(why));
+            }
+        };
+        let Some(open) = &mut self.open else {
+            return Ok(());
+        };
+        if done.asks_for_central || !open.central.is_empty() {
+            open.central.wait(done.to, ends);
+        }
+        // Behind a message that waits for central, all answers that need more than the disk wait.
+        let is_final = open.central.is_empty();
+        session.handle_stored(done.to, level, is_final);
+        Ok(())
+    }
+
+    async fn send(&mut self, session: &mut Session, command: Command) -> Result<(), End> {
+        let Some(open) = &mut self.open else {
+            return Ok(());
+        };
+        open.check(&self.door).await?;
+        let topic = Resource::Topic(command.topic.as_bytes());
+        if !open.rights.allows(Action::Read, topic) {
+            let topic = Some(command.place.partition.topic);
+            self.door
+                .site
+                .count_dropped(LossCause::ReadDenied, topic, 1);
+            let name = &open.numbers.device;
+            let noted = self.door.commands.done(name, &command).await;
+            return noted.map_err(End::Refused);
+        }
+        match session.command(command.id, &command.topic, &command.payload) {
+            Ok(()) | Err(CommandError::Busy) => open.command = Some(command),
+            Err(why) => {
+                if why == CommandError::TooLarge {
+                    let (name, topic) = (&open.numbers.device, &command.topic);
+                    log::warn!("a command on {topic} is too large for device {name}: left out");
+                    let topic = Some(command.place.partition.topic);
+                    self.door.site.count_dropped(LossCause::TooLarge, topic, 1);
+                }
+                let name = &open.numbers.device;
+                let noted = self.door.commands.done(name, &command).await;
+                noted.map_err(End::Refused)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle_done(&mut self, id: u32) -> Result<(), End> {
+        if let Some(open) = &mut self.open
+            && let Some(command) = open.command.take_if(|command| command.id == id)
+        {
+            let name = &open.numbers.device;
+            let noted = self.door.commands.done(name, &command).await;
+            noted.map_err(End::Refused)?;
+        }
+        Ok(())
+    }
+
+    /// Looks whether the device is still welcome, and how far central has its messages.
+    pub async fn look(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
+        let is_due = self.deadline_ms().is_some_and(|at_ms| now_ms >= at_ms);
+        let Some(open) = self.open.as_mut().filter(|_| is_due) else {
+            return Ok(());
+        };
+        self.looked_ms = now_ms;
+        open.check(&self.door).await?;
+        if let Some(to) = open.central.reached(&self.door) {
+            session.handle_central(to);
+        }
+        Ok(())
+    }
+}
+
+/// The number that the log has not, from `first` on, and those below it that wait for central.
+async fn settled(door: &Door, numbers: &Numbers, first: u64) -> Result<(u64, CentralAcks), End> {
+    let written = door.site.written_by(&numbers.device, numbers.boot);
+    let written = written.await.map_err(End::Refused)?;
+    let next = written.next().unsigned_abs().max(first);
+    let central = match first < next && door.has_central {
+        true => CentralAcks::to(next, door.ends_of(written.partitions())),
+        false => CentralAcks::default(),
+    };
+    Ok((next, central))
+}
+
+fn bytes_of(message: &Message) -> usize {
+    size_of::<Message>() + message.payload.len() + message.topic.len()
+}
+
+/// Milliseconds since 1970 for the device; 0 while our own clock is not set.
+fn trusted_ms() -> u64 {
+    match machine::clock_trusted() {
+        true => door::wall_ms().unsigned_abs(),
+        false => 0,
+    }
+}
+
+/// The filters that a device may subscribe to, and a bit for each of the others.
+fn permitted(rights: &Rights, filters: Vec<String>) -> (Vec<String>, u8) {
+    let mut refused = 0;
+    let filters = (0_u32..).zip(filters).filter_map(|(at, filter)| {
+        let may = rights.allows(Action::Read, Resource::Filter(filter.as_bytes()));
+        if !may {
+            refused |= 1_u8.checked_shl(at).unwrap_or(0);
+        }
+        may.then_some(filter)
+    });
+    (filters.collect(), refused)
+}
+
+fn numbered(messages: Vec<Message>) -> Vec<Numbered> {
+    let now_ms = door::wall_ms();
+    let numbered = messages.into_iter().map(|message| Numbered {
+        number: message.number,
+        topic: message.topic.to_string(),
+        key: message.key.map(Into::into),
+        time_ms: now_ms.saturating_sub_unsigned(message.age_ms.unwrap_or(0)),
+        payload: message.payload.into(),
+    });
+    numbered.collect()
+}
+
+fn reason_of(why: &TopicError) -> Refusal {
+    match why {
+        TopicError::Refused(Refused::TooLarge { .. }) => Refusal::TooLarge,
+        TopicError::InvalidName(_) => Refusal::BadTopic,
+        _ => Refusal::Store,
+    }
+}

@@ -1,0 +1,385 @@
+//! Commands: messages of the MQTT topics that devices subscribed to.
+//!
+//! ```text
+//! committed frames ─▶ follow ─▶ a box for each device ─▶ its conversation, one at a time
+//!                                 ▲ full: read again from the log, from there on
+//! ```
+//! Everybody's messages are found in one walk over the log, also for devices that sleep. The place
+//! of a device in the log is part of the site's state, so a start goes on where the last one was.
+//! A device never gets its own messages. Records of Kafka clients come as they do to MQTT
+//! subscribers.
+
+mod drops;
+mod mailboxes;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use bridge::Bridge;
+use door::lock;
+use edge_site::state::Session;
+use edge_site::{
+    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, LossCause,
+    Refused, Site, TopicPartition, Unpacked,
+};
+use smol::channel::{Receiver, Sender, bounded};
+
+pub use self::mailboxes::Command;
+use self::mailboxes::{Mailboxes, Message};
+
+/// How often the state learns how far the log was looked through.
+const NOTE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Bytes that are read for one device at once.
+const READ_BYTES: usize = 64 << 10;
+
+/// All devices that subscribed to something.
+pub struct Commands {
+    site: Site,
+    bridge: Arc<Bridge>,
+    boxes: Mutex<Mailboxes>,
+    /// Rings when the first device subscribes.
+    first: (Sender<()>, Receiver<()>),
+}
+
+/// The state of a box.
+enum Look {
+    Command(Command),
+    /// It is empty; the bell rings when something comes.
+    Nothing(Receiver<()>),
+    /// More is in the log, from there on.
+    Behind(LogPosition),
+    /// There is none: the device subscribed to nothing.
+    Unknown,
+}
+
+/// The name of a device's session in the state.
+fn client(name: &str) -> String {
+    format!("device/{name}")
+}
+
+impl Commands {
+    /// Finds the sessions of earlier days.
+    pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
+        // Nobody answers if the site stops already.
+        let sessions = site.ask(|state| state.sessions.clone()).await;
+        let sessions = sessions.unwrap_or_default();
+        let first = sessions.iter().map(|(_, _, place)| place.frame).min();
+        // Devices whose place is before the mark read the log by themselves.
+        let looked_to = first.unwrap_or(0).max(sessions.looked_to());
+        let mut boxes = Mailboxes::from(looked_to, site.memory().doors());
+        for (client, session, place) in sessions.iter() {
+            if let Some(name) = client.strip_prefix("device/") {
+                boxes.open(name, session.clone(), place);
+            }
+        }
+        Arc::new(Commands {
+            site,
+            bridge,
+            boxes: Mutex::new(boxes),
+            first: bounded(1),
+        })
+    }
+
+    /// The log that they come from.
+    pub fn site(&self) -> &Site {
+        &self.site
+    }
+
+    fn boxes(&self) -> MutexGuard<'_, Mailboxes> {
+        lock(&self.boxes)
+    }
+
+    /// Puts committed messages into the boxes, for good.
+    pub async fn follow(self: Arc<Self>) {
+        let is_empty = self.boxes().is_empty();
+        if is_empty {
+            let _ = self.first.1.recv().await;
+        }
+        smol::future::or(self.follow_log(), self.count_removals()).await;
+    }
+
+    async fn follow_log(&self) {
+        let mut frames = self.site.frames(Some(self.boxes().looked_to));
+        let mut noted = Instant::now();
+        loop {
+            match frames.next().await {
+                Ok(frame) => self.look_through(&frame),
+                Err(FrameReadError::Gone { partitions }) => {
+                    self.boxes().iter().for_each(|one| one.has_gap = true);
+                    partitions
+                        .iter()
+                        .for_each(|gone| self.site.count_gap(gone.topic));
+                }
+                Err(FrameReadError::Storage(what)) => {
+                    log::warn!("commands for devices cannot be read, trying again: {what}");
+                    smol::Timer::after(Duration::from_secs(1)).await;
+                }
+                Err(FrameReadError::Stopping) => return,
+            }
+            if noted.elapsed() >= NOTE_INTERVAL {
+                noted = Instant::now();
+                self.note();
+            }
+            smol::future::yield_now().await;
+        }
+    }
+
+    fn look_through(&self, frame: &CommittedFrame) {
+        let (mut boxes, topics) = (self.boxes(), self.site.topics());
+        self.walk(
+            frame,
+            LogPosition::start_of(frame.index),
+            |place, message| {
+                match topics.by_id(place.partition.topic) {
+                    Some(_) => boxes.put(place, message),
+                    None => boxes
+                        .iter()
+                        .filter(|one| one.behind.is_none())
+                        .for_each(|one| self.count_deleted(Some(one), place, message)),
+                }
+                true
+            },
+        );
+        boxes.looked_to = frame.index + 1;
+        self.count_too_large(&mut boxes);
+    }
+
+    /// Shows the messages of people's topics from a place on, until `show` says no.
+    fn walk(
+        &self,
+        frame: &CommittedFrame,
+        from: LogPosition,
+        mut show: impl FnMut(LogPosition, &Message) -> bool,
+    ) {
+        let topics = self.site.topics();
+        // Commands of a deleted topic are shown, too, so that they can be counted.
+        let is_wanted = |tp: TopicPartition| {
+            topics
+                .by_id(tp.topic)
+                .is_none_or(|topic| !topic.is_internal())
+        };
+        for (first, batch) in frame.batches_from(from, is_wanted) {
+            let topic = topics.by_id(first.partition.topic);
+            let name = topic.map_or("", |topic| &topic.name);
+            let produced = batch.is_of_client().then(|| self.bridge.mqtt_topics(name));
+            for (offset, record) in Unpacked::new(batch, first.offset).records() {
+                let Ok(record) = record else { continue };
+                let named = produced.as_ref().map(|topics| topics.of(&record));
+                let message = match &named {
+                    Some(topic) => Message::produced(topic.as_deref(), &record),
+                    None => Message::published(&record),
+                };
+                if message.is_some_and(|one| !show(LogPosition { offset, ..first }, &one)) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The state learns how far the log was looked through.
+    fn note(&self) {
+        let mut boxes = self.boxes();
+        let waiting = boxes.iter().filter(|one| one.is_waiting());
+        let mut waiting: Vec<String> = waiting.map(|one| client(&one.name)).collect();
+        waiting.sort_unstable();
+        self.site.note_looked(boxes.looked_to, waiting);
+    }
+
+    /// A device wants the messages of these topics from now on, and those that wait for it.
+    ///
+    /// `received` is the last command that it carried out, as far as it knows. A subscription that
+    /// is new is stored when it returns.
+    pub async fn subscribe(
+        &self,
+        name: &str,
+        filters: &[String],
+        received: u32,
+    ) -> Result<(), Refused> {
+        self.set_filters(name, filters, received, LossCause::Unsubscribed)
+            .await
+    }
+
+    /// Commands that waited and that the new filters do not match are counted under `cause`.
+    async fn set_filters(
+        &self,
+        name: &str,
+        filters: &[String],
+        received: u32,
+        cause: LossCause,
+    ) -> Result<(), Refused> {
+        self.follow_device(name).await;
+        self.boxes().resume(name, received);
+        let (known, first) = self.boxes().known(name).unzip();
+        if known.as_ref().map_or(&[][..], |known| &known.filters) == filters {
+            return Ok(());
+        }
+        let unwanted = self.unwanted(name, filters).await;
+        if filters.is_empty() {
+            self.store(name, None).await?;
+            self.site.count_dropped(cause, None, unwanted);
+            self.boxes().close(name);
+            return Ok(());
+        }
+        let now = || LogPosition::start_of(self.site.committed_index() + 1);
+        let from = first.unwrap_or_else(now);
+        let session = Session {
+            filters: filters.to_vec(),
+            place: Some(from),
+            done: known.map_or(0, |known| known.done).max(received),
+        };
+        self.store(name, Some(session.clone())).await?;
+        self.site.count_dropped(cause, None, unwanted);
+        self.open_box(name, session, from);
+        Ok(())
+    }
+
+    /// A device that was at another gateway has carried out commands there.
+    async fn follow_device(&self, name: &str) {
+        let client = client(name);
+        let found = self.site.ask(move |state| {
+            let gateway = state.sessions.gateway_of(&client);
+            let mut all = state.sessions.iter();
+            let found = all.find(|(known, ..)| *known == client);
+            found.map(|(_, session, place)| (gateway, session.clone(), place))
+        });
+        let Ok(Some((gateway, session, place))) = found.await else {
+            return;
+        };
+        if gateway == 0 || gateway == self.site.store_id() {
+            return;
+        }
+        let session = Session {
+            place: Some(place),
+            ..session
+        };
+        // From here on this gateway speaks for it.
+        if self.store(name, Some(session.clone())).await.is_ok() {
+            self.open_box(name, session, place);
+        }
+    }
+
+    fn open_box(&self, name: &str, session: Session, from: LogPosition) {
+        let mut boxes = self.boxes();
+        if boxes.is_empty() {
+            // Nobody looked before, and nobody has to.
+            boxes.looked_to = boxes.looked_to.max(from.frame);
+        }
+        boxes.open(name, session, from);
+        // Full, it has rung already.
+        let _ = self.first.0.try_send(());
+    }
+
+    /// A device was revoked: nothing waits for it any more.
+    pub async fn forget(&self, name: &str) -> Result<(), Refused> {
+        self.set_filters(name, &[], 0, LossCause::SessionDeleted)
+            .await
+    }
+
+    async fn store(&self, name: &str, session: Option<Session>) -> Result<(), Refused> {
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        request.changes = vec![Change::session(client(name), session)];
+        self.site.append(request).await?.await.map(drop)
+    }
+
+    /// The oldest command that a device has not carried out; waits for one. Dropping the future
+    /// midway loses nothing.
+    pub async fn next(&self, name: &str) -> Command {
+        loop {
+            match self.look(name) {
+                Look::Command(command) => return command,
+                Look::Nothing(bell) => drop(bell.recv().await),
+                Look::Behind(from) => self.read_again(name, from).await,
+                Look::Unknown => return std::future::pending().await,
+            }
+        }
+    }
+
+    fn look(&self, name: &str) -> Look {
+        let mut boxes = self.boxes();
+        let Some(one) = boxes.of(name) else {
+            return Look::Unknown;
+        };
+        match (one.waiting.front(), one.behind) {
+            (Some(first), _) => Look::Command(Command {
+                id: one.session.done + 1,
+                ..first.clone()
+            }),
+            (None, Some(from)) => Look::Behind(from),
+            (None, None) => Look::Nothing(one.bell.1.clone()),
+        }
+    }
+
+    /// Fills the box of a device from the log.
+    async fn read_again(&self, name: &str, from: LogPosition) {
+        let mut frames = self.site.frames(Some(from.frame)).reading(READ_BYTES);
+        while self.is_behind(name, frames.next_index()) {
+            match frames.next().await {
+                Ok(frame) => {
+                    if !self.fill(name, &frame, from) {
+                        return;
+                    }
+                }
+                Err(FrameReadError::Gone { .. }) => {
+                    if let Some(one) = self.boxes().of(name) {
+                        one.has_gap = true;
+                    }
+                }
+                Err(_) => drop(smol::Timer::after(Duration::from_secs(1)).await),
+            }
+        }
+    }
+
+    /// Whether frames from this one on are not in the box yet, though the walk for all passed them.
+    fn is_behind(&self, name: &str, index: u64) -> bool {
+        let mut boxes = self.boxes();
+        let is_behind = index < boxes.looked_to;
+        match boxes.of(name) {
+            Some(_) if is_behind => true,
+            Some(one) => {
+                one.behind = None;
+                false
+            }
+            None => false,
+        }
+    }
+
+    /// Puts one frame's messages for a device into its box; false = it is full.
+    fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition) -> bool {
+        let mut boxes = self.boxes();
+        if frame.index >= boxes.looked_to {
+            // The walk for all comes here next.
+            return true;
+        }
+        let mut has_room = true;
+        let topics = self.site.topics();
+        self.walk(frame, from, |place, message| {
+            if topics.by_id(place.partition.topic).is_none() {
+                self.count_deleted(boxes.of(name), place, message);
+                return true;
+            }
+            has_room = boxes.put_for(name, place, message);
+            has_room
+        });
+        self.count_too_large(&mut boxes);
+        if let Some(one) = boxes.of(name).filter(|_| has_room) {
+            // A walk that is given up midway goes on from here.
+            one.behind = Some(LogPosition::start_of(frame.index + 1));
+        }
+        has_room
+    }
+
+    /// A device carried out its oldest command; stored when it returns.
+    pub async fn done(&self, name: &str, command: &Command) -> Result<(), Refused> {
+        let known = self.boxes().of(name).map(|one| one.session.clone());
+        let Some(known) = known else { return Ok(()) };
+        let session = Session {
+            place: Some(command.behind()),
+            done: command.id,
+            ..known
+        };
+        self.store(name, Some(session.clone())).await?;
+        self.boxes().pop(name, command, session);
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Commands in boxes: each once, in order, whatever the state forgot.
+#![allow(clippy::unwrap_used)]
+
+use edge_site::{RecordBatch, Unpacked};
+use kafka_wire::{BatchBuilder, Compression, Header, Record};
+
+use super::*;
+
+const SET: &str = "dev/a/set";
+
+/// Messages on a topic, whose payloads are their numbers; all of one frame.
+fn messages(topic: &str, sender: &str, numbers: std::ops::Range<i64>) -> RecordBatch {
+    let header = |name: &str, value: &str| Header {
+        key: name.to_owned().into(),
+        value: Some(value.to_owned().into()),
+    };
+    let mut builder = BatchBuilder::new(Compression::None);
+    for number in numbers.clone() {
+        builder.push(&Record {
+            value: Some(number.to_string().into()),
+            headers: vec![
+                header("mqtt.topic", topic),
+                header("mqtt.client_id", sender),
+            ],
+            ..Record::default()
+        });
+    }
+    builder.build(numbers.start, 0)
+}
+
+fn put(boxes: &mut Mailboxes, frame: u64, batch: &RecordBatch) {
+    for (offset, record) in Unpacked::new(batch, 0).records() {
+        let start = LogPosition::start_of(frame);
+        let message = Message::published(&record.unwrap()).unwrap();
+        boxes.put(LogPosition { offset, ..start }, &message);
+    }
+}
+
+fn session(filters: &[&str], done: u32) -> Session {
+    Session {
+        filters: filters.iter().map(|&filter| filter.into()).collect(),
+        done,
+        place: None,
+    }
+}
+
+fn boxes(done: u32) -> Mailboxes {
+    let mut boxes = Mailboxes::from(0, &Arc::new(Gauge::new(0)));
+    let session = session(&[SET, "dev/a/#"], done);
+    boxes.open("a", session, LogPosition::start_of(1));
+    boxes
+}
+
+fn waiting(boxes: &mut Mailboxes) -> Vec<String> {
+    let waiting = boxes.of("a").unwrap().waiting.iter();
+    let texts = waiting.map(|command| String::from_utf8(command.payload.clone()).unwrap());
+    texts.collect()
+}
+
+#[test]
+fn a_message_comes_once_and_never_from_the_device_itself() {
+    let mut boxes = boxes(0);
+    put(&mut boxes, 1, &messages(SET, "b", 0..2));
+    put(&mut boxes, 2, &messages(SET, "a", 0..2));
+    put(&mut boxes, 3, &messages("dev/b/set", "b", 0..2));
+    put(&mut boxes, 4, &messages("dev/a/x", "b", 5..6));
+    assert_eq!(waiting(&mut boxes), ["0", "1", "5"]);
+}
+
+/// Two crashes in a row, each just before the state learned of a command.
+#[test]
+fn commands_that_the_state_forgot_are_not_given_again() {
+    let mut late = boxes(5);
+    put(&mut late, 1, &messages(SET, "b", 6..7));
+    late.resume("a", 7);
+    put(&mut late, 2, &messages(SET, "b", 7..9));
+    assert_eq!(waiting(&mut late), ["8"]);
+    assert!(late.of("a").unwrap().is_waiting());
+
+    let mut foreign = boxes(5);
+    put(&mut foreign, 1, &messages(SET, "b", 6..8));
+    foreign.resume("a", 700);
+    assert_eq!(waiting(&mut foreign), ["6", "7"]);
+}
+
+#[test]
+fn what_finds_no_room_is_read_again() {
+    let mut boxes = boxes(0);
+    put(&mut boxes, 1, &messages(SET, "b", 0..40));
+    let one = boxes.of("a").unwrap();
+    assert_eq!(one.waiting.len(), WAITING_MAX);
+    assert_eq!(one.behind.unwrap().offset, WAITING_MAX as i64);
+}
+
+/// A firmware update: the device carried out a command, and comes back with one more filter before
+/// the gateway read that command again.
+#[test]
+fn a_command_that_was_carried_out_is_not_given_to_a_device_with_other_filters() {
+    let mut boxes = boxes(5);
+    boxes.resume("a", 6);
+    boxes.open("a", session(&[SET, "all"], 6), LogPosition::start_of(1));
+    put(&mut boxes, 1, &messages(SET, "b", 6..8));
+    assert_eq!(waiting(&mut boxes), ["7"]);
+}
+
+#[test]
+fn what_waits_for_many_devices_takes_no_more_memory_than_is_set() {
+    let mut boxes = Mailboxes::from(0, &Arc::new(Gauge::new(0)));
+    let names: Vec<String> = (0..BYTES_MAX / 1000).map(|n| n.to_string()).collect();
+    for name in &names {
+        boxes.open(name, session(&["all"], 0), LogPosition::start_of(1));
+    }
+    let record = Record {
+        value: Some(vec![0; 2000].into()),
+        headers: vec![Header {
+            key: "mqtt.topic".to_owned().into(),
+            value: Some("all".to_owned().into()),
+        }],
+        ..Record::default()
+    };
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(&record);
+    let batch = builder.build(0, 0);
+    put(&mut boxes, 1, &batch);
+    assert!(boxes.held.bytes() <= BYTES_MAX && boxes.held.bytes() > BYTES_MAX / 2);
+
+    // One that is connected gets it all the same.
+    let without = |one: &&mut Mailbox| one.waiting.is_empty();
+    let name = boxes.iter().find(without).unwrap().name.clone();
+    let unpacked = Unpacked::new(&batch, 0);
+    let (_, record) = unpacked.records().next().unwrap();
+    let message = Message::published(&record.unwrap()).unwrap();
+    assert!(boxes.put_for(&name, LogPosition::start_of(1), &message));
+    assert_eq!(boxes.of(&name).unwrap().waiting.len(), 1);
+    names.iter().for_each(|name| drop(boxes.close(name)));
+    assert_eq!(boxes.held.bytes(), 0);
+}
+
+/// After a start the log is looked through again. A device that comes with other filters meanwhile
+/// must not miss what is still to be found.
+#[test]
+fn what_nobody_looked_at_yet_may_wait_for_a_device() {
+    let mut boxes = boxes(5);
+    let first = |boxes: &mut Mailboxes| boxes.known("a").unwrap().1;
+    assert_eq!(first(&mut boxes), LogPosition::start_of(1));
+    boxes.looked_to = 4;
+    assert_eq!(first(&mut boxes), LogPosition::start_of(4));
+    put(&mut boxes, 4, &messages(SET, "b", 0..2));
+    boxes.looked_to = 5;
+    assert_eq!(first(&mut boxes), LogPosition::start_of(4));
+    assert!(boxes.known("b").is_none());
+}

@@ -1,0 +1,284 @@
+//! The task of one connection or serial line, which may carry several devices.
+//!
+//! ```text
+//!  line ─▶ Sessions ─▶ Client ─▶ Bridge::append_numbered ─▶ log
+//!  line ◀─ Sessions ◀─ Client ◀─ stored, commands ◀─────────┘
+//! ```
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use door::within;
+use firmware_client::gateway::{Output, Session};
+use smol::Timer;
+use smol::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+
+use super::client::{Client, ClientEvent, End};
+use super::sessions::Sessions;
+use super::{Door, PAUSE};
+
+/// Bytes of one read.
+const READ_BYTES: usize = 4096;
+
+/// A device that takes nothing for so long is gone.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A connection without a proof is closed after this time.
+const GUEST_MS: u64 = 90_000;
+
+/// After so many wrong proofs a connection is closed.
+const WRONG_PROOFS_MAX: u64 = 3;
+
+/// A connection or a serial line.
+pub struct Connection<S> {
+    door: Arc<Door>,
+    line: S,
+    name: Arc<str>,
+    sessions: Sessions,
+    /// Boxed: a map has room for eleven from the first one on.
+    clients: BTreeMap<u8, Box<Client>>,
+    /// Its place among connections that have not proved a key.
+    guest: Option<door::Seat>,
+    /// Until then it has to prove its key: a device that lost its power never says good-bye.
+    guest_to_ms: u64,
+    /// Whether it ends when its device is sent away. A serial line stays.
+    is_connection: bool,
+    /// Rings at this moment or earlier: it is set anew only for an earlier one.
+    timer: Timer,
+    timer_at_ms: u64,
+}
+
+enum Event {
+    Read(usize),
+    ClientEvent(u8, ClientEvent),
+    Tick,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// A conversation that waits for the first word. With a seat it is a connection: it closes when
+    /// its device is sent away.
+    pub fn new(
+        door: Arc<Door>,
+        line: S,
+        name: &str,
+        sessions: Sessions,
+        guest: Option<door::Seat>,
+    ) -> Self {
+        let guest_to_ms = door.now_ms() + GUEST_MS;
+        Connection {
+            door,
+            line,
+            name: name.into(),
+            sessions,
+            clients: BTreeMap::new(),
+            is_connection: guest.is_some(),
+            guest,
+            guest_to_ms,
+            timer: Timer::never(),
+            timer_at_ms: u64::MAX,
+        }
+    }
+
+    /// Talks until the line ends, or its device has to go.
+    pub async fn run(mut self) -> End {
+        let end = loop {
+            if let Err(end) = self.turn().await {
+                break end;
+            }
+        };
+        for address in self.clients.keys() {
+            count(&self.door, &mut self.sessions, *address);
+        }
+        if let End::Refused(why) = &end {
+            log::debug!(
+                "{} is sent away, the store takes nothing now: {why}",
+                self.name
+            );
+            // The line stays open meanwhile, or the device would be back at once.
+            Timer::after(PAUSE).await;
+        }
+        end
+    }
+
+    async fn turn(&mut self) -> Result<(), End> {
+        // Boxed: ten thousand quiet devices wait in `next`, which takes little.
+        Box::pin(self.handle_outputs()).await?;
+        self.write().await?;
+        match self.next().await {
+            Event::Read(0) => return Err(End::Gone),
+            Event::ClientEvent(address, news) => {
+                let handle = async |client: &mut Client, session: &mut Session| {
+                    client.handle_news(session, news).await
+                };
+                Box::pin(self.client(address, handle)).await?;
+            }
+            Event::Tick if self.guest.is_some() && self.door.now_ms() >= self.guest_to_ms => {
+                return Err(End::Gone);
+            }
+            Event::Read(_) | Event::Tick => {}
+        }
+        self.sessions.handle_tick(self.door.now_ms());
+        Ok(())
+    }
+
+    async fn handle_outputs(&mut self) -> Result<(), End> {
+        while let Some((address, output)) = self.sessions.poll_output() {
+            if let Output::Opened { name, .. } = &output {
+                self.leave_others(address, name)?;
+            }
+            let handle = async |client: &mut Client, session: &mut Session| {
+                client.handle_output(session, output).await
+            };
+            self.client(address, handle).await?;
+        }
+        let now_ms = self.door.now_ms();
+        let mut next = 0;
+        while let Some(address) = self.address_from(next) {
+            // The highest one is 254.
+            next = address + 1;
+            let go_on = async |client: &mut Client, session: &mut Session| {
+                client.append(session).await?;
+                client.look(session, now_ms).await
+            };
+            self.client(address, go_on).await?;
+        }
+        Ok(())
+    }
+
+    /// The first address from this one on.
+    fn address_from(&self, next: u8) -> Option<u8> {
+        self.clients
+            .range(next..)
+            .next()
+            .map(|(address, _)| *address)
+    }
+
+    /// A name that comes from a second address of the line has left the first one.
+    fn leave_others(&mut self, address: u8, name: &str) -> Result<(), End> {
+        let others = self.clients.iter();
+        let others = others.filter(|(at, client)| **at != address && client.name() == name);
+        let others: Vec<u8> = others.map(|(at, _)| *at).collect();
+        for other in others {
+            log::warn!("two devices on {} are called {name}", self.name);
+            self.restart(other, false)?;
+        }
+        Ok(())
+    }
+
+    /// Does something with one device. One that is sent away begins anew; a connection closes.
+    async fn client(
+        &mut self,
+        address: u8,
+        work: impl AsyncFnOnce(&mut Client, &mut Session) -> Result<(), End>,
+    ) -> Result<(), End> {
+        let new = || Box::new(Client::new(self.door.clone(), self.name.clone()));
+        let client = self.clients.entry(address).or_insert_with(new);
+        let Some(session) = self.sessions.get(address) else {
+            return Ok(());
+        };
+        session.watch(self.door.watchers.is_any());
+        let done = work(client, session).await;
+        if client.is_open() {
+            self.guest = None;
+        } else if self.is_connection && self.guest.is_none() {
+            // It hung up, or was silent: others may need the place.
+            self.guest = Some(self.door.welcome());
+            self.guest_to_ms = self.door.now_ms() + GUEST_MS;
+        }
+        let is_guessing = session.counters().wrong_proofs >= WRONG_PROOFS_MAX;
+        match done {
+            Ok(()) if is_guessing && self.is_connection => Err(End::SentAway),
+            Err(end) if !self.is_connection => {
+                log::debug!("a device on {} begins anew: {end:?}", self.name);
+                self.restart(address, matches!(end, End::Refused(_)))
+            }
+            done => done,
+        }
+    }
+
+    /// Begins anew with one device of the line, at once or after a pause.
+    fn restart(&mut self, address: u8, has_pause: bool) -> Result<(), End> {
+        count(&self.door, &mut self.sessions, address);
+        self.clients.remove(&address);
+        if has_pause {
+            let mut client = Client::new(self.door.clone(), self.name.clone());
+            client.close_for_now();
+            self.clients.insert(address, Box::new(client));
+        }
+        let restarted = self.sessions.restart(address, self.door.now_ms());
+        restarted.map_err(|_| End::Gone)
+    }
+
+    /// Waits for the next thing to happen.
+    async fn next(&mut self) -> Event {
+        self.set_timer();
+        poll_fn(|cx| self.poll_event(cx)).await
+    }
+
+    fn set_timer(&mut self) {
+        let looks = self
+            .clients
+            .values()
+            .filter_map(|client| client.deadline_ms());
+        let guest = self.guest.as_ref().map(|_| self.guest_to_ms);
+        let deadline_ms = looks.chain(self.sessions.deadline_ms()).chain(guest).min();
+        let Some(at_ms) = deadline_ms.filter(|at_ms| *at_ms < self.timer_at_ms) else {
+            return;
+        };
+        let wait_ms = at_ms.saturating_sub(self.door.now_ms());
+        self.timer.set_after(Duration::from_millis(wait_ms));
+        self.timer_at_ms = at_ms;
+    }
+
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
+        for (address, client) in &mut self.clients {
+            if let Poll::Ready(news) = client.poll_news(cx) {
+                return Poll::Ready(Event::ClientEvent(*address, news));
+            }
+        }
+        if let Some(guest) = &self.guest
+            && guest.poll_lost(cx).is_ready()
+        {
+            return Poll::Ready(Event::Read(0));
+        }
+        if Pin::new(&mut self.timer).poll(cx).is_ready() {
+            self.timer_at_ms = u64::MAX;
+            return Poll::Ready(Event::Tick);
+        }
+        if self.clients.values().any(|client| client.is_full()) {
+            // The append under way wakes it.
+            return Poll::Pending;
+        }
+        let mut bytes = [0; READ_BYTES];
+        let count = ready!(Pin::new(&mut self.line).poll_read(cx, &mut bytes)).unwrap_or(0);
+        let now_ms = self.door.now_ms();
+        let bytes = bytes.get(..count).unwrap_or_default();
+        self.sessions.handle_bytes(now_ms, bytes);
+        Poll::Ready(Event::Read(count))
+    }
+
+    async fn write(&mut self) -> Result<(), End> {
+        let bytes = self.sessions.take_bytes();
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let written: Option<io::Result<()>> =
+            within(WRITE_TIMEOUT, self.line.write_all(&bytes)).await;
+        match written {
+            Some(Ok(())) => Ok(()),
+            _ => Err(End::Gone),
+        }
+    }
+}
+
+/// Adds the sums of a session that ends to those of the door.
+fn count(door: &Door, sessions: &mut Sessions, address: u8) {
+    if let Some(session) = sessions.get(address) {
+        door.counters.add(&session.counters());
+    }
+}

@@ -1,0 +1,232 @@
+//! Internal to edge-broker: the door for devices with `firmware-client`, on TCP and serial lines.
+//!
+//! ```text
+//!  TCP    ─▶ accept ─┐                          ┌─ registry   keys, and what each device may do
+//!                    ├─▶ connection ─▶ client ──┼─ presence   one connection for each device
+//!  serial ─▶ open ───┘                          ├─ bridge ─▶ log, as MQTT messages go there
+//!                                               └─ commands ◀─ log, also for devices that sleep
+//! ```
+//! Each message has a number, and is stored once, however often it is sent.
+
+mod central_acks;
+mod client;
+mod commands;
+mod connection;
+mod metrics;
+mod presence;
+pub mod registry;
+mod serial;
+mod sessions;
+mod settings;
+mod unix;
+mod watch;
+
+use std::net::{SocketAddr, TcpListener};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bridge::Bridge;
+use door::limits::SaidLately;
+use door::{BindError, Guests, Stream, lock};
+use edge_site::{Site, TopicError};
+use firmware_client::gateway::Rules;
+use smol::Async;
+use smol::channel::Receiver;
+use smol::future::Boxed;
+
+use self::commands::Commands;
+use self::connection::Connection;
+use self::metrics::Counters;
+pub use self::metrics::DeviceStats;
+use self::presence::Presence;
+use self::registry::Registry;
+use self::sessions::Sessions;
+pub use self::settings::{DeviceSettings, Seal, SerialSettings};
+use self::watch::Watchers;
+
+/// A device whose messages cannot be stored now comes back after this time.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Everything that the conversations share.
+struct Door {
+    site: Site,
+    bridge: Arc<Bridge>,
+    settings: DeviceSettings,
+    has_central: bool,
+    registry: Registry,
+    presence: Arc<Presence>,
+    commands: Arc<Commands>,
+    watchers: Watchers,
+    guests: Guests,
+    counters: Counters,
+    said: Mutex<SaidLately>,
+    begun: Instant,
+}
+
+/// The running door.
+pub struct Devices {
+    door: Arc<Door>,
+    addresses: Vec<SocketAddr>,
+    /// Dropped, they end.
+    tasks: Mutex<Vec<smol::Task<()>>>,
+}
+
+/// Opens the listener and the serial lines.
+pub fn start(
+    settings: &DeviceSettings,
+    has_central: bool,
+    site: &Site,
+    bridge: &Arc<Bridge>,
+) -> Boxed<Result<Devices, BindError>> {
+    // An async function is compiled in the package that awaits it. The box keeps the door's tasks
+    // in this package, which is fully optimised.
+    let (settings, site, bridge) = (settings.clone(), site.clone(), bridge.clone());
+    Box::pin(async move { open(&settings, has_central, &site, &bridge).await })
+}
+
+async fn open(
+    settings: &DeviceSettings,
+    has_central: bool,
+    site: &Site,
+    bridge: &Arc<Bridge>,
+) -> Result<Devices, BindError> {
+    let bound = bind(&settings.listener)?;
+    let commands = Commands::open(site.clone(), bridge.clone()).await;
+    let door = Door::new(settings.clone(), has_central, bridge, &commands);
+    let door = Arc::new(door);
+    // Reads all keys: after a power cut all devices ask at once. What fails is read then.
+    let _ = door.registry.all().await;
+    let addresses = bound.iter().map(|(address, _)| *address).collect();
+    let listeners = bound.into_iter().map(|(_, listener)| {
+        let accept = accept(door.clone(), listener);
+        site.spawn("device listener", accept)
+    });
+    let lines = settings.serial.iter().filter(|line| !line.path.is_empty());
+    let lines = lines.map(|line| {
+        let serve = serial::serve(door.clone(), line.clone());
+        site.spawn("serial line", serve)
+    });
+    let commands = site.spawn("commands for devices", commands.follow());
+    let unix = site.spawn("device socket", unix::serve(door.clone()));
+    let tasks = listeners.chain(lines).chain([commands, unix]);
+    let tasks = Mutex::new(tasks.collect());
+    Ok(Devices {
+        door,
+        addresses,
+        tasks,
+    })
+}
+
+fn bind(address: &str) -> Result<Vec<(SocketAddr, Async<TcpListener>)>, BindError> {
+    match address {
+        "" => Ok(Vec::new()),
+        address => door::bind("device.listener", address),
+    }
+}
+
+async fn accept(door: Arc<Door>, listener: Async<TcpListener>) {
+    let serve = |stream: Stream, peer: SocketAddr| {
+        let door = door.clone();
+        let rules = door.rules(door.settings.seal == Seal::Tcp);
+        smol::spawn(door.serve(stream, peer.to_string(), rules)).detach();
+    };
+    door::accept(listener, TcpListener::accept, serve).await;
+}
+
+impl Door {
+    fn new(
+        settings: DeviceSettings,
+        has_central: bool,
+        bridge: &Arc<Bridge>,
+        commands: &Arc<Commands>,
+    ) -> Door {
+        let site = commands.site().clone();
+        Door {
+            registry: Registry::new(site.clone(), registry::TOPIC),
+            site,
+            bridge: bridge.clone(),
+            settings,
+            has_central,
+            presence: Arc::default(),
+            commands: commands.clone(),
+            watchers: Watchers::default(),
+            guests: Guests::default(),
+            counters: Counters::default(),
+            said: Mutex::new(SaidLately::new(60_000)),
+            begun: Instant::now(),
+        }
+    }
+
+    fn rules(&self, seal: bool) -> Rules {
+        Rules {
+            seal,
+            has_central: self.has_central,
+            ..Rules::default()
+        }
+    }
+
+    async fn serve(self: Arc<Self>, stream: Stream, peer: String, rules: Rules) {
+        let guest = self.welcome();
+        let sessions = match Sessions::one(rules, self.now_ms()) {
+            Ok(sessions) => sessions,
+            Err(error) => return log::error!("devices cannot connect: {error}"),
+        };
+        let connection = Connection::new(self.clone(), stream, &peer, sessions, Some(guest));
+        connection.run().await;
+    }
+
+    /// A place among connections that have not proved a key yet; one too many closes the oldest.
+    /// After a power cut all devices come back at once, so there are as many places as for them.
+    fn welcome(&self) -> door::Seat {
+        self.guests.enter(self.settings.connections_max)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
+    /// Whether to log this about a device now: once a minute.
+    fn may_say(&self, name: &str, what: &'static str) -> bool {
+        let mut said = lock(&self.said);
+        said.may_say(self.now_ms(), name.as_bytes(), what)
+    }
+}
+
+impl Devices {
+    /// The addresses that listen, with their real ports.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    /// The devices that may connect.
+    pub fn registry(&self) -> &Registry {
+        &self.door.registry
+    }
+
+    /// Takes a device out, with all that waits for it.
+    pub async fn revoke(&self, name: &str) -> Result<(), TopicError> {
+        self.door.registry.remove(name).await?;
+        // Its conversation ends first, and cannot leave anything behind.
+        drop(self.door.presence.enter(name).await);
+        self.door.commands.forget(name).await?;
+        Ok(())
+    }
+
+    /// Frames of a device, or of a line, from now on.
+    pub fn watch(&self, what: String) -> Receiver<String> {
+        self.door.watchers.add(what)
+    }
+
+    /// Figures at this moment.
+    pub fn stats(&self) -> DeviceStats {
+        self.door.counters.stats(self.door.presence.count())
+    }
+
+    /// Stops listening and ends every conversation; what is not acknowledged comes again.
+    pub fn stop(&self) {
+        let mut tasks = lock(&self.tasks);
+        tasks.clear();
+        self.door.presence.clear();
+        self.door.guests.clear();
+    }
+}

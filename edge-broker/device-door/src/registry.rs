@@ -1,0 +1,74 @@
+//! The devices of the site: their keys, and the topics that each may use.
+//!
+//! Every gateway of a site has the same table, so a device may move from one to another.
+
+use door::rights::{Dollar, Rights, Rules};
+use firmware_client::proof::Key;
+use serde::{Deserialize, Serialize};
+use users::Table;
+
+/// The topic of the log that holds them.
+pub const TOPIC: &str = "_devices";
+
+/// The devices by name.
+pub type Registry = Table<Device>;
+
+/// A device that was added.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Device {
+    /// The key that it shares with the gateway.
+    #[serde(with = "hex")]
+    pub key: Key,
+    /// Filters of the topics that it may use.
+    pub allow: Vec<String>,
+    /// When it was added.
+    pub added_ms: i64,
+}
+
+impl Device {
+    /// Its rights: each filter allows it to publish and to subscribe.
+    pub fn rights(&self, name: &str) -> Rights {
+        let rules = Rules {
+            publish: self.allow.clone(),
+            subscribe: self.allow.clone(),
+            ..Rules::default()
+        };
+        let mut rights = Rights::new(None, name, false);
+        rights.add_literal(&rules, Dollar::Included);
+        rights
+    }
+}
+
+/// Keys as pairs of digits.
+pub mod hex {
+    use firmware_client::proof::Key;
+    use serde::{Deserialize, Deserializer, Serializer, de};
+
+    /// A key in 32 digits.
+    pub fn text(key: &Key) -> String {
+        key.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// The key of such a text.
+    pub fn parse(text: &str) -> Option<Key> {
+        let mut key = Key::default();
+        if text.len() != 2 * key.len() || !text.is_ascii() {
+            return None;
+        }
+        for (at, byte) in key.iter_mut().enumerate() {
+            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
+        }
+        Some(key)
+    }
+
+    /// For serde.
+    pub fn serialize<S: Serializer>(key: &Key, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&text(key))
+    }
+
+    /// For serde.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Key, D::Error> {
+        let text = String::deserialize(from)?;
+        parse(&text).ok_or_else(|| de::Error::custom("a key has 32 hexadecimal digits"))
+    }
+}

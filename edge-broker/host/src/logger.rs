@@ -1,0 +1,308 @@
+//! The log: one line per event on stderr, levels per module, no flood.
+//!
+//! ```text
+//!  log::warn!(target: "bridge", …) ─▶ Levels ─▶ Repeats (warnings, errors) ─▶ Format ─▶ stderr
+//! ```
+//! `text`: time, level, module, message. `json`: one object per line. `auto`: text; without the
+//! time where the journal writes its own. Called by the `log` macros of every package.
+
+mod released;
+mod repeats;
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, Write};
+use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+use door::{Syntax, escape, escape_as, lock};
+use log::{Level, LevelFilter, Metadata, Record};
+
+use crate::units;
+use released::is_within;
+use repeats::{Repeats, Verdict};
+
+settings::settings! {
+    /// `[log]`
+    pub struct Log {
+        level: String = "info".into(), Choice(LEVELS),
+            "off | error | warn | info | debug | trace";
+        modules: BTreeMap<String, String> = BTreeMap::new(), Levels,
+            r#"level of one part, such as { bridge = "debug" } for MQTT"#;
+        format: String = "auto".into(), Choice(&["auto", "text", "json"]),
+            "auto = text, without the time under systemd | text | json";
+        repeat_s: u64 = 60, Int(0, 86_400),
+            "the same warning at most once in this time; 0 = always";
+    }
+}
+
+/// Levels of [log].
+pub const LEVELS: &[&str] = &["off", "error", "warn", "info", "debug", "trace"];
+
+/// How a line looks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    /// With the time in front.
+    Text,
+    /// For the journal: `<4>` for a warning, no time.
+    Journal,
+    /// One object per line.
+    Json,
+}
+
+/// Which events are written, by the longest module name that fits.
+#[derive(Debug)]
+struct Levels {
+    default: LevelFilter,
+    /// Longest first.
+    modules: Vec<(String, LevelFilter)>,
+}
+
+impl Levels {
+    fn new(config: &Log) -> Levels {
+        let level = |text: &str| text.parse().unwrap_or(LevelFilter::Info);
+        let mut modules: Vec<(String, LevelFilter)> = config
+            .modules
+            .iter()
+            .map(|(name, text)| (name.replace('-', "_"), level(text)))
+            .collect();
+        modules.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
+        Levels {
+            default: level(&config.level),
+            modules,
+        }
+    }
+
+    fn of(&self, target: &str) -> LevelFilter {
+        let name = released::name_of(target);
+        let fits = |module| is_within(&name, module) || is_within(target, module);
+        let named = self
+            .modules
+            .iter()
+            .find(|(name, _)| fits(name))
+            .map(|(_, level)| *level);
+        named.unwrap_or_else(|| self.default.min(most_of(&name)))
+    }
+
+    fn most(&self) -> LevelFilter {
+        self.modules
+            .iter()
+            .map(|(_, level)| *level)
+            .max()
+            .unwrap_or(self.default)
+            .max(self.default)
+    }
+}
+
+/// The names under which the packages of this program log.
+pub const OURS: [&str; 8] = [
+    "edge_broker",
+    "edge_site",
+    "edge_log",
+    "kafka_wire",
+    "bridge",
+    "cloud_sync",
+    "door",
+    "peers",
+];
+
+/// Other people's crates in it that log something.
+pub const OTHERS: [&str; 7] = [
+    "rumqttd", "hyper", "rustls", "sled", "raft", "polling", "async_io",
+];
+
+/// Other people's crates speak up for warnings only, unless `log.modules` names them. What rustls
+/// warns of is a client's mistake; the door says it with the client's address if it matters.
+fn most_of(target: &str) -> LevelFilter {
+    match crate_of(target) {
+        ours if OURS.contains(&ours) => LevelFilter::Trace,
+        "rustls" => LevelFilter::Error,
+        _ => LevelFilter::Warn,
+    }
+}
+
+/// Whether anything logs under a name of `log.modules`.
+pub fn is_known(module: &str) -> bool {
+    let module = module.replace('-', "_");
+    let first = crate_of(&module);
+    OURS.contains(&first) || OTHERS.contains(&first)
+}
+
+fn crate_of(target: &str) -> &str {
+    target.split("::").next().unwrap_or(target)
+}
+
+/// The logger of this process.
+struct Logger {
+    levels: RwLock<Levels>,
+    format: Format,
+    repeats: Option<Mutex<Repeats>>,
+    started: Instant,
+}
+
+/// Set once, by [`start`].
+static LOGGER: OnceLock<Logger> = OnceLock::new();
+
+/// Makes this the process's logger. Does nothing if there is one already.
+pub fn start(config: &Log) {
+    let levels = Levels::new(config);
+    let most = levels.most();
+    let format = match config.format.as_str() {
+        "json" => Format::Json,
+        "text" => Format::Text,
+        _ if std::env::var_os("JOURNAL_STREAM").is_some() && !std::io::stderr().is_terminal() => {
+            Format::Journal
+        }
+        _ => Format::Text,
+    };
+    let repeats = (config.repeat_s > 0)
+        .then(|| Mutex::new(Repeats::new(Duration::from_secs(config.repeat_s))));
+    let logger = Logger {
+        levels: RwLock::new(levels),
+        format,
+        repeats,
+        started: Instant::now(),
+    };
+    if log::set_logger(LOGGER.get_or_init(|| logger)).is_ok() {
+        log::set_max_level(most);
+    }
+}
+
+/// Changes the levels while the process runs.
+pub fn set_levels(config: &Log) {
+    let Some(logger) = LOGGER.get() else { return };
+    let levels = Levels::new(config);
+    log::set_max_level(levels.most());
+    let mut known = logger
+        .levels
+        .write()
+        .unwrap_or_else(PoisonError::into_inner);
+    *known = levels;
+}
+
+/// A panic becomes one line too. What it means for the process is decided where it is caught.
+pub fn log_panics() {
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let what = panic.payload_as_str().unwrap_or("no message");
+        let place = panic
+            .location()
+            .map_or_else(String::new, |place| format!(" at {place}"));
+        log::error!(
+            "thread {} panicked{place}: {what}",
+            thread.name().unwrap_or("unnamed")
+        );
+    }));
+}
+
+impl log::Log for Logger {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let levels = self.levels.read().unwrap_or_else(PoisonError::into_inner);
+        metadata.level() <= levels.of(metadata.target())
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        if !self.enabled(record.metadata()) {
+            return;
+        }
+        let message = record.args().to_string();
+        let Some(repeated) = self.admitted(record, &message) else {
+            return;
+        };
+        let name = released::name_of(record.target());
+        let event = Event {
+            unix_ms: door::wall_ms(),
+            level: record.level(),
+            module: crate_of(&name),
+            message: &message,
+            repeated,
+        };
+        // One write per line, so that lines of two threads do not mix. A closed stderr leaves
+        // nobody to tell.
+        let _ = std::io::stderr()
+            .lock()
+            .write_all(event.line(self.format).as_bytes());
+    }
+
+    fn flush(&self) {}
+}
+
+impl Logger {
+    /// How often the same was left out before; none if it is left out now.
+    fn admitted(&self, record: &Record<'_>, message: &str) -> Option<u64> {
+        let Some(repeats) = self
+            .repeats
+            .as_ref()
+            .filter(|_| record.level() <= Level::Warn)
+        else {
+            return Some(0);
+        };
+        // A logger that panicked elsewhere still logs.
+        let mut repeats = lock(&repeats);
+        match repeats.meet(record.target(), message, self.started.elapsed()) {
+            Verdict::Say { left_out } => Some(left_out),
+            Verdict::LeaveOut => None,
+        }
+    }
+}
+
+/// One event, ready to be written.
+struct Event<'a> {
+    unix_ms: i64,
+    level: Level,
+    module: &'a str,
+    message: &'a str,
+    repeated: u64,
+}
+
+impl Event<'_> {
+    fn line(&self, format: Format) -> String {
+        match format {
+            Format::Json => self.json(),
+            Format::Journal => format!("<{}>{}\n", priority(self.level), self.text()),
+            Format::Text => {
+                let level = self.level.as_str().to_lowercase();
+                format!(
+                    "{} {level:<5} {}\n",
+                    units::show_time(self.unix_ms),
+                    self.text()
+                )
+            }
+        }
+    }
+
+    /// A message is one line whatever a client put into it.
+    fn text(&self) -> String {
+        let message = escape(self.message);
+        let again = match self.repeated {
+            0 => String::new(),
+            count => format!(" (and {count} times before, left out)"),
+        };
+        format!("{}: {message}{again}", self.module)
+    }
+
+    fn json(&self) -> String {
+        let mut object = serde_json::json!({
+            "time": units::show_time(self.unix_ms),
+            "level": self.level.as_str().to_lowercase(),
+            "module": self.module,
+            "message": self.message,
+        });
+        if self.repeated > 0 {
+            object["left_out_before"] = self.repeated.into();
+        }
+        format!("{}\n", escape_as(&object.to_string(), Syntax::Json))
+    }
+}
+
+/// syslog's numbers, which the journal understands.
+fn priority(level: Level) -> u8 {
+    match level {
+        Level::Error => 3,
+        Level::Warn => 4,
+        Level::Info => 6,
+        Level::Debug | Level::Trace => 7,
+    }
+}
+
+#[cfg(test)]
+mod tests;

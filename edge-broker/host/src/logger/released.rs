@@ -1,0 +1,50 @@
+//! The names under which modules log. A module that has moved keeps the name of its release,
+//! because `log.modules` and the readers of the log depend on it.
+
+use std::borrow::Cow;
+
+/// The path of a module in the source, and its released name. A folder stands for all its modules.
+const MOVED: &[(&str, &str)] = &[
+    ("admin", "edge_broker::admin"),
+    ("admin::server::service", "edge_broker::admin::service"),
+    ("admin::status::alarm_log", "edge_broker::admin::alarm_log"),
+    ("admin::tail", "edge_broker::admin::stream"),
+    ("demo", "edge_broker::demo"),
+    ("device_door", "edge_broker::device"),
+    ("device_door::client", "edge_broker::device::visit"),
+    (
+        "device_door::commands::mailboxes",
+        "edge_broker::device::commands::boxes",
+    ),
+    ("device_door::connection", "edge_broker::device::talk"),
+    ("edge_broker::serve::banner", "edge_broker::serve"),
+    ("edge_broker::serve::folder", "edge_broker::serve"),
+    ("edge_broker::serve::progress", "edge_broker::progress"),
+    ("edge_broker::serve::reload", "edge_broker::reload"),
+    ("edge_broker::serve::systemd", "edge_broker::systemd"),
+    ("host", "edge_broker"),
+    ("kafka_door", "edge_broker::kafka"),
+    ("kafka_door::forward_rules", "edge_broker::forwarding"),
+    ("membership", "edge_broker::peers"),
+    ("membership::backfill", "edge_broker::peers::bringing"),
+    ("membership::invite", "edge_broker::peers::inviting"),
+    ("membership::join", "edge_broker::peers::joining"),
+    ("membership::member_tasks", "edge_broker::peers::standing"),
+    ("users", "edge_broker::users"),
+    ("users::table", "edge_broker::table"),
+];
+
+/// The released name for the target of a log event.
+pub fn name_of(target: &str) -> Cow<'_, str> {
+    let moved = MOVED.iter().filter(|(path, _)| is_within(target, path));
+    match moved.max_by_key(|(path, _)| path.len()) {
+        Some((path, released)) => format!("{released}{}", &target[path.len()..]).into(),
+        None => target.into(),
+    }
+}
+
+/// Whether `target` is this module or one inside it.
+pub fn is_within(target: &str, module: &str) -> bool {
+    let rest = target.strip_prefix(module);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}

@@ -1,0 +1,120 @@
+//! Signals: what each of them means to a running gateway.
+//!
+//! ```text
+//! HUP                       reads its configuration again; logrotate and closing terminals send it
+//! TERM INT QUIT ALRM        stops in order; once more, or before the log is open, ends it at once
+//! VTALRM PROF XCPU PWR IO   the same
+//! USR1 USR2 XFSZ            says so and goes on; a write beyond `ulimit -f` fails as others do
+//! PIPE                      nothing: Rust's runtime ignores it, and the write fails
+//! TSTP TTIN TTOU            pauses, as the person at the terminal wants; `bg` lets it go on
+//! ABRT BUS FPE ILL SEGV …   ends: a fault, or a last resort
+//! STKFLT, 34 to 64          ends: nothing sends them to a program that did not ask for them
+//! ```
+//! Commands keep the defaults: they have nothing to lose. The demo has a gateway to clean up, so
+//! all that stop a gateway stop it in order, and HUP does.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use signal_hook::consts::{
+    SIGALRM, SIGHUP, SIGINT, SIGIO, SIGPROF, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGVTALRM,
+    SIGXCPU, SIGXFSZ,
+};
+use signal_hook::low_level::signal_name;
+use signal_hook::{flag, low_level};
+use smol::Async;
+use smol::io::AsyncReadExt;
+
+/// They ask a program to end.
+pub const STOP: [i32; 9] = [
+    SIGTERM,
+    SIGINT,
+    SIGQUIT,
+    SIGALRM,
+    SIGVTALRM,
+    SIGPROF,
+    SIGXCPU,
+    libc::SIGPWR,
+    SIGIO,
+];
+
+/// They would end a program that does not know them.
+const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
+
+/// A wish that somebody has of the gateway.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    /// End in order.
+    Stop,
+    /// Read the configuration again.
+    Reload,
+    /// A signal that means nothing here, by its name.
+    Nothing(&'static str),
+}
+
+impl Request {
+    fn of(signal: i32) -> Request {
+        match signal {
+            SIGHUP => Request::Reload,
+            signal if STOP.contains(&signal) => Request::Stop,
+            signal => Request::Nothing(signal_name(signal).unwrap_or("a signal")),
+        }
+    }
+}
+
+/// The signals that came since they were caught.
+pub struct Signals {
+    came: Vec<(i32, Arc<AtomicBool>)>,
+    /// Nothing is to be put in order yet: the first one ends the process.
+    opening: Arc<AtomicBool>,
+    /// Gets a byte with each, so that somebody can wait for it.
+    bell: Async<UnixStream>,
+}
+
+impl Signals {
+    /// From now on those that stop a gateway end the process at once, which is as safe as a power
+    /// cut, and the others do nothing by themselves.
+    pub fn catch() -> io::Result<Signals> {
+        let (read, write) = UnixStream::pair()?;
+        let mut came = Vec::new();
+        let opening = Arc::new(AtomicBool::new(true));
+        for signal in STOP.into_iter().chain(HARMLESS).chain([SIGHUP]) {
+            if STOP.contains(&signal) {
+                flag::register_conditional_shutdown(signal, 0, opening.clone())?;
+                let again = Arc::new(AtomicBool::new(false));
+                // Order matters: the exit looks at the flag that the first one sets after it.
+                flag::register_conditional_shutdown(signal, 1, again.clone())?;
+                flag::register(signal, again)?;
+            }
+            let flag = Arc::new(AtomicBool::new(false));
+            flag::register(signal, flag.clone())?;
+            low_level::pipe::register(signal, write.try_clone()?)?;
+            came.push((signal, flag));
+        }
+        let bell = Async::new(read)?;
+        Ok(Signals {
+            came,
+            opening,
+            bell,
+        })
+    }
+
+    /// The gateway runs: from now on the first one is a [`Request`].
+    pub fn stop_in_order(&self) {
+        self.opening.store(false, Ordering::SeqCst);
+    }
+
+    /// Waits for the next one. Safe to drop.
+    pub async fn next(&mut self) -> Request {
+        loop {
+            let mut came = self.came.iter();
+            if let Some((signal, _)) = came.find(|(_, flag)| flag.swap(false, Ordering::SeqCst)) {
+                return Request::of(*signal);
+            }
+            // The pipe cannot end: its writing ends live as long as the process.
+            let _ = self.bell.read(&mut [0; 1]).await;
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! A memory budget that all connections share. A permit is taken before the memory is used.
+//!
+//! ```text
+//! used   0 ────────── 3/4 ────── 1 ────── 5/4 of the limit
+//!        large ones ──┘  usual ──┘  small ─┘     are let in up to here
+//! ```
+//! The smallest that waits goes first. So a crowd that announces megabytes keeps no heartbeat and
+//! no ordinary batch waiting. Holders see that others wait: see `connection`, which closes those
+//! that stall then.
+//!
+//! What clients keep between their requests is never waited for. A user gets more of it only while
+//! it then holds no more than is still free, so there is always some left for the others.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::task::{Poll, Waker};
+
+use door::lock;
+use edge_site::state::Owner;
+use edge_site::{Held, Site};
+
+/// More than this is a large amount.
+const USUAL_BYTES_MAX: usize = 2 << 20;
+
+/// A memory budget.
+#[derive(Clone)]
+pub struct Budget(Arc<Mutex<State>>);
+
+struct State {
+    used: usize,
+    bytes_max: usize,
+    /// By urgency, bytes and number.
+    waiting: BTreeMap<Place, Waker>,
+    last: u64,
+    kept: Option<Kept>,
+}
+
+/// More about memory that clients keep between their requests.
+struct Kept {
+    site: Site,
+    /// All of it, in the gateway's budget.
+    held: Held,
+    /// The users that have any.
+    by_owner: BTreeMap<Owner, usize>,
+}
+
+type Place = (Need, usize, u64);
+
+/// The kind of a need, the most urgent one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// For a short request that carries no records, or its answer.
+    Small,
+    /// For anything else.
+    Usual,
+}
+
+/// A part of the memory, until it is dropped.
+pub struct Permit {
+    room: Budget,
+    bytes: usize,
+    /// Its place in the line, while it waits.
+    place: Option<Place>,
+    owner: Owner,
+}
+
+impl State {
+    fn fits(&self, need: Need, bytes: usize) -> bool {
+        let quarter = self.bytes_max / 4;
+        match need {
+            Need::Small => self.used <= 5 * quarter,
+            Need::Usual if bytes <= USUAL_BYTES_MAX => self.used + bytes <= self.bytes_max,
+            // One that is larger than the room gets it when it is almost empty.
+            Need::Usual => self.used + bytes <= 3 * quarter || self.used <= quarter / 2,
+        }
+    }
+
+    /// Whether a user may keep so much more. A refusal is noted.
+    fn admits(&self, owner: Owner, more: usize) -> bool {
+        let Some(kept) = &self.kept else {
+            return false;
+        };
+        let (memory, own) = (kept.site.memory(), kept.by_owner.get(&owner).unwrap_or(&0));
+        let free = self.bytes_max.saturating_sub(self.used + more);
+        let fits = own + more <= free && more <= memory.kept_room();
+        if !fits {
+            memory.note_refusal("a fetch session");
+        }
+        fits
+    }
+
+    fn wake_first(&self) {
+        if let Some((&(need, bytes, _), waker)) = self.waiting.first_key_value()
+            && self.fits(need, bytes)
+        {
+            waker.wake_by_ref();
+        }
+    }
+}
+
+impl Budget {
+    /// So much memory, none of it taken.
+    pub fn new(bytes_max: usize) -> Budget {
+        Budget(Arc::new(Mutex::new(State {
+            used: 0,
+            bytes_max,
+            waiting: BTreeMap::new(),
+            last: 0,
+            kept: None,
+        })))
+    }
+
+    /// The same for what clients keep: it is charged to their users and to the site's budget.
+    pub fn kept(bytes_max: usize, site: &Site) -> Budget {
+        let room = Budget::new(bytes_max);
+        lock(&room.0).kept = Some(Kept {
+            site: site.clone(),
+            held: Held::of(site.memory().kept()),
+            by_owner: BTreeMap::new(),
+        });
+        room
+    }
+
+    /// Nothing yet.
+    pub fn nothing(&self) -> Permit {
+        self.share_of(Owner::default())
+    }
+
+    /// Nothing yet, for a client of this user.
+    pub fn share_of(&self, owner: Owner) -> Permit {
+        Permit {
+            room: self.clone(),
+            bytes: 0,
+            place: None,
+            owner,
+        }
+    }
+
+    /// Waits for so much. Dropped midway, nothing is taken.
+    pub async fn take(&self, need: Need, bytes: usize) -> Permit {
+        let mut taken = self.nothing();
+        let turn = poll_fn(|cx| {
+            let mut state = lock(&self.0);
+            state.last += 1;
+            let place = *taken.place.get_or_insert((need, bytes, state.last));
+            let is_first = state.waiting.keys().next().is_none_or(|one| *one >= place);
+            if !is_first || !state.fits(need, bytes) {
+                state.waiting.insert(place, cx.waker().clone());
+                return Poll::Pending;
+            }
+            state.waiting.remove(&place);
+            state.used += bytes;
+            (taken.bytes, taken.place) = (bytes, None);
+            state.wake_first();
+            Poll::Ready(())
+        });
+        turn.await;
+        taken
+    }
+
+    /// Whether somebody waits.
+    pub fn is_wanted(&self) -> bool {
+        !lock(&self.0).waiting.is_empty()
+    }
+
+    /// Whether a holder should give back what it can before it takes more.
+    pub fn is_tight(&self) -> bool {
+        let state = lock(&self.0);
+        !state.waiting.is_empty() || state.used > state.bytes_max / 2
+    }
+
+    /// Bytes that are taken.
+    pub fn used(&self) -> usize {
+        lock(&self.0).used
+    }
+}
+
+impl Permit {
+    /// Holds so much from now on, whether there is room or not: it is in use already.
+    pub fn set(&mut self, bytes: usize) {
+        let mut state = lock(&self.room.0);
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        state.used = state.used + bytes - before;
+        if let Some(kept) = state.kept.as_mut().filter(|_| bytes != before) {
+            kept.held.set(kept.held.bytes() + bytes - before);
+            let own = kept.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
+            kept.by_owner.extend((own > 0).then_some((self.owner, own)));
+        }
+        state.wake_first();
+    }
+
+    /// The same if there is room; if not, it holds nothing and says so.
+    pub fn try_set(&mut self, bytes: usize) -> bool {
+        let more = bytes.saturating_sub(self.bytes);
+        let fits = more == 0 || lock(&self.room.0).admits(self.owner, more);
+        self.set(if fits { bytes } else { 0 });
+        fits
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        if let Some(place) = self.place {
+            lock(&self.room.0).waiting.remove(&place);
+        }
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,238 @@
+//! One client on one connection: who it is, and what it keeps between its requests.
+
+mod answer;
+mod consumer;
+pub mod login;
+pub mod rights;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::BytesMut;
+use door::accounts::Access;
+use door::parse_address;
+use edge_site::Site;
+use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
+use edge_site::state::{GroupState, Owner, State};
+use kafka_wire::protocol::{ErrorCode, KafkaString};
+
+pub use self::answer::{Answer, Closed, Later};
+pub use self::consumer::{Consumer, Key};
+pub use self::login::Sasl;
+use self::rights::Resource;
+use super::budget::{Need, Permit};
+use super::{Door, Listener};
+
+/// A client id is cut after so many letters.
+const ID_LETTERS_MAX: usize = 200;
+
+/// The memory that is set aside for a list while it is made.
+const LIST_BYTES: usize = 2 << 20;
+
+/// An answer of this size is a small one: it does not wait behind records.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// A client. It counts as a connection until it is dropped.
+pub(super) struct Client {
+    pub door: Arc<Door>,
+    pub listener: Arc<Listener>,
+    pub peer: SocketAddr,
+    /// Host and port under which it reaches this gateway.
+    pub advertised: (KafkaString, i32),
+    /// The local address of its connection.
+    pub came_to: SocketAddr,
+    /// Its library returns to the bootstrap servers when its broker is gone.
+    pub fails_over_itself: bool,
+    /// The name that it gives itself.
+    pub id: String,
+    /// The name in its certificate.
+    pub certificate: Option<String>,
+    pub sasl: Sasl,
+    /// Its rights, once it is logged in.
+    pub access: Option<Access>,
+    /// Memory of the request that is being answered, and of the answer.
+    pub request: Permit,
+    pub answer: Permit,
+    pub consumer: Consumer,
+}
+
+impl Client {
+    /// `local` is the address that the connection came to.
+    pub fn new(
+        door: &Arc<Door>,
+        listener: &Arc<Listener>,
+        peer: SocketAddr,
+        local: Option<SocketAddr>,
+    ) -> Client {
+        door.connections.fetch_add(1, Ordering::Relaxed);
+        let local = local.unwrap_or(listener.address);
+        let came_to = SocketAddr::new(local.ip().to_canonical(), local.port());
+        let advertised = parse_address(&listener.config.advertised);
+        let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));
+        Client {
+            door: door.clone(),
+            listener: listener.clone(),
+            peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+            advertised: (host.into(), port.into()),
+            came_to,
+            fails_over_itself: false,
+            id: String::new(),
+            certificate: None,
+            sasl: Sasl::Unasked,
+            access: None,
+            request: door.requests.nothing(),
+            answer: door.answers.nothing(),
+            consumer: Consumer::new(door.kept.nothing()),
+        }
+    }
+
+    pub fn site(&self) -> &Site {
+        &self.door.site
+    }
+
+    /// The client is logged in with these rights. Its fetch session is charged to its user.
+    pub fn let_in(&mut self, access: Access) {
+        self.access = Some(access);
+        self.consumer = Consumer::new(self.door.kept.share_of(self.owner()));
+    }
+
+    /// The user who is charged for what the client makes the gateway keep.
+    fn owner(&self) -> Owner {
+        Owner::of(self.access.as_ref().and_then(|access| access.user()))
+    }
+
+    /// Takes the client id of a request, until the client is logged in under one.
+    pub fn note_id(&mut self, id: Option<&KafkaString>) {
+        if let Some(id) = id.filter(|_| self.access.is_none()) {
+            let letters = id.as_str().chars().filter(|letter| !letter.is_control());
+            self.id = letters.take(ID_LETTERS_MAX).collect();
+        }
+    }
+
+    /// Calls the coordinator about a group, if the client may use it.
+    /// The call is on its way when this returns.
+    pub fn call_group<R>(
+        &self,
+        id: &KafkaString,
+        call: GroupCall,
+    ) -> impl Future<Output = Result<R, ErrorCode>> + use<R>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        let allowed = self.check(Resource::Group(id.as_str()));
+        let called = allowed.map(|()| self.call(Call::Group(id.to_string(), call)));
+        async { called?.await }
+    }
+
+    /// The same about a transactional id. `knows_fenced`: the version of the request has the code
+    /// `PRODUCER_FENCED`.
+    pub async fn call_transaction<R>(
+        &self,
+        id: &KafkaString,
+        knows_fenced: bool,
+        call: TransactionCall,
+    ) -> Result<R, ErrorCode>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        self.check(Resource::Transaction(id.as_str()))?;
+        match self.call(Call::Transaction(id.to_string(), call)).await {
+            Err(ErrorCode::PRODUCER_FENCED) if !knows_fenced => {
+                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn call<R>(&self, call: Call) -> impl Future<Output = Result<R, ErrorCode>> + use<R>
+    where
+        R: TryFrom<Reply, Error = ErrorCode>,
+    {
+        let call = Call::Of(self.owner(), Box::new(call));
+        let (door, peer, called) = (self.door.clone(), self.peer, self.site().call(call));
+        async move {
+            let what = "its user has used up its share of the memory for groups and transactions; \
+                        delete old groups, or topics with many aborted transactions";
+            called.await.inspect_err(|code| {
+                if *code != ErrorCode::POLICY_VIOLATION {
+                    return;
+                }
+                door.site
+                    .memory()
+                    .note_refusal("a Kafka group or transaction");
+                if door.may_say("", what) {
+                    log::warn!("Kafka client from {peer} refused: {what}");
+                }
+            })
+        }
+    }
+
+    /// Waits for memory for an answer that lists all groups, transactions or producers. Each is
+    /// made from a copy, so only a few may be under way at once.
+    pub async fn reserve_for_list(&mut self) {
+        self.answer = self.door.answers.take(Need::Usual, LIST_BYTES).await;
+    }
+
+    /// The same for an answer about these groups, by what it tells of each.
+    pub async fn reserve_for_groups(
+        &mut self,
+        ids: Vec<String>,
+        bytes_of: fn(&GroupState) -> usize,
+    ) {
+        let count = move |state: &State| {
+            let groups = ids.iter().filter_map(|id| state.coordinated.groups.get(id));
+            groups.map(|group| 2 * bytes_of(group)).sum()
+        };
+        let bytes = self.site().ask(count).await.unwrap_or_default();
+        let need = if bytes <= SMALL_BYTES_MAX {
+            Need::Small
+        } else {
+            Need::Usual
+        };
+        self.answer = self.door.answers.take(need, bytes).await;
+    }
+
+    /// An answer that waits for the log while the next requests are read. The request keeps its
+    /// memory until then.
+    pub fn later(
+        &mut self,
+        frame: impl Future<Output = Result<BytesMut, Closed>> + Send + 'static,
+    ) -> Answer {
+        let request = std::mem::replace(&mut self.request, self.door.requests.nothing());
+        let mut held = self.door.answers.nothing();
+        Answer::Later(smol::spawn(async move {
+            let frame = frame.await?;
+            held.set(frame.len());
+            drop(request);
+            Ok((frame, held))
+        }))
+    }
+
+    /// Logs that something is refused: once for each address and minute.
+    pub fn say(&self, what: &'static str, detail: impl fmt::Display) {
+        if self.door.may_say(&self.peer.ip().to_string(), what) {
+            match detail.to_string().as_str() {
+                "" => log::warn!("{self} refused: {what}"),
+                detail => log::warn!("{self} refused: {what}: {detail}"),
+            }
+        }
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "Kafka client {:?}", self.id)?;
+        if let Some(user) = self.access.as_ref().and_then(|access| access.user()) {
+            write!(out, " (user {user})")?;
+        }
+        write!(out, " from {}", self.peer)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.door.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}

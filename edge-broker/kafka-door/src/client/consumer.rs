@@ -1,0 +1,28 @@
+//! The fetch session that a client keeps between its requests.
+
+use std::sync::Arc;
+
+use edge_site::{FetchSession, TopicId};
+
+use crate::budget::Permit;
+
+/// A consumer between its requests.
+pub struct Consumer {
+    pub session: FetchSession<Key>,
+    pub kept: Permit,
+}
+
+/// A partition as a request names it: by the name of its topic, or by the id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    pub name: Option<Arc<str>>,
+    pub id: TopicId,
+    pub index: i32,
+}
+
+impl Consumer {
+    pub fn new(kept: Permit) -> Consumer {
+        let session = FetchSession::default();
+        Consumer { session, kept }
+    }
+}

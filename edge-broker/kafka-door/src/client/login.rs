@@ -1,0 +1,147 @@
+//! The login of a client: by SASL, by its certificate, or without a name where that is allowed.
+//!
+//! ```text
+//! SaslHandshake PLAIN ─▶ name and password ────────────────────────▶ in
+//! SaslHandshake SCRAM ─▶ name, nonce ─▶ salt, nonce ─▶ proof ─▶ signature, in
+//! any other request ───▶ certificate, or anonymous ────────────────▶ in
+//! ```
+//! Users, passwords and the arithmetic are `door::accounts`' business.
+
+use bytes::Bytes;
+use door::accounts::{Access, Challenge, Login, Why};
+use door::scram::Hash;
+use kafka_wire::protocol::ErrorCode;
+
+use crate::client::{Client, Closed};
+
+/// The mechanisms of SASL that every listener takes.
+pub const MECHANISMS: [(&str, Option<Hash>); 3] = [
+    ("PLAIN", None),
+    (Hash::Sha256.mechanism(), Some(Hash::Sha256)),
+    (Hash::Sha512.mechanism(), Some(Hash::Sha512)),
+];
+
+/// How far a client is with SASL.
+pub enum Sasl {
+    /// It has not begun, or is through.
+    Unasked,
+    /// It has chosen SCRAM with this hash, or else PLAIN; `bare`: its messages come without a
+    /// header.
+    Chosen { hash: Option<Hash>, bare: bool },
+    /// It owes the proof.
+    Challenged {
+        challenge: Box<Challenge>,
+        bare: bool,
+    },
+    /// The connection ends after the answer, for this reason.
+    Failed(String),
+}
+
+impl Client {
+    /// Whether it needs no SASL, or no more.
+    pub fn may_come_in(&self) -> bool {
+        self.access.is_some()
+            || self.certificate.is_some()
+            || self.listener.takes_anonymous(self.peer)
+    }
+
+    /// Whether its next frame is a message of SASL without a header, as after SaslHandshake 0.
+    pub fn speaks_bare(&self) -> bool {
+        matches!(
+            self.sasl,
+            Sasl::Chosen { bare: true, .. } | Sasl::Challenged { bare: true, .. }
+        )
+    }
+
+    /// Makes sure that it is logged in, and that its account is still good.
+    pub async fn admit(&mut self) -> Result<(), Closed> {
+        if let Some(access) = &mut self.access {
+            let what = "its user is gone, locked, or has another password";
+            return (access.renew().then_some(())).ok_or(Closed::For(what, String::new()));
+        }
+        if !matches!(self.sasl, Sasl::Unasked) {
+            return Err(Closed::For("it has not finished its login", String::new()));
+        }
+        let login = Login {
+            certificate: self.certificate.as_deref(),
+            ..self.login()
+        };
+        let access = Access::log_in(&self.door.accounts, login).await;
+        self.let_in(access.map_err(|denied| match denied.why {
+            Why::NoName => {
+                let what = "it has to log in by SASL, as a user of edge-broker user add; or see \
+                            kafka.listener.allow_anonymous";
+                Closed::For(what, String::new())
+            }
+            _ => Closed::For("its login failed", denied.to_string()),
+        })?);
+        Ok(())
+    }
+
+    /// The client names its mechanism.
+    pub fn choose(&mut self, mechanism: &str, bare: bool) -> Result<(), ErrorCode> {
+        if self.access.is_some() || !matches!(self.sasl, Sasl::Unasked) {
+            return Err(ErrorCode::ILLEGAL_SASL_STATE);
+        }
+        let Some(&(_, hash)) = MECHANISMS.iter().find(|(name, _)| *name == mechanism) else {
+            self.sasl = Sasl::Failed("use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned());
+            return Err(ErrorCode::UNSUPPORTED_SASL_MECHANISM);
+        };
+        self.sasl = Sasl::Chosen { hash, bare };
+        Ok(())
+    }
+
+    /// Takes the next message of SASL and gives the gateway's.
+    pub async fn authenticate(&mut self, message: &[u8]) -> Result<Bytes, ErrorCode> {
+        let (accounts, text) = (self.door.accounts.clone(), String::from_utf8_lossy(message));
+        let outcome = match std::mem::replace(&mut self.sasl, Sasl::Unasked) {
+            Sasl::Chosen { hash: None, .. } => self.plain(message).await,
+            Sasl::Chosen {
+                hash: Some(hash),
+                bare,
+            } => Challenge::new(&accounts, hash, &text).map(|(challenge, reply)| {
+                let challenge = Box::new(challenge);
+                self.sasl = Sasl::Challenged { challenge, bare };
+                reply
+            }),
+            Sasl::Challenged { challenge, .. } => {
+                let proven = challenge.finish(&accounts, &self.login(), &text);
+                proven.map(|(access, reply)| {
+                    self.let_in(access);
+                    reply
+                })
+            }
+            Sasl::Unasked | Sasl::Failed(_) => return Err(ErrorCode::ILLEGAL_SASL_STATE),
+        };
+        outcome.map(Bytes::from).map_err(|denied| {
+            self.sasl = Sasl::Failed(denied.to_string());
+            ErrorCode::SASL_AUTHENTICATION_FAILED
+        })
+    }
+
+    /// RFC 4616: the one to act for, the user and the password, with a zero byte between them.
+    async fn plain(&mut self, message: &[u8]) -> Result<String, door::accounts::Denied> {
+        let mut parts = message.splitn(3, |byte| *byte == 0).skip(1);
+        let user = String::from_utf8_lossy(parts.next().unwrap_or_default());
+        let login = Login {
+            user: Some(&user),
+            password: parts.next(),
+            ..self.login()
+        };
+        let access = Access::log_in(&self.door.accounts, login).await?;
+        self.let_in(access);
+        Ok(String::new())
+    }
+
+    /// A login without a name.
+    fn login(&self) -> Login<'_> {
+        Login {
+            user: None,
+            password: None,
+            client_id: &self.id,
+            certificate: None,
+            anonymous: self.listener.takes_anonymous(self.peer),
+            address: Some(self.peer.ip()).filter(|ip| !ip.is_loopback()),
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! One connection: requests are read as there is room, and answered in their order.
+//!
+//! ```text
+//! size ─▶ first 4 KiB ─▶ room for all of it ─▶ the rest ─▶ handler ─▶ answer
+//!                                                Produce ─▶ line ───▶ answers, once committed
+//! ```
+//! Produce and OffsetCommit requests are read ahead, so that those of one client share a sync. Any
+//! other request waits for the answers before it, as in Kafka.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use door::{Stream, within};
+use kafka_wire::protocol::ApiKey;
+use smol::future::{or, pending, poll_once};
+use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+
+use super::budget::{Budget, Need};
+use super::client::{Answer, Client, Closed, Later, Sasl};
+use super::requests;
+
+/// So much of a request is read without room for it. A client that is not logged in sends no more.
+const HEAD_BYTES: usize = 4096;
+
+/// A request without records takes up to so many times its size once it is decoded, and at most
+/// so many bytes more.
+const DECODED_TIMES: usize = 70;
+const DECODED_BYTES_MAX: usize = 2 << 20;
+
+/// While others wait for memory, its holder has to move so many bytes in a second.
+const STEP_BYTES: usize = 64 << 10;
+const STEP: Duration = Duration::from_secs(1);
+
+/// Without others it has so long for them.
+const STEP_MAX: Duration = Duration::from_secs(60);
+
+/// Requests of one connection that wait for their answers.
+const AHEAD_MAX: usize = 64;
+
+/// The socket, with a small buffer for reading.
+pub(super) type Socket = BufReader<Stream>;
+
+/// Answers requests until the client needs no SASL any more.
+pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket, Closed> {
+    let mut socket = BufReader::with_capacity(HEAD_BYTES, stream);
+    while !client.may_come_in() {
+        let request = read(client, &mut socket).await?;
+        answer(client, &mut socket, request).await?;
+    }
+    Ok(socket)
+}
+
+/// Answers requests until the connection ends.
+pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), Closed> {
+    let idle = Duration::from_secs(client.door.settings.idle_s_max);
+    let mut line: VecDeque<Later> = VecDeque::new();
+    loop {
+        let mut first = None;
+        if let Some(later) = line.front_mut() {
+            let answered = async { Some(later.await) };
+            first = or(answered, async { socket.fill_buf().await.ok().and(None) }).await;
+        }
+        if let Some(first) = first {
+            line.pop_front();
+            send(client, &mut socket, first?.0, &mut line).await?;
+            continue;
+        }
+        let begun = within(idle, socket.fill_buf())
+            .await
+            .ok_or(Closed::Gone)??;
+        let next = begun.get(4..).unwrap_or_default();
+        let may_pass = is_produce(next) || is(ApiKey::OffsetCommit, next);
+        while line.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
+            let Some(first) = line.pop_front() else { break };
+            send(client, &mut socket, first.await?.0, &mut line).await?;
+        }
+        let request = read(client, &mut socket).await?;
+        if line.is_empty() {
+            client.answer = client.door.answers.take(Need::Small, 0).await;
+        }
+        line.extend(answer(client, &mut socket, request).await?);
+    }
+}
+
+/// Sends an answer of the line, and with it all behind it that are ready.
+async fn send(
+    client: &mut Client,
+    socket: &mut Socket,
+    mut frames: BytesMut,
+    line: &mut VecDeque<Later>,
+) -> Result<(), Closed> {
+    while let Some(next) = line.pop_front_if(|next| next.is_finished()) {
+        frames.unsplit(next.await?.0);
+    }
+    write(client, socket, &frames).await
+}
+
+fn is_produce(request: &[u8]) -> bool {
+    is(ApiKey::Produce, request)
+}
+
+fn is(key: ApiKey, request: &[u8]) -> bool {
+    request.starts_with(&(key as i16).to_be_bytes())
+}
+
+/// Hands a request to its handler and sends the answer; gives back one that comes later.
+async fn answer(
+    client: &mut Client,
+    socket: &mut Socket,
+    request: Bytes,
+) -> Result<Option<Later>, Closed> {
+    let is_produce = is_produce(&request);
+    // A long poll or a join ends when its client does. Records are stored all the same.
+    let gone = async {
+        if is_produce || socket.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
+            return pending().await;
+        }
+        Err(Closed::Gone)
+    };
+    let frame = match or(requests::answer(client, request), gone).await? {
+        Answer::Now(frame) => frame,
+        Answer::Later(later) => return Ok(Some(later)),
+    };
+    client.request.set(0);
+    write(client, socket, &frame).await?;
+    match &client.sasl {
+        Sasl::Failed(why) => Err(Closed::For("its login failed", why.clone())),
+        _ => Ok(None),
+    }
+}
+
+/// The next request, without its size. Its memory is taken before the body is read.
+async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed> {
+    let (mut size, room) = ([0; 4], client.door.requests.clone());
+    in_step(None, socket.read_exact(&mut size)).await?;
+    let size = checked_size(client, size)?;
+    let mut head = vec![0; size.min(HEAD_BYTES)];
+    in_step(None, socket.read_exact(&mut head)).await?;
+    let decoded = (size * DECODED_TIMES).min(size + DECODED_BYTES_MAX);
+    client.request = match is_produce(&head) {
+        true => room.take(Need::Usual, size).await,
+        false if size <= HEAD_BYTES => room.take(Need::Small, decoded).await,
+        false => room.take(Need::Usual, decoded).await,
+    };
+    if size == head.len() {
+        return Ok(head.into());
+    }
+    if !is_produce(&head) {
+        // Long lists take milliseconds. So only as many as have room stand before a short request.
+        smol::future::yield_now().await;
+    }
+    let mut frame = vec![0; size];
+    frame[..HEAD_BYTES].copy_from_slice(&head);
+    for step in frame[HEAD_BYTES..].chunks_mut(STEP_BYTES) {
+        in_step(Some(&room), socket.read_exact(step)).await?;
+    }
+    Ok(frame.into())
+}
+
+fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
+    let size = u32::from_be_bytes(bytes) as usize;
+    let bytes_max = match client.may_come_in() {
+        true => client.door.settings.request_bytes_max,
+        false => HEAD_BYTES,
+    };
+    let what = match bytes {
+        _ if size <= bytes_max => return Ok(size),
+        [0x16, 0x03, ..] => "it speaks TLS, and this port does not; see kafka.listener.cert_file",
+        [0x10, ..] => "it speaks MQTT, and this is the port for Kafka clients",
+        [b'A'..=b'Z', ..] => "it speaks HTTP, and this is the port for Kafka clients",
+        _ if !client.may_come_in() => "it sends a large request before its login",
+        _ => "its request is too large; send less at once, or raise kafka.request_bytes_max",
+    };
+    Err(Closed::For(what, format!("{size} bytes announced")))
+}
+
+async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Result<(), Closed> {
+    client.answer.set(frames.len());
+    let mut rest = frames;
+    // The system mostly takes all of it at once.
+    if let Some(written) = poll_once(socket.write(rest)).await {
+        rest = &rest[written?..];
+    }
+    for step in rest.chunks(STEP_BYTES) {
+        in_step(Some(&client.door.answers), socket.write_all(step)).await?;
+    }
+    client.answer.set(0);
+    Ok(())
+}
+
+/// Waits for a step of reading or writing. `room` is what its bytes hold meanwhile.
+async fn in_step(
+    room: Option<&Budget>,
+    step: impl Future<Output = std::io::Result<()>>,
+) -> Result<(), Closed> {
+    let stalled = async {
+        let begun = Instant::now();
+        loop {
+            smol::Timer::after(STEP).await;
+            if room.is_some_and(Budget::is_wanted) || begun.elapsed() >= STEP_MAX {
+                let what = "it stalls in the middle of a request or an answer";
+                return Err(Closed::For(what, String::new()));
+            }
+        }
+    };
+    or(async { Ok(step.await?) }, stalled).await
+}

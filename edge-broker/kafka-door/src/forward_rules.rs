@@ -1,0 +1,72 @@
+//! Decides which topics of Kafka clients go to central. Forwarding is opt-in for them.
+//!
+//! The first line that fits a topic decides:
+//!
+//! ```text
+//! its own edge.forward, or the forward of its route    as that says
+//! central.exclude                                      stays here
+//! a route leads to it, or central.include              goes to central
+//! any other                                            stays here
+//! ```
+//! The last three are kept with the topic as `edge.forward.default`, and each start sets that anew.
+//! Topics that routes or `topic create` made do not have it, and are left alone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use door::stands_for;
+use edge_site::{FORWARD_DEFAULT, Refused, Site, TopicError};
+use routes::Routes;
+
+/// The rules of the configuration.
+#[derive(Clone)]
+pub struct ForwardRules {
+    include: Vec<String>,
+    exclude: Vec<String>,
+    routes: Arc<Routes>,
+}
+
+impl ForwardRules {
+    /// The rules of `central.include`, `central.exclude` and the routes.
+    pub fn new(include: &[String], exclude: &[String], routes: &Arc<Routes>) -> ForwardRules {
+        ForwardRules {
+            include: include.to_vec(),
+            exclude: exclude.to_vec(),
+            routes: routes.clone(),
+        }
+    }
+
+    /// The settings that a topic starts with when a Kafka client creates it. Those that the client
+    /// gives go on top.
+    pub fn settings_for(&self, name: &str) -> BTreeMap<String, String> {
+        let fits = |patterns: &[String]| patterns.iter().any(|p| stands_for(p, name.as_bytes()));
+        let of_route = self.routes.initial_settings(name);
+        let goes = (of_route.is_some() || fits(&self.include)) && !fits(&self.exclude);
+        let mut settings = of_route.unwrap_or_default();
+        settings.insert(FORWARD_DEFAULT.to_owned(), goes.to_string());
+        settings
+    }
+
+    /// Applies the rules to the topics that are there; waits until the site has a leader.
+    pub async fn apply(self, site: Site) {
+        for topic in site.topics().iter() {
+            let mut settings = self.settings_for(&topic.name);
+            settings.retain(|name, _| name == FORWARD_DEFAULT);
+            let has = topic.config.given.get(FORWARD_DEFAULT);
+            if has.is_none() || has == settings.get(FORWARD_DEFAULT) {
+                continue;
+            }
+            let mut altered = site.alter_topic(&topic.name, None, &settings).await;
+            while matches!(altered, Err(TopicError::Refused(Refused::NoLeader))) {
+                altered = site.alter_topic(&topic.name, None, &settings).await;
+            }
+            let name = &topic.name;
+            match altered.map(|now| now.config.forward) {
+                Ok(forward) if forward == topic.config.forward => {}
+                Ok(true) => log::info!("topic {name} goes to central from now on"),
+                Ok(false) => log::warn!("topic {name} stays here from now on: see central.include"),
+                Err(error) => log::warn!("topic {name} cannot follow central.include: {error}"),
+            }
+        }
+    }
+}

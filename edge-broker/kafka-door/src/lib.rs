@@ -1,0 +1,193 @@
+//! Internal to edge-broker: the door for Kafka clients, which see the site as a cluster.
+//!
+//! ```text
+//!  acceptor ─▶ connection ─▶ requests/<name> ─┬─ produce ─▶ Site::append ─▶ log
+//!              budget, login  rights          ├─ fetch   ◀─ Site::read   ◀─ committed log
+//!                                             └─ groups, transactions ─▶ Site::call ─▶ the leader
+//! ```
+//! Each gateway shows itself as the broker that leads every partition and coordinates every group.
+//! The site does the rest, so no client hears of elections. Other gateways are listed only for
+//! failover (`brokers`). The page for users is `docs/kafka-clients.md`.
+
+mod acceptor;
+mod brokers;
+mod budget;
+mod client;
+mod connection;
+mod error;
+mod forward_rules;
+mod listener;
+mod metrics;
+mod pattern;
+mod requests;
+mod settings;
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use door::accounts::Accounts;
+use door::limits::SaidLately;
+use door::{Guests, lock};
+use edge_site::Site;
+use edge_site::coordinator::Call;
+use host::failure::Failure;
+use routes::Routes;
+use smol::channel::{Receiver, Sender};
+
+use self::brokers::Brokers;
+use self::budget::Budget;
+pub use self::forward_rules::ForwardRules;
+pub use self::listener::Listener;
+pub use self::metrics::Metrics;
+pub use self::settings::{KafkaListener, KafkaSettings, ListGateways};
+
+/// The id of a gateway that is a client's only broker. It is the same at every gateway, because a
+/// virtual address may move from one to another.
+const NODE: i32 = 1;
+
+/// Memory for the partitions of fetch sessions and long polls, of all clients together.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+
+/// Clients make no topic and no partition beyond so many partitions of all topics together.
+const PARTITIONS_MAX: usize = 10_000;
+
+/// Everything that the connections share.
+struct Door {
+    site: Site,
+    routes: Arc<Routes>,
+    accounts: Arc<Accounts>,
+    forward_rules: ForwardRules,
+    settings: KafkaSettings,
+    /// Memory for requests until they are answered, for answers until they are sent, and for the
+    /// partitions that consumers wait for. Apart, so that producers keep no consumer waiting.
+    requests: Budget,
+    answers: Budget,
+    kept: Budget,
+    /// Partitions that clients are creating, counted as bytes are.
+    creating: Budget,
+    guests: Guests,
+    brokers: Brokers,
+    connections: AtomicUsize,
+    /// Closed when the door stops.
+    stopped: Receiver<()>,
+    said: Mutex<SaidLately>,
+    begun: Instant,
+}
+
+/// The running door.
+pub struct Kafka {
+    door: Arc<Door>,
+    /// Listeners that are open.
+    pub listeners: Vec<Arc<Listener>>,
+    /// Why the others are not.
+    pub closed: Vec<Failure>,
+    stop: Sender<()>,
+    _accepting: Vec<smol::Task<()>>,
+}
+
+/// The settings of the door, and the other parts of the gateway that it consults.
+pub struct KafkaConfig {
+    /// `[kafka]`
+    pub settings: KafkaSettings,
+    /// The routes, by which rights and settings of MQTT topics apply to Kafka clients.
+    pub routes: Arc<Routes>,
+    /// Users and their rights.
+    pub accounts: Arc<Accounts>,
+    /// Decides which new topics go to central.
+    pub forward_rules: ForwardRules,
+    /// `central.bootstrap`. No listener opens at one of these addresses.
+    pub central: Vec<String>,
+    /// `log.repeat_s`
+    pub log_repeat_s: u64,
+}
+
+/// Takes or sends the announcement of a gateway's listeners, with that gateway's store id.
+pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;
+
+/// Opens all listeners that can be opened. A gateway serves its devices without them, too.
+pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
+    let (stop, stopped) = smol::channel::bounded(1);
+    let half = config.settings.in_flight_bytes_max / 2;
+    let door = Arc::new(Door {
+        site: site.clone(),
+        routes: config.routes,
+        accounts: config.accounts,
+        forward_rules: config.forward_rules,
+        settings: config.settings,
+        requests: Budget::new(half),
+        answers: Budget::new(half),
+        kept: Budget::kept(KEPT_BYTES_MAX, site),
+        creating: Budget::new(PARTITIONS_MAX),
+        guests: Guests::default(),
+        brokers: Brokers::default(),
+        connections: AtomicUsize::new(0),
+        stopped,
+        said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
+        begun: Instant::now(),
+    });
+    let (open, closed) = acceptor::open(&door, &config.central);
+    let (listeners, _accepting) = open.into_iter().unzip();
+    Kafka {
+        door,
+        listeners,
+        closed,
+        stop,
+        _accepting,
+    }
+}
+
+impl Kafka {
+    /// The receiver for the announcements of other gateways.
+    pub fn announcement_receiver(&self) -> Announce {
+        let door = Arc::downgrade(&self.door);
+        Box::new(move |gateway, message| {
+            if let Some(door) = door.upgrade() {
+                door.brokers.hear(gateway, message);
+            }
+        })
+    }
+
+    /// Announces the addresses of the listeners to the other gateways, until the door stops.
+    pub fn announce_by(&self, send: Announce) {
+        let (door, listeners) = (self.door.clone(), self.listeners.clone());
+        let announce = async move {
+            let run = door.brokers.run(&door.site, &listeners, send);
+            smol::future::or(run, acceptor::stopped(&door)).await;
+        };
+        smol::spawn(announce).detach();
+    }
+
+    /// The metrics of the door.
+    pub fn metrics(&self) -> Metrics {
+        Metrics::of(&self.door)
+    }
+
+    /// Reads the certificates again, if their files changed.
+    pub async fn reload_certificates(&self) {
+        for tls in self.listeners.iter().filter_map(|one| one.tls().cloned()) {
+            smol::unblock(move || tls.look()).await;
+        }
+    }
+
+    /// Stops listening and closes every connection. Clients send again what was not answered.
+    pub fn stop(&self) {
+        self.stop.close();
+    }
+}
+
+impl Door {
+    /// Whether this gateway has all that the site had committed a moment ago. One that has just
+    /// started, or whose link was down, must not tell a consumer that its offset does not exist.
+    async fn is_caught_up(&self) -> bool {
+        let caught_up = self.site.call::<()>(Call::CatchUp).await.is_ok();
+        caught_up || self.site.lead().is_here && self.site.status().await.read_only
+    }
+
+    /// Whether to log this about a client now: once a minute.
+    fn may_say(&self, client: &str, what: &'static str) -> bool {
+        let mut said = lock(&self.said);
+        let now_ms = self.begun.elapsed().as_millis() as u64;
+        said.may_say(now_ms, client.as_bytes(), what)
+    }
+}

@@ -1,0 +1,30 @@
+//! An open listener: its address, its settings and its TLS.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use door::{Layers, Tls};
+
+use crate::settings::KafkaListener;
+
+/// A listener that is open.
+pub struct Listener {
+    /// Its real address.
+    pub address: SocketAddr,
+    /// Its settings.
+    pub config: KafkaListener,
+    pub(crate) layers: Layers,
+}
+
+impl Listener {
+    /// Its certificate, if it speaks TLS.
+    pub fn tls(&self) -> Option<&Arc<Tls>> {
+        self.layers.tls.as_ref()
+    }
+
+    /// Whether a client at this address may come in without a name.
+    pub(super) fn takes_anonymous(&self, peer: SocketAddr) -> bool {
+        let is_local = peer.ip().to_canonical().is_loopback();
+        self.config.allow_anonymous.takes(is_local)
+    }
+}

@@ -1,0 +1,197 @@
+//! Metrics of the door for `/metrics`: offsets of partitions, and how far each group is behind.
+//!
+//! Clients decide how many lines these are and how long their labels, and the text can be ten times
+//! the memory of the groups. So it is made a page at a time, as the scraper takes it. The names are
+//! those of kafka_exporter, which ready-made Grafana dashboards know.
+
+use std::fmt::Write;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::atomic::Ordering;
+
+use edge_site::state::{GroupState, PartitionState, State};
+use edge_site::{Site, TopicPartition, is_internal};
+
+use super::Door;
+
+/// A page ends with the line that reaches this size.
+const PAGE_BYTES: usize = 64 << 10;
+
+/// Name, help text and lines of each metric.
+const METRICS: [(&str, &str, Lines); 5] = [
+    (
+        "kafka_topic_partition_oldest_offset",
+        "First offset",
+        Lines::Partitions(|one| one.start),
+    ),
+    (
+        "kafka_topic_partition_current_offset",
+        "Next offset",
+        Lines::Partitions(|one| one.end),
+    ),
+    (
+        "kafka_consumergroup_current_offset",
+        "Next to read",
+        Lines::Offsets(|_, offset| offset),
+    ),
+    (
+        "kafka_consumergroup_lag",
+        "Records still to read",
+        Lines::Offsets(lag),
+    ),
+    (
+        "kafka_consumergroup_members",
+        "Members of a group",
+        Lines::Groups,
+    ),
+];
+
+/// The things that a metric has one line for, and the way to their values.
+#[derive(Clone, Copy)]
+enum Lines {
+    Partitions(fn(&PartitionState) -> i64),
+    Offsets(fn(&PartitionState, i64) -> i64),
+    Groups,
+}
+
+/// The OpenMetrics text of the door, without the line that ends an answer.
+pub struct Metrics {
+    site: Site,
+    /// Lines that are made and not taken yet.
+    text: String,
+    next: Position,
+}
+
+/// The line that a page begins with.
+#[derive(Clone, Default)]
+struct Position {
+    /// Index into `METRICS`.
+    metric: usize,
+    /// The group and the partition; none before the heading of the metric.
+    line: Option<(String, Option<TopicPartition>)>,
+}
+
+impl Metrics {
+    pub(super) fn of(door: &Door) -> Metrics {
+        let connections = door.connections.load(Ordering::Relaxed);
+        let in_flight_bytes = door.requests.used() + door.answers.used();
+        let mut text = String::new();
+        for (name, help, value) in [
+            ("edge_kafka_connections", "Of Kafka clients", connections),
+            (
+                "edge_kafka_in_flight_bytes",
+                "Requests and answers",
+                in_flight_bytes,
+            ),
+        ] {
+            write_heading(&mut text, name, help);
+            let _ = writeln!(text, "{name}{{}} {value}.0");
+        }
+        let (site, next) = (door.site.clone(), Position::default());
+        Metrics { site, text, next }
+    }
+
+    /// The next lines; none at the end, or when the site stops.
+    pub async fn next_page(&mut self) -> Option<String> {
+        if self.next.metric >= METRICS.len() {
+            return None;
+        }
+        let (mut text, from) = (std::mem::take(&mut self.text), self.next.clone());
+        let page = move |state: &State| (write_page(&mut text, state, from), text);
+        let (next, text) = self.site.ask(page).await.ok()?;
+        self.next = next;
+        Some(text)
+    }
+}
+
+/// Writes lines until the page is full, and returns where the next one begins.
+fn write_page(text: &mut String, state: &State, mut at: Position) -> Position {
+    while let Some(&(name, help, lines)) = METRICS.get(at.metric) {
+        if at.line.is_none() {
+            write_heading(text, name, help);
+        }
+        let (group, tp) = at.line.take().unwrap_or_default();
+        for (group, tp, value) in lines.from(state, &group, tp) {
+            if text.len() >= PAGE_BYTES {
+                at.line = Some((group.unwrap_or_default().to_owned(), tp));
+                return at;
+            }
+            let labels = labels(state, group, tp);
+            let _ = writeln!(text, "{name}{{{labels}}} {value}.0");
+        }
+        at.metric += 1;
+    }
+    at
+}
+
+/// The group and the partition of a line, as far as it has them, and its value.
+type Line<'s> = (Option<&'s str>, Option<TopicPartition>, i64);
+
+impl Lines {
+    /// The lines from that of this group and partition on.
+    fn from<'s>(
+        self,
+        state: &'s State,
+        group: &'s str,
+        tp: Option<TopicPartition>,
+    ) -> Box<dyn Iterator<Item = Line<'s>> + 's> {
+        let groups = &state.coordinated.groups;
+        let groups = groups.range::<str, _>((Included(group), Unbounded));
+        match self {
+            Lines::Partitions(value) => {
+                let rest = partitions(state).filter(move |(one, _)| Some(*one) >= tp);
+                Box::new(rest.map(move |(tp, marks)| (None, Some(tp), value(marks))))
+            }
+            Lines::Offsets(value) => Box::new(groups.flat_map(move |(id, one)| {
+                let from = tp.filter(|_| id == group).map_or(Unbounded, Included);
+                let offsets = one.offsets.range((from, Unbounded));
+                offsets.filter_map(move |(&tp, committed)| {
+                    let value = value(state.partition(tp)?, committed.offset);
+                    Some((Some(id.as_str()), Some(tp), value))
+                })
+            })),
+            Lines::Groups => Box::new(groups.map(|(id, one)| (Some(&**id), None, members(one)))),
+        }
+    }
+}
+
+/// The partitions of all topics but the gateway's own, in their order.
+fn partitions(state: &State) -> impl Iterator<Item = (TopicPartition, &PartitionState)> {
+    let topics = state
+        .topics
+        .iter()
+        .filter(|(_, one)| !is_internal(&one.name));
+    topics.flat_map(|(&topic, one)| {
+        let partitions = (0..).zip(&one.partitions);
+        partitions.map(move |(partition, marks)| (TopicPartition { topic, partition }, marks))
+    })
+}
+
+fn lag(marks: &PartitionState, offset: i64) -> i64 {
+    let records = marks.records_between(offset.max(marks.start), marks.end);
+    records.cast_signed()
+}
+
+fn members(group: &GroupState) -> i64 {
+    (group.generation.members.len() + group.consumers.members.len()) as i64
+}
+
+fn write_heading(text: &mut String, name: &str, help: &str) {
+    // Writing to a String cannot fail.
+    let _ = writeln!(text, "# HELP {name} {help}.\n# TYPE {name} gauge");
+}
+
+/// The labels of a line. A group id is any text; the name of a topic needs no escaping.
+fn labels(state: &State, group: Option<&str>, tp: Option<TopicPartition>) -> String {
+    let group = group.map(|id| {
+        let id = id
+            .replace('\\', r"\\")
+            .replace('"', r#"\""#)
+            .replace('\n', r"\n");
+        format!("consumergroup=\"{id}\"")
+    });
+    let place = tp.and_then(|tp| {
+        let name = &state.topics.get(&tp.topic)?.name;
+        Some(format!("topic=\"{name}\",partition=\"{}\"", tp.partition))
+    });
+    Vec::from_iter(group.into_iter().chain(place)).join(",")
+}

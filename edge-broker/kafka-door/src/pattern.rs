@@ -1,0 +1,98 @@
+//! The topics that the regular expression of a consumer matches. The one place of regex-lite.
+//!
+//! The syntax is RE2's, as in Kafka, and the whole name has to match. Matching never backtracks,
+//! but a long pattern takes its time over thousands of topics. So one at a time is matched, on
+//! another thread than the one that serves clients, and none for longer than a second.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use edge_site::Topic;
+use kafka_wire::protocol::ErrorCode;
+use regex_lite::{Regex, RegexBuilder};
+use smol::lock::Semaphore;
+
+use super::error::ApiError;
+
+/// The most for a pattern, as text and when it is compiled.
+const TEXT_BYTES_MAX: usize = 4096;
+const COMPILED_BYTES_MAX: usize = 128 << 10;
+
+/// Matching takes memory for each pair of brackets in each state: 8 MB at most with this limit.
+const BRACKETS_MAX: usize = 64;
+
+/// The longest wait for the turn, and the longest turn.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+static TURN: Semaphore = Semaphore::new(1);
+
+/// Those of the topics whose names match; none if that takes too long now. A pattern that cannot be
+/// used is refused with the reason.
+pub(super) async fn matching(
+    pattern: &str,
+    topics: Vec<Arc<Topic>>,
+) -> Result<Option<Vec<Arc<Topic>>>, ApiError> {
+    let Some(turn) = door::within(PATIENCE, TURN.acquire()).await else {
+        return Ok(None);
+    };
+    let pattern = pattern.to_owned();
+    let matched = smol::unblock(move || {
+        let (regex, _turn) = (compile(&pattern), turn);
+        let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
+        let until = Instant::now() + PATIENCE;
+        let in_time = topics
+            .into_iter()
+            .map(|one| (Instant::now() < until).then_some(one));
+        let stays =
+            |one: &Option<Arc<Topic>>| one.as_ref().is_none_or(|it| regex.is_match(&it.name));
+        Ok(in_time.filter(stays).collect())
+    });
+    let refused = |why: String| ApiError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, why);
+    matched.await.map_err(refused)
+}
+
+fn compile(pattern: &str) -> Result<Regex, String> {
+    if pattern.len() > TEXT_BYTES_MAX {
+        return Err(format!("it has more than {TEXT_BYTES_MAX} bytes"));
+    }
+    let build = |text: &str| {
+        let built = RegexBuilder::new(text)
+            .size_limit(COMPILED_BYTES_MAX)
+            .build();
+        built.map_err(|error| error.to_string())
+    };
+    // By itself first: `a)|(b` would be a good one between the brackets.
+    if build(pattern)?.captures_len() > 1 + BRACKETS_MAX {
+        return Err(format!(
+            "it has more than {BRACKETS_MAX} groups: write (?:…) for (…)"
+        ));
+    }
+    build(&format!("^(?:{pattern})$"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::compile;
+
+    #[test]
+    fn the_whole_name_matches_and_hostile_patterns_are_refused() {
+        let matches = |pattern, name| compile(pattern).is_ok_and(|regex| regex.is_match(name));
+        assert!(matches(r"plant\..*|mqtt", "plant.oven"));
+        assert!(!matches(r"plant\..*|mqtt", "mqtt2"));
+        assert!(
+            matches("(^a.*)|(^b.*)", "boiler"),
+            "as librdkafka joins them"
+        );
+        let (deep, long) = ("(".repeat(2000) + &")".repeat(2000), "a".repeat(5000));
+        for pattern in [
+            "a)|(b",
+            "[",
+            "((a{99}){99}){99}",
+            &deep,
+            &long,
+            &"()".repeat(1000),
+        ] {
+            assert!(compile(pattern).is_err(), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The table of requests: one file for each, with its versions and its handler.
+//!
+//! The answer to ApiVersions and the list in `docs/kafka-clients.md` are made from this table.
+
+mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod alter_configs;
+mod api_versions;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
+mod create_partitions;
+mod create_topics;
+mod delete_groups;
+mod delete_records;
+mod delete_topics;
+mod describe_cluster;
+mod describe_configs;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_transactions;
+mod end_txn;
+mod fetch;
+mod find_coordinator;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_groups;
+mod list_offsets;
+mod list_partition_reassignments;
+mod list_transactions;
+mod metadata;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod produce;
+mod sasl;
+mod sync_group;
+mod txn_offset_commit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::pin::Pin;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use edge_site::TopicId;
+use edge_site::coordinator::Who;
+use edge_site::state::Partitions;
+use kafka_wire::protocol::{ApiKey, ErrorCode, KafkaString, parse_request_header};
+
+use super::client::Client;
+use crate::client::{Answer, Closed};
+
+/// A request that the door serves.
+struct Api {
+    key: ApiKey,
+    versions: RangeInclusive<i16>,
+    /// How it differs from Apache Kafka's; "" = it does not.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only the page is made from it"))]
+    differs: &'static str,
+    /// Takes version, correlation id and body.
+    serve: for<'c> fn(&'c mut Client, i16, i32, Bytes) -> Serving<'c>,
+}
+
+type Serving<'c> = Pin<Box<dyn Future<Output = Result<Answer, Closed>> + Send + 'c>>;
+
+/// A row of the table for a request whose handler is `async fn(client, version, request)`.
+macro_rules! api {
+    ($request:ty, $versions:expr, $answer:path, $differs:literal) => {
+        Api {
+            key: <$request as kafka_wire::protocol::Request>::KEY,
+            versions: $versions,
+            differs: $differs,
+            serve: |client, version, correlation_id, mut body| {
+                use kafka_wire::protocol::{Message, response_frame};
+                Box::pin(async move {
+                    let request = <$request>::decode(&mut body, version)?;
+                    drop(body);
+                    let response = $answer(client, version, request).await;
+                    let frame = response_frame::<$request>(version, correlation_id, &response)?;
+                    Ok(crate::client::Answer::Now(frame))
+                })
+            },
+        }
+    };
+}
+use api;
+
+/// All of them, by their keys.
+static APIS: [Api; 42] = [
+    produce::API,
+    fetch::API,
+    list_offsets::API,
+    metadata::API,
+    offset_commit::API,
+    offset_fetch::API,
+    find_coordinator::API,
+    join_group::API,
+    heartbeat::API,
+    leave_group::API,
+    sync_group::API,
+    describe_groups::API,
+    list_groups::API,
+    sasl::HANDSHAKE,
+    api_versions::API,
+    create_topics::API,
+    delete_topics::API,
+    delete_records::API,
+    init_producer_id::API,
+    offset_for_leader_epoch::API,
+    add_partitions_to_txn::API,
+    add_offsets_to_txn::API,
+    end_txn::API,
+    txn_offset_commit::API,
+    acls::DESCRIBE,
+    acls::CREATE,
+    acls::DELETE,
+    describe_configs::API,
+    alter_configs::API,
+    describe_log_dirs::API,
+    sasl::AUTHENTICATE,
+    create_partitions::API,
+    delete_groups::API,
+    incremental_alter_configs::API,
+    list_partition_reassignments::API,
+    offset_delete::API,
+    describe_cluster::API,
+    describe_producers::API,
+    describe_transactions::API,
+    list_transactions::API,
+    consumer_group_heartbeat::API,
+    consumer_group_describe::API,
+];
+
+/// Requests that a client may make before its login.
+const OPEN: [ApiKey; 3] = [
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+];
+
+/// Answers a request, which has no size in front. An unknown one ends the connection, as in Kafka.
+pub(super) async fn answer(client: &mut Client, mut frame: Bytes) -> Result<Answer, Closed> {
+    if client.speaks_bare() {
+        return Ok(Answer::Now(bare(client, &frame).await));
+    }
+    let header = parse_request_header(&mut frame)?;
+    let (key, version, id) = (header.api_key, header.api_version, header.correlation_id);
+    client.note_id(header.client_id.as_ref());
+    drop(header);
+    let api = APIS.iter().find(|api| api.key as i16 == key);
+    let Some(api) = api.filter(|api| api.versions.contains(&version)) else {
+        if key == ApiKey::ApiVersions as i16 {
+            return api_versions::too_new(id).map(Answer::Now);
+        }
+        let what = "its request is not one of those that ApiVersions names";
+        return Err(Closed::For(what, format!("key {key}, version {version}")));
+    };
+    if !OPEN.contains(&api.key) {
+        client.admit().await?;
+    }
+    (api.serve)(client, version, id, frame).await
+}
+
+/// The answer to a message of SASL that has no header; nothing if the login fails.
+async fn bare(client: &mut Client, message: &[u8]) -> BytesMut {
+    let mut frame = BytesMut::new();
+    if let Ok(reply) = client.authenticate(message).await {
+        frame.put_u32(reply.len() as u32);
+        frame.put_slice(&reply);
+    }
+    frame
+}
+
+fn text(text: &str) -> KafkaString {
+    text.to_owned().into()
+}
+
+/// The code of an outcome; 0 if it is good.
+fn code<T>(outcome: &Result<T, ErrorCode>) -> i16 {
+    outcome.as_ref().err().map_or(0, |code| code.0)
+}
+
+/// The parts of a request without those that it names again: a short request that names the same
+/// thousands of times must not cause a huge answer.
+fn each_once<T, K: Ord>(parts: Vec<T>, name: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    let is_new = |part: &T| seen.insert(name(part));
+    parts.into_iter().filter(is_new).collect()
+}
+
+/// Each topic of some partitions, with their numbers.
+fn by_topic(partitions: &Partitions) -> impl Iterator<Item = (TopicId, Vec<i32>)> + use<> {
+    let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
+    for tp in partitions {
+        let numbers = topics.entry(tp.topic).or_default();
+        numbers.push(tp.partition.cast_signed());
+    }
+    topics.into_iter()
+}
+
+/// The member that a request speaks for.
+fn who(member: &KafkaString, instance: Option<&KafkaString>, generation: i32) -> Who {
+    Who {
+        member: member.to_string(),
+        instance: instance.map(KafkaString::to_string),
+        generation,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::APIS;
+
+    #[test]
+    fn the_page_lists_the_requests_of_the_table() {
+        let rows = APIS.iter().map(|api| {
+            let (key, (least, most)) = (api.key, api.versions.clone().into_inner());
+            format!(
+                "| {} | {key:?} | {least}–{most} | {} |\n",
+                key as i16, api.differs
+            )
+        });
+        let table = format!("|---|---|---|---|\n{}\n", rows.collect::<String>());
+        let page = concat!(include_str!("../../../docs/kafka-clients.md"), "\n");
+        assert!(page.contains(&table), "the page must have:\n{table}");
+    }
+}

@@ -1,0 +1,60 @@
+//! AddPartitionsToTxn: a producer names the partitions that its transaction writes to: all or none.
+
+use edge_site::coordinator::TransactionCall;
+use edge_site::state::ProducerEpoch;
+use kafka_wire::protocol::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    AddPartitionsToTxnTopicResult, ErrorCode,
+};
+
+use super::{Api, Client, api, code};
+use crate::client::rights::{Action, partition};
+
+pub(super) const API: Api = api!(AddPartitionsToTxnRequest, 0..=3, answer, "");
+
+async fn answer(
+    client: &Client,
+    version: i16,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
+    let mut places = Vec::new();
+    for asked in &request.v3_and_below_topics {
+        let topic = client.topic(&asked.name, Action::Write);
+        places.extend(asked.partitions.iter().map(|at| partition(&topic, *at)));
+    }
+    let added = match places.iter().copied().collect() {
+        Ok(partitions) => add(client, version, &request, partitions).await,
+        Err(_) => Err(ErrorCode::OPERATION_NOT_ATTEMPTED),
+    };
+    let mut codes = places.into_iter().map(|place| code(&place.and(added)));
+    let topics = request.v3_and_below_topics.into_iter().map(|asked| {
+        let partitions = asked
+            .partitions
+            .iter()
+            .zip(&mut codes)
+            .map(|(index, code)| {
+                let result =
+                    AddPartitionsToTxnPartitionResult::default().with_partition_index(*index);
+                result.with_partition_error_code(code)
+            });
+        let result = AddPartitionsToTxnTopicResult::default().with_name(asked.name);
+        result.with_results_by_partition(partitions.collect())
+    });
+    AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
+}
+
+async fn add(
+    client: &Client,
+    version: i16,
+    request: &AddPartitionsToTxnRequest,
+    partitions: Vec<edge_site::TopicPartition>,
+) -> Result<(), ErrorCode> {
+    let (id, epoch) = (
+        request.v3_and_below_producer_id,
+        request.v3_and_below_producer_epoch,
+    );
+    let call = TransactionCall::AddPartitions(ProducerEpoch { id, epoch }, partitions);
+    client
+        .call_transaction(&request.v3_and_below_transactional_id, version >= 2, call)
+        .await
+}

@@ -1,0 +1,52 @@
+//! AlterConfigs: the settings of topics are replaced as a whole, as older tools and KafkaJS do it.
+
+use edge_site::TOPIC_SETTINGS;
+use kafka_wire::protocol::alter_configs_request::AlterConfigsResource;
+use kafka_wire::protocol::alter_configs_response::AlterConfigsResourceResponse;
+use kafka_wire::protocol::{AlterConfigsRequest, AlterConfigsResponse, KafkaString};
+
+use super::incremental_alter_configs::{Changes, configure, topic_of};
+use super::{Api, Client, api};
+use crate::error::ApiError;
+
+pub(super) const API: Api = api!(
+    AlterConfigsRequest,
+    0..=2,
+    answer,
+    "of topics only; `edge.*` settings that it does not name stay"
+);
+
+async fn answer(client: &Client, _: i16, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let mut response = AlterConfigsResponse::default();
+    for asked in request.resources {
+        let (code, message) = ApiError::of(replace(client, &asked, request.validate_only).await);
+        let result = AlterConfigsResourceResponse::default().with_error_code(code);
+        let result = result
+            .with_error_message(message)
+            .with_resource_type(asked.resource_type);
+        response
+            .responses
+            .push(result.with_resource_name(asked.resource_name));
+    }
+    response
+}
+
+async fn replace(
+    client: &Client,
+    asked: &AlterConfigsResource,
+    only_checks: bool,
+) -> Result<(), ApiError> {
+    let topic = topic_of(client, asked.resource_type, &asked.resource_name)?;
+    // A tool that knows nothing of central must not stop or start the forwarding.
+    let of_kafka = TOPIC_SETTINGS
+        .iter()
+        .filter(|one| !one.name.starts_with("edge."));
+    let mut changes: Changes = of_kafka.map(|one| (one.name.to_owned(), None)).collect();
+    for one in &asked.configs {
+        changes.insert(
+            one.name.to_string(),
+            one.value.as_ref().map(KafkaString::to_string),
+        );
+    }
+    configure(client, &topic, changes, only_checks).await
+}

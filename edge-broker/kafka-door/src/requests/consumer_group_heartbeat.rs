@@ -1,0 +1,199 @@
+//! ConsumerGroupHeartbeat: the one request by which a member joins, gets partitions and leaves.
+//!
+//! The coordinator knows neither the names of topics nor rights. So with each heartbeat this door
+//! looks up which topics the member's subscription means now, and a new topic is found that way.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use edge_site::coordinator::{Beat, GroupCall, ID_BYTES_MAX, Share};
+use edge_site::state::{Assignor, Consumer, PLACE_BYTES, Partitions, State, Subscription, Topics};
+use edge_site::{Topic, TopicId, TopicPartition, check_topic_name};
+use kafka_wire::protocol::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_wire::protocol::{
+    ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
+    ErrorCode, KafkaString,
+};
+
+use super::{Api, Client, api, by_topic, text, who};
+use crate::budget::Need;
+use crate::client::rights::{Action, Resource};
+use crate::error::ApiError;
+use crate::pattern;
+
+pub(super) const API: Api = api!(
+    Request,
+    0..=1,
+    answer,
+    "classic members cannot be in the group at the same time; racks do not count"
+);
+
+/// Time to the next heartbeat: of a member that has its partitions, and of one that waits for some.
+const INTERVAL_MS: i32 = 3000;
+const HURRY_MS: i32 = 250;
+
+/// A heartbeat that needs no more memory does not wait behind records.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+async fn answer(client: &mut Client, version: i16, mut request: Request) -> Response {
+    if version == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
+        request.member_id = TopicId::new_v4().to_string().into();
+    }
+    match share(client, &request).await {
+        Ok(share) => response(share).with_member_id(Some(request.member_id)),
+        Err(error) => Response::default()
+            .with_error_code(error.code.0)
+            .with_error_message(error.message),
+    }
+}
+
+async fn share(client: &mut Client, request: &Request) -> Result<Share, ApiError> {
+    client.check(Resource::Group(request.group_id.as_str()))?;
+    check(request)?;
+    take_room(client, request).await;
+    let mut beat = beat(client, request)?;
+    if request.member_epoch >= 0 {
+        let known = known(client, request, |member| member.subscription.clone()).await;
+        let is_known = beat
+            .pattern
+            .as_ref()
+            .is_none_or(|new| *new == known.pattern);
+        let subscription = known.with(beat.names.as_ref(), beat.pattern.as_ref());
+        match topics(client, &subscription).await? {
+            Some(topics) => beat.found = (subscription, topics),
+            // The member keeps its topics, and its place in the group.
+            None if is_known => {}
+            None => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
+        }
+    }
+    let call = GroupCall::Beat(Box::new(beat));
+    let share = client.call_group(&request.group_id, call).await;
+    share.map_err(|code| match code {
+        ErrorCode::GROUP_ID_NOT_FOUND => {
+            let text = "the group has members with group.protocol=classic: stop them first";
+            ApiError::new(code, text)
+        }
+        code => code.into(),
+    })
+}
+
+fn check(request: &Request) -> Result<(), ApiError> {
+    let is_id = |id: &KafkaString| (1..=ID_BYTES_MAX).contains(&id.len());
+    let mut ids = [&request.group_id, &request.member_id].into_iter();
+    let subscribes =
+        request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+    let owns = request.topic_partitions.iter().flatten().next().is_some();
+    let wrong = match request.member_epoch {
+        _ if !ids.all(is_id) || !request.instance_id.iter().all(is_id) => {
+            "the ids of group, member and instance must have 1 to 1,024 bytes"
+        }
+        ..-2 => "the epoch of a member is -2 at least",
+        0 if request.rebalance_timeout_ms < 0 || !subscribes || owns => {
+            "a member joins with its rebalance timeout, its topics, and no partitions"
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(ErrorCode::INVALID_REQUEST, wrong))
+}
+
+fn beat(client: &Client, request: &Request) -> Result<Beat, ApiError> {
+    let assignor = request.server_assignor.as_ref();
+    let assignor = assignor.map(|name| name.as_str().parse::<Assignor>());
+    let unknown = |why| ApiError::new(ErrorCode::UNSUPPORTED_ASSIGNOR, format_args!("{why:.200}"));
+    let names = request.subscribed_topic_names.as_ref();
+    let pattern = request.subscribed_topic_regex.as_ref();
+    let instance = request.instance_id.as_ref();
+    Ok(Beat {
+        who: who(&request.member_id, instance, request.member_epoch),
+        client_id: client.id.clone(),
+        host: format!("/{}", client.peer.ip()),
+        session_ms: client.door.settings.member_timeout_s * 1000,
+        rebalance_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
+        assignor: assignor.transpose().map_err(unknown)?,
+        names: names.map(|names| names.iter().map(KafkaString::to_string).collect()),
+        pattern: pattern.map(KafkaString::to_string),
+        found: Default::default(),
+        owned: owned(request),
+    })
+}
+
+fn owned(request: &Request) -> Option<Partitions> {
+    let all = request.topic_partitions.as_ref()?.iter().flat_map(|one| {
+        one.partitions.iter().map(|index| TopicPartition {
+            topic: one.topic_id.into(),
+            partition: index.cast_unsigned(),
+        })
+    });
+    Some(all.collect())
+}
+
+/// A heartbeat of a few bytes stands for its member's whole subscription, and may get all topics.
+async fn take_room(client: &mut Client, request: &Request) {
+    let known = known(client, request, |member| member.bytes("")).await;
+    let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+    let places = 2 * named + client.site().topics().len();
+    let bytes = known + places * PLACE_BYTES;
+    let need = match bytes <= SMALL_BYTES_MAX {
+        true => Need::Small,
+        false => Need::Usual,
+    };
+    client.answer = client.door.answers.take(need, bytes).await;
+}
+
+/// Something about the member, as this gateway's log has it. One that joins is not known.
+async fn known<T: Default + Send + 'static>(
+    client: &Client,
+    request: &Request,
+    look: fn(&Consumer) -> T,
+) -> T {
+    let (group, id) = (request.group_id.to_string(), request.member_id.to_string());
+    let has_joined = request.member_epoch != 0;
+    let look = move |state: &State| {
+        let members = &state.coordinated.groups.get(&group)?.consumers.members;
+        members.get(&id).filter(|_| has_joined).map(look)
+    };
+    let known = client.site().ask(look).await;
+    known.ok().flatten().unwrap_or_default()
+}
+
+/// The topics that a subscription means; none if its pattern cannot be matched now. A pattern finds
+/// only topics that the client may know of.
+async fn topics(client: &Client, subscription: &Subscription) -> Result<Option<Topics>, ApiError> {
+    let mut found = named(client, &subscription.names)?;
+    if !subscription.pattern.is_empty() {
+        let mut all = client.topics();
+        all.retain(|topic| !topic.is_internal());
+        match pattern::matching(&subscription.pattern, all).await? {
+            Some(matched) => found.extend(matched),
+            None => return Ok(None),
+        }
+    }
+    let found = found.iter().map(|topic| (topic.id, topic.partitions));
+    Ok(Some(found.collect()))
+}
+
+fn named(client: &Client, names: &BTreeSet<String>) -> Result<Vec<Arc<Topic>>, ErrorCode> {
+    let legal = names.iter().filter(|name| check_topic_name(name).is_ok());
+    let topics = legal.map(|name| client.topic(&text(name), Action::Describe));
+    let missing = Some(&ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    topics.filter(|one| one.as_ref().err() != missing).collect()
+}
+
+fn response(share: Share) -> Response {
+    let assignment = share.assigned.map(|assigned| {
+        let topics = by_topic(&assigned).map(|(id, partitions)| {
+            let topic = TopicPartitions::default().with_topic_id(id.into());
+            topic.with_partitions(partitions)
+        });
+        Box::new(Assignment::default().with_topic_partitions(topics.collect()))
+    });
+    Response {
+        member_epoch: share.epoch,
+        heartbeat_interval_ms: match share.is_settled {
+            true => INTERVAL_MS,
+            false => HURRY_MS,
+        },
+        assignment,
+        ..Response::default()
+    }
+}

@@ -1,0 +1,187 @@
+//! CreateTopics: new topics, each committed before it is answered.
+
+use std::collections::BTreeMap;
+
+use edge_site::{
+    TOPIC_SETTINGS, Topic, TopicConfig, TopicError, check_partitions, check_topic_name,
+};
+use kafka_wire::protocol::{
+    CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
+    CreateTopicsResponse, ErrorCode,
+};
+
+use super::describe_configs::{is_shown, source};
+use super::incremental_alter_configs::check_route;
+use super::{Api, Client, api, each_once, text};
+use crate::brokers::Cluster;
+use crate::budget::Permit;
+use crate::client::rights::{Action, Resource};
+use crate::error::ApiError;
+use crate::{NODE, PARTITIONS_MAX};
+
+pub(super) const API: Api = api!(
+    CreateTopicsRequest,
+    2..=7,
+    answer,
+    "each gateway of the site has a copy, whatever the replication factor; 1,000 partitions at most"
+);
+
+/// A number that the request leaves to the gateway.
+const DEFAULT: i32 = -1;
+
+/// Topics of one request. The answer has all settings of each, some kilobytes.
+const TOPICS_MAX: usize = 1000;
+
+async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let mut times: BTreeMap<String, usize> = BTreeMap::new();
+    for topic in &request.topics {
+        *times.entry(topic.name.to_string()).or_default() += 1;
+    }
+    let mut response = CreateTopicsResponse::default();
+    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
+        let made = match times.get(asked.name.as_str()) {
+            _ if response.topics.len() >= TOPICS_MAX => Err(ErrorCode::POLICY_VIOLATION.into()),
+            Some(2..) => Err(ApiError::new(
+                ErrorCode::INVALID_REQUEST,
+                "the topic is named twice",
+            )),
+            _ => create(client, &asked, request.validate_only).await,
+        };
+        let result = made
+            .as_ref()
+            .map(|topic| created(client, topic))
+            .unwrap_or_default();
+        let (error_code, error_message) = ApiError::of(made);
+        let name = asked.name;
+        response.topics.push(CreatableTopicResult {
+            name,
+            error_code,
+            error_message,
+            ..result
+        });
+    }
+    response
+}
+
+/// The new topic; with `only_checks` the one that it would be.
+async fn create(
+    client: &Client,
+    asked: &CreatableTopic,
+    only_checks: bool,
+) -> Result<Topic, ApiError> {
+    let (name, site) = (asked.name.as_str(), client.site());
+    check_topic_name(name)?;
+    if !client.may(Resource::Topic(name, Action::Manage)) {
+        client.check(Resource::Topic(name, Action::Write))?;
+    }
+    if site.topics().get(name).is_some() {
+        return Err(TopicError::Exists(name.to_owned()).into());
+    }
+    let (partitions, settings) = (partitions(client, asked)?, settings(client, asked)?);
+    let mut config: TopicConfig = site.config().topic_defaults.clone();
+    config.set_all(&settings)?;
+    let _counted = count_in(client, partitions)?;
+    if only_checks {
+        let (id, name) = (Default::default(), name.into());
+        return Ok(Topic {
+            id,
+            name,
+            partitions,
+            config,
+        });
+    }
+    let topic = site.create_topic(name, Some(partitions), &settings).await?;
+    tell_copies(client, asked);
+    Ok(Topic::clone(&topic))
+}
+
+fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> {
+    let (count, factor) = (asked.num_partitions, i32::from(asked.replication_factor));
+    if factor != DEFAULT && factor < 1 {
+        let words = format_args!("the replication factor must be 1 or more: {factor}");
+        return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, words));
+    }
+    let mut brokers = asked.assignments.iter().map(|one| &one.broker_ids);
+    brokers.try_for_each(|brokers| check_brokers(client, brokers))?;
+    let count = match (asked.assignments.len(), count) {
+        (0, DEFAULT) => client.site().config().partitions_default,
+        (0, count) => count.max(0).cast_unsigned(),
+        (listed, DEFAULT) => listed as u32,
+        _ => {
+            let words = "give a number of partitions or their assignments, not both";
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, words));
+        }
+    };
+    check_partitions(count, 1)?;
+    Ok(count)
+}
+
+/// Counts new partitions while they are created, unless the site would have too many. Each takes
+/// memory at every gateway, and in every answer that lists them.
+pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiError> {
+    let (topics, creating) = (client.site().topics(), &client.door.creating);
+    let existing: usize = topics.iter().map(|one| one.partitions as usize).sum();
+    let mut counted = creating.nothing();
+    counted.set(partitions as usize);
+    if existing + creating.used() <= PARTITIONS_MAX {
+        return Ok(counted);
+    }
+    let words = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
+    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
+}
+
+/// Whether a partition can be on these brokers.
+pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiError> {
+    let words = format_args!("the site is one broker, and its id is {NODE}");
+    match brokers {
+        [id] if Cluster::of(client).has(*id) => Ok(()),
+        _ => Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, words)),
+    }
+}
+
+fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, String>, ApiError> {
+    let topic = asked.name.as_str();
+    let mut settings = client.door.forward_rules.settings_for(topic);
+    for one in &asked.configs {
+        let (name, value) = (one.name.as_str(), one.value.as_ref());
+        let no_value =
+            || ApiError::new(ErrorCode::INVALID_CONFIG, format_args!("no value: {name}"));
+        let value = value.ok_or_else(no_value)?.as_str();
+        if name.starts_with("edge.") {
+            // These spend the link to central.
+            client.check(Resource::Topic(topic, Action::Manage))?;
+        }
+        check_route(client, topic, name, Some(value))?;
+        settings.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(settings)
+}
+
+fn tell_copies(client: &Client, asked: &CreatableTopic) {
+    let (name, wanted, copies) = (&asked.name, asked.replication_factor, copies(client));
+    if wanted > copies {
+        log::info!("topic {name} has a copy on each gateway: {copies}, and not {wanted}");
+    }
+}
+
+/// The gateways of the site.
+fn copies(client: &Client) -> i16 {
+    client.site().members().list.len().max(1) as i16
+}
+
+fn created(client: &Client, topic: &Topic) -> CreatableTopicResult {
+    let shown = TOPIC_SETTINGS.iter().filter(is_shown);
+    let configs = shown.map(|setting| CreatableTopicConfigs {
+        name: text(setting.name),
+        value: Some(topic.config.get(setting).into()),
+        config_source: source(client, topic, setting),
+        ..Default::default()
+    });
+    CreatableTopicResult {
+        topic_id: topic.id.into(),
+        num_partitions: topic.partitions.cast_signed(),
+        replication_factor: copies(client),
+        configs: Some(configs.collect()),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,80 @@
+//! DeleteRecords: the start of partitions moves.
+
+use std::sync::Arc;
+
+use edge_site::Topic;
+use kafka_wire::protocol::delete_records_request::DeleteRecordsPartition;
+use kafka_wire::protocol::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use kafka_wire::protocol::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
+
+use super::{Api, Client, api, code, each_once};
+use crate::client::rights::{Action, partition};
+use crate::error::ApiError;
+
+pub(super) const API: Api = api!(
+    DeleteRecordsRequest,
+    0..=2,
+    answer,
+    "records that central still lacks are counted in the ledger"
+);
+
+/// The offset that stands for the end.
+const END: i64 = -1;
+
+async fn answer(client: &Client, _: i16, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    client.door.is_caught_up().await;
+    let mut response = DeleteRecordsResponse::default();
+    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
+        // Kafka Streams empties its own topics as it goes.
+        let is_own = asked.name.as_str().ends_with("-repartition");
+        let action = if is_own {
+            Action::Write
+        } else {
+            Action::Manage
+        };
+        let (topic, mut partitions) = (client.topic(&asked.name, action), Vec::new());
+        for one in each_once(asked.partitions, |one| one.partition_index) {
+            let start = trim(client, &topic, &one).await;
+            partitions.push(DeleteRecordsPartitionResult {
+                partition_index: one.partition_index,
+                low_watermark: start.unwrap_or(-1),
+                error_code: code(&start),
+                ..Default::default()
+            });
+        }
+        let topic = DeleteRecordsTopicResult::default().with_name(asked.name);
+        response.topics.push(topic.with_partitions(partitions));
+    }
+    response
+}
+
+/// The new start of the partition.
+async fn trim(
+    client: &Client,
+    topic: &Result<Arc<Topic>, ErrorCode>,
+    asked: &DeleteRecordsPartition,
+) -> Result<i64, ErrorCode> {
+    let (site, tp) = (client.site(), partition(topic, asked.partition_index)?);
+    if topic
+        .as_ref()
+        .is_ok_and(|topic| !topic.config.cleanup_policy.expires())
+    {
+        return Err(ErrorCode::POLICY_VIOLATION);
+    }
+    let marks = site
+        .marks(tp)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let start = match asked.offset {
+        END => marks.committed_end,
+        offset if (0..=marks.committed_end).contains(&offset) => offset,
+        _ => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
+    };
+    if start > marks.start {
+        site.trim(tp, start)
+            .await
+            .map_err(|error| ApiError::from(error).code)?;
+    }
+    Ok(start.max(marks.start))
+}

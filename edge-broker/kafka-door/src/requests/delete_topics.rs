@@ -1,0 +1,41 @@
+//! DeleteTopics: topics go, with their records and the offsets of all groups.
+
+use kafka_wire::protocol::delete_topics_request::DeleteTopicState;
+use kafka_wire::protocol::delete_topics_response::DeletableTopicResult;
+use kafka_wire::protocol::{DeleteTopicsRequest, DeleteTopicsResponse};
+
+use super::{Api, Client, api, text};
+use crate::client::rights::Action;
+use crate::error::ApiError;
+
+pub(super) const API: Api = api!(
+    DeleteTopicsRequest,
+    1..=6,
+    answer,
+    "records that central still lacks are counted in the ledger"
+);
+
+async fn answer(client: &Client, _: i16, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let by_name = request.topic_names.into_iter();
+    let by_name = by_name.map(|name| DeleteTopicState::default().with_name(Some(name)));
+    let mut response = DeleteTopicsResponse::default();
+    for asked in by_name.chain(request.topics) {
+        let mut result = DeletableTopicResult::default().with_topic_id(asked.topic_id);
+        result.name = asked.name;
+        (result.error_code, result.error_message) = ApiError::of(delete(client, &mut result).await);
+        response.responses.push(result);
+    }
+    response
+}
+
+/// Deletes the topic that the result names, and fills in its name and id.
+async fn delete(client: &Client, result: &mut DeletableTopicResult) -> Result<(), ApiError> {
+    let topic = match &result.name {
+        Some(name) => client.topic(name, Action::Manage)?,
+        None => client.topic_by_id(result.topic_id.into(), Action::Manage)?,
+    };
+    (result.name, result.topic_id) = (Some(text(&topic.name)), topic.id.into());
+    client.site().delete_topic(&topic.name).await?;
+    log::info!("{client} deleted the topic {}", topic.name);
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! DescribeConfigs: every setting of a topic with its type and source, and what tools ask a broker.
+
+use edge_site::coordinator::{IDLE_MS_MAX, TIMEOUT_MS_MAX};
+use edge_site::{TOPIC_SETTINGS, Topic, TopicConfig, TopicSetting, Values};
+use kafka_wire::protocol::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+    DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym, ErrorCode,
+};
+
+use super::{Api, Client, api, each_once, text};
+use crate::NODE;
+use crate::brokers::Cluster;
+use crate::client::rights::Action;
+use crate::error::ApiError;
+
+pub(super) const API: Api = api!(
+    DescribeConfigsRequest,
+    1..=4,
+    answer,
+    "topics have `edge.*` settings, too; a broker has the few that tools ask for, to read only"
+);
+
+/// Kinds of resources.
+pub(super) const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+/// Sources of a value: set for the topic, the configuration file, built in.
+const OF_TOPIC: i8 = 1;
+const OF_FILE: i8 = 4;
+const BUILT_IN: i8 = 5;
+
+type Entry = DescribeConfigsResourceResult;
+
+async fn answer(
+    client: &Client,
+    _: i16,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    let named = |one: &DescribeConfigsResource| (one.resource_type, one.resource_name.to_string());
+    let resources = each_once(request.resources, named).into_iter();
+    let mut results: Vec<_> = resources.map(|asked| described(client, asked)).collect();
+    for entry in results.iter_mut().flat_map(|result| &mut result.configs) {
+        entry.synonyms.retain(|_| request.include_synonyms);
+        entry
+            .documentation
+            .take_if(|_| !request.include_documentation);
+    }
+    DescribeConfigsResponse::default().with_results(results)
+}
+
+fn described(client: &Client, asked: DescribeConfigsResource) -> DescribeConfigsResult {
+    let mut found = entries(client, &asked);
+    let mut configs = found.as_mut().map(std::mem::take).unwrap_or_default();
+    let keys = asked.configuration_keys.unwrap_or_default();
+    configs.retain(|entry| keys.is_empty() || keys.contains(&entry.name));
+    let (error_code, error_message) = ApiError::of(found);
+    DescribeConfigsResult {
+        error_code,
+        error_message,
+        resource_type: asked.resource_type,
+        resource_name: asked.resource_name,
+        configs,
+        ..Default::default()
+    }
+}
+
+fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
+    match (asked.resource_type, asked.resource_name.as_str()) {
+        (TOPIC, _) => {
+            let topic = client.topic(&asked.resource_name, Action::Describe)?;
+            let shown = TOPIC_SETTINGS.iter().filter(is_shown);
+            Ok(shown
+                .map(|setting| of_topic(client, &topic, setting))
+                .collect())
+        }
+        // Settings that were changed for all brokers while they ran: there are none.
+        (BROKER, "") => Ok(Vec::new()),
+        (BROKER, id)
+            if [NODE, Cluster::of(client).own_id]
+                .map(Ok)
+                .contains(&id.parse()) =>
+        {
+            Ok(of_broker(client))
+        }
+        _ => {
+            let words = format_args!("only topics and broker {NODE} have settings");
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, words))
+        }
+    }
+}
+
+/// Whether clients see a setting. The gateway keeps one for itself: what `edge.forward` falls back
+/// to.
+pub(super) fn is_shown(setting: &&TopicSetting) -> bool {
+    setting.name != "edge.forward.default"
+}
+
+/// The source of a setting's value.
+pub(super) fn source(client: &Client, topic: &Topic, setting: &TopicSetting) -> i8 {
+    let value = topic.config.get(setting);
+    if topic.config.is_given(setting.name) {
+        return OF_TOPIC;
+    }
+    if value == TopicConfig::default().get(setting) {
+        return BUILT_IN;
+    }
+    let of_file = client.site().config().topic_defaults.get(setting);
+    match value == of_file || setting.name == "edge.forward" {
+        true => OF_FILE,
+        false => OF_TOPIC,
+    }
+}
+
+fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
+    let (value, source) = (topic.config.get(setting), source(client, topic, setting));
+    let mut entry = entry(setting.name, setting.values, &value, source);
+    if source != BUILT_IN {
+        let default = TopicConfig::default().get(setting);
+        entry
+            .synonyms
+            .push(synonym(setting.name, &default, BUILT_IN));
+    }
+    entry.with_documentation(Some(text(setting.about)))
+}
+
+/// The gateway's settings under the names that Kafka has for them.
+fn of_broker(client: &Client) -> Vec<Entry> {
+    let (site, door) = (client.site().config(), &client.door.settings);
+    let (topics, int, long) = (&site.topic_defaults, Values::Int(0, 0), Values::Long(0));
+    let name = Values::Choice(&[]);
+    let rows: [(_, _, &dyn ToString); 15] = [
+        ("auto.create.topics.enable", Values::Bool, &site.auto_create),
+        ("broker.id", int, &Cluster::of(client).own_id),
+        ("connections.max.idle.ms", long, &(door.idle_s_max * 1000)),
+        ("default.replication.factor", int, &1),
+        ("delete.topic.enable", Values::Bool, &true),
+        ("group.initial.rebalance.delay.ms", int, &0),
+        // Dashboards read from it which requests they may make.
+        ("inter.broker.protocol.version", name, &"3.9-IV0"),
+        ("log.cleanup.policy", Values::List, &topics.cleanup_policy),
+        ("log.retention.bytes", long, &topics.retention_bytes),
+        ("log.retention.ms", long, &topics.retention_ms),
+        ("message.max.bytes", int, &topics.max_message_bytes),
+        ("num.partitions", int, &site.partitions_default),
+        ("offsets.retention.minutes", int, &(IDLE_MS_MAX / 60_000)),
+        ("socket.request.max.bytes", int, &door.request_bytes_max),
+        ("transaction.max.timeout.ms", int, &TIMEOUT_MS_MAX),
+    ];
+    let rows = rows.map(|(name, values, value)| entry(name, values, &value.to_string(), OF_FILE));
+    rows.map(|entry| entry.with_read_only(true)).into()
+}
+
+fn entry(name: &str, values: Values, value: &str, source: i8) -> Entry {
+    Entry {
+        name: text(name),
+        value: Some(text(value)),
+        config_source: source,
+        synonyms: vec![synonym(name, value, source)],
+        config_type: match values {
+            Values::Bool => 1,
+            Values::Choice(_) => 2,
+            Values::Int(..) => 3,
+            Values::Long(_) => 5,
+            Values::Ratio => 6,
+            Values::List => 7,
+        },
+        ..Default::default()
+    }
+}
+
+fn synonym(name: &str, value: &str, source: i8) -> DescribeConfigsSynonym {
+    let synonym = DescribeConfigsSynonym::default().with_name(text(name));
+    synonym.with_value(Some(text(value))).with_source(source)
+}

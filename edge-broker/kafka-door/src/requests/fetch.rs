@@ -1,0 +1,300 @@
+//! Fetch: committed batches as they are stored, at once or as soon as there are some.
+//!
+//! ```text
+//! request ─▶ session ─▶ anything to read? ──yes─▶ room ─▶ batches ─▶ answer
+//!                            ▲     └─no─▶ wait for a commit in one of its partitions
+//!                            └────────────────┘
+//! ```
+//! A consumer that waits holds no memory for records. `partition` reads one partition. Rights are
+//! those of the moment of the answer, however long the consumer waited.
+
+mod denied;
+mod partition;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use door::within;
+use edge_site::{FetchSession, TopicPartition, Wanted};
+use kafka_wire::protocol::{
+    ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse, KafkaString, KafkaUuid,
+    PartitionData,
+};
+
+use self::partition::ReadOptions;
+use super::{Api, Client, api, text};
+use crate::budget::Need;
+use crate::client::rights::{Action, partition};
+use crate::client::{Consumer, Key};
+
+pub(super) const API: Api = api!(
+    FetchRequest,
+    4..=17,
+    answer,
+    "an answer has 2 MiB at most, or one larger batch; a session ends with its connection"
+);
+
+/// Records of one answer.
+const BYTES_MAX: usize = 2 << 20;
+
+/// A consumer waits no longer, whatever it asks for.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Memory of a partition in a session beside its name, and how much of that each consumer has.
+const WANTED_BYTES: usize = 160;
+const OWN_BYTES: usize = 4096;
+
+/// The first version that names topics by their ids.
+const IDS_VERSION: i16 = 13;
+
+/// The partitions of the session in its order, as far as they exist and may be read.
+type Places = Vec<Result<TopicPartition, ErrorCode>>;
+
+impl Consumer {
+    /// Takes the partitions of a request. False if there is no memory to wait for them.
+    fn take(&mut self, version: i16, request: &FetchRequest) -> Result<bool, ErrorCode> {
+        let by_id = version >= IDS_VERSION;
+        let keys = |name, id| Key::of(Some(name).filter(|_| !by_id), id);
+        let changed = request.topics.iter().flat_map(|topic| {
+            let key = keys(&topic.topic, topic.topic_id);
+            topic.partitions.iter().map(move |one| Wanted {
+                key: key(one.partition),
+                offset: one.fetch_offset,
+                bytes_max: one.partition_max_bytes.max(0) as usize,
+                told: None,
+            })
+        });
+        let gone = request.forgotten_topics_data.iter();
+        let gone = gone.flat_map(|topic| {
+            let indexes = topic.partitions.iter().copied();
+            indexes.map(keys(&topic.topic, topic.topic_id))
+        });
+        let (at, gone) = (
+            (request.session_id, request.session_epoch),
+            Vec::from_iter(gone),
+        );
+        let (session, fresh_id) = (&mut self.session, fastrand::i32(1..));
+        session.handle_fetch(at, fresh_id, changed.collect(), &gone)?;
+        self.keep(by_id)
+    }
+
+    fn keep(&mut self, by_id: bool) -> Result<bool, ErrorCode> {
+        let names = self.session.wanted.iter().map(|one| &one.key.name);
+        if names.clone().any(|name| name.is_none() != by_id) {
+            self.session = FetchSession::default();
+            return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+        }
+        let bytes = names.map(|name| WANTED_BYTES + name.as_deref().map_or(0, str::len));
+        let has_room = self
+            .kept
+            .try_set(bytes.sum::<usize>().saturating_sub(OWN_BYTES));
+        if !has_room {
+            self.session.close();
+        }
+        Ok(has_room)
+    }
+}
+
+async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> FetchResponse {
+    let reading = reading_of(version, &request);
+    let bytes_min = (request.min_bytes.max(0) as usize).min(reading.bytes_max / 2 + 1);
+    let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
+    let taken = client.consumer.take(version, &request);
+    drop(request);
+    let wait = match taken {
+        Ok(true) => wait,
+        Ok(false) => Duration::ZERO,
+        Err(code) => return refusal(code),
+    };
+    if !wait.is_zero() {
+        client.request.set(0);
+    }
+    let mut found = poll(client, &reading, bytes_min, wait).await;
+    if let Some(access) = &client.access {
+        denied::leave_out(access, &mut found).await;
+    }
+    let responses = told(&mut client.consumer.session, found);
+    let session_id = client.consumer.session.id();
+    if session_id == 0 {
+        client.consumer.kept.set(0);
+    }
+    FetchResponse {
+        session_id,
+        responses,
+        ..FetchResponse::default()
+    }
+}
+
+fn reading_of(version: i16, request: &FetchRequest) -> ReadOptions {
+    ReadOptions {
+        version,
+        is_committed: request.isolation_level == 1,
+        bytes_max: (request.max_bytes.max(0) as usize).min(BYTES_MAX),
+    }
+}
+
+fn refusal(code: ErrorCode) -> FetchResponse {
+    FetchResponse {
+        error_code: code.0,
+        ..FetchResponse::default()
+    }
+}
+
+fn places(client: &Client) -> Places {
+    let wanted = client.consumer.session.wanted.as_slice();
+    let same_topic = |one: &Wanted<Key>, other: &Wanted<Key>| one.key.is_beside(&other.key);
+    let places = wanted.chunk_by(same_topic).flat_map(|run| {
+        let topic = match &run[0].key.name {
+            Some(name) => client.topic(&text(name), Action::Read),
+            None => client.topic_by_id(run[0].key.id, Action::Read),
+        };
+        run.iter().map(move |one| partition(&topic, one.key.index))
+    });
+    places.collect()
+}
+
+/// Takes over a change of the client's rights. True if it concerns one of these partitions.
+fn update_places(client: &mut Client, known: &mut Places) -> bool {
+    let Some(access) = client.access.as_mut().filter(|access| !access.is_current()) else {
+        return false;
+    };
+    // A client whose login is no longer good may read nothing, and is closed at its next request.
+    access.renew();
+    let before = std::mem::replace(known, places(client));
+    before != *known
+}
+
+/// Reads until there is enough, or an error, or the time is up.
+async fn poll(
+    client: &mut Client,
+    reading: &ReadOptions,
+    bytes_min: usize,
+    wait: Duration,
+) -> Vec<PartitionData> {
+    let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
+    loop {
+        let (found, bytes) = gather(client, reading, &places).await;
+        if update_places(client, &mut places) {
+            continue;
+        }
+        let left = until.saturating_duration_since(Instant::now());
+        if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.error_code != 0) {
+            return found;
+        }
+        drop(found);
+        client.answer.set(0);
+        match &mut watch {
+            // Once more: a commit may have come just before the watch.
+            None => {
+                let partitions = places.iter().flatten().copied().collect();
+                watch = Some(client.site().watch_partitions(partitions));
+            }
+            Some(watch) => drop(within(left, watch.changed()).await),
+        }
+        if bytes > 0 {
+            // Too little is not read again with every commit.
+            smol::Timer::after(left.min(wait / 10)).await;
+        }
+    }
+}
+
+/// The most bytes that the answer can have; none if there is nothing to read. A consumer that asks
+/// for one byte gets a whole batch.
+fn needed_bytes(client: &Client, reading: &ReadOptions, places: &Places) -> Option<usize> {
+    let topics = client.site().topics();
+    let wanted = client.consumer.session.wanted.iter().zip(places);
+    let readable = wanted.filter_map(|(one, tp)| {
+        let has_records = |tp: &_| reading.has_records(&client.door, *tp, one.offset);
+        let topic = topics.by_id(tp.ok().filter(has_records)?.topic);
+        let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
+        Some((one.bytes_max, batch_bytes))
+    });
+    let (asked, batch_bytes) =
+        readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
+    Some(asked.min(reading.bytes_max).max(batch_bytes))
+}
+
+/// Each partition with its records, and the bytes of them all.
+async fn gather(
+    client: &mut Client,
+    reading: &ReadOptions,
+    places: &Places,
+) -> (Vec<PartitionData>, usize) {
+    let wanted = &client.consumer.session.wanted;
+    let (door, mut bytes) = (&client.door, 0);
+    let needed = needed_bytes(client, reading, places);
+    let has_records = needed.is_some();
+    if let Some(needed) = needed {
+        client.answer = door.answers.take(Need::Usual, needed).await;
+    }
+    let mut found = Vec::with_capacity(wanted.len());
+    for (one, place) in wanted.iter().zip(places) {
+        let room = reading.bytes_max.saturating_sub(bytes).min(one.bytes_max);
+        // The first batch of an answer comes whatever its size (KIP-74).
+        let room = (
+            if has_records { room } else { 0 },
+            has_records && bytes == 0,
+        );
+        let data = reading.partition(door, *place, one.offset, room).await;
+        bytes += data.records.as_ref().map_or(0, |records| records.len());
+        found.push(PartitionData {
+            partition_index: one.key.index,
+            ..data
+        });
+    }
+    (found, bytes)
+}
+
+/// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.
+fn told(session: &mut FetchSession<Key>, found: Vec<PartitionData>) -> Vec<FetchableTopicResponse> {
+    let (mut responses, mut last, mut served) = (Vec::new(), None::<Key>, None);
+    for (at, data) in found.into_iter().enumerate() {
+        let marks = [
+            data.log_start_offset,
+            data.last_stable_offset,
+            data.high_watermark,
+        ];
+        let has_records = data.records.as_ref().is_some_and(|all| !all.is_empty());
+        served = has_records.then_some(at).or(served);
+        if !session.tells(at, marks) && !has_records && data.error_code == 0 {
+            continue;
+        }
+        let key = &session.wanted[at].key;
+        if !last
+            .replace(key.clone())
+            .is_some_and(|last| last.is_beside(key))
+        {
+            responses.push(key.topic());
+        }
+        if let Some(topic) = responses.last_mut() {
+            topic.partitions.push(data);
+        }
+    }
+    session.served_up_to(served);
+    responses
+}
+
+impl Key {
+    /// The keys of a topic's partitions by their numbers. They share one copy of its name.
+    fn of(name: Option<&KafkaString>, id: KafkaUuid) -> impl Fn(i32) -> Key + use<> {
+        let (name, id) = (name.map(|name| Arc::<str>::from(name.as_str())), id.into());
+        move |index| Key {
+            name: name.clone(),
+            id,
+            index,
+        }
+    }
+
+    /// Whether both are of one topic.
+    fn is_beside(&self, other: &Key) -> bool {
+        (&self.name, self.id) == (&other.name, other.id)
+    }
+
+    fn topic(&self) -> FetchableTopicResponse {
+        FetchableTopicResponse {
+            topic: text(self.name.as_deref().unwrap_or_default()),
+            topic_id: self.id.into(),
+            partitions: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Reads one partition for a Fetch response: its offsets, batches and aborted transactions.
+//!
+//! A producer's batch is served as it came. One that the gateway compressed itself is served
+//! uncompressed: no client chose that codec, and many cannot read it without an extra package. The
+//! limits of the request count the batches as they are served.
+
+use bytes::{Bytes, BytesMut};
+use edge_site::{Marks, TopicPartition};
+use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
+use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
+
+use crate::Door;
+use crate::error::unreadable;
+
+/// The first version whose clients read zstd.
+const ZSTD_VERSION: i16 = 10;
+
+/// The first read of a partition takes no more than this. It shows how much its batches grow, so
+/// that the next one reads only what the answer has room for.
+const FIRST_READ_BYTES_MAX: usize = 128 << 10;
+
+/// The way in which a consumer reads.
+pub(super) struct ReadOptions {
+    pub version: i16,
+    /// `read_committed`: it stops at the first open transaction.
+    pub is_committed: bool,
+    /// Records of all its partitions together.
+    pub bytes_max: usize,
+}
+
+/// The bytes that a partition may have, and whether its first batch may be larger.
+type Budget = (usize, bool);
+
+/// The batches of one partition, as they are served.
+#[derive(Default)]
+struct Served {
+    batches: Vec<RecordBatch>,
+    bytes: usize,
+    /// Their size in the log.
+    stored_bytes: usize,
+}
+
+impl Served {
+    /// Adds a stored batch. False if there is no room for it.
+    fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Budget) -> bool {
+        let stored_bytes = stored.bytes().len();
+        let batch = match stored.is_of_client() {
+            true => stored,
+            // One that is damaged goes out as it is, and the consumer reports it.
+            false => stored
+                .uncompressed(DECOMPRESSED_BYTES_MAX)
+                .unwrap_or(stored),
+        };
+        let bytes = self.bytes + batch.bytes().len();
+        if bytes > bytes_max && !(may_exceed && self.batches.is_empty()) {
+            return false;
+        }
+        (self.bytes, self.stored_bytes) = (bytes, self.stored_bytes + stored_bytes);
+        self.batches.push(batch);
+        true
+    }
+
+    /// The offset and the stored bytes of the next read, if another batch is likely to fit.
+    fn next_read(&self, end: i64, bytes_max: usize) -> Option<(i64, usize)> {
+        let (last, left) = (self.batches.last()?, bytes_max.saturating_sub(self.bytes));
+        let stored_bytes = left as u64 * self.stored_bytes as u64 / self.bytes as u64;
+        let goes_on = last.next_offset() < end && left >= last.bytes().len();
+        goes_on.then_some((last.next_offset(), stored_bytes as usize))
+    }
+}
+
+impl ReadOptions {
+    /// Whether there is something to read at an offset.
+    pub fn has_records(&self, door: &Door, tp: TopicPartition, offset: i64) -> bool {
+        let marks = door.site.marks(tp);
+        marks.is_some_and(|marks| (marks.start..self.end(marks)).contains(&offset))
+    }
+
+    /// Everything about a partition but its number.
+    pub async fn partition(
+        &self,
+        door: &Door,
+        place: Result<TopicPartition, ErrorCode>,
+        offset: i64,
+        room: Budget,
+    ) -> PartitionData {
+        let read = async { self.read(door, place?, offset, room).await };
+        read.await.unwrap_or_else(|code| PartitionData {
+            error_code: code.0,
+            high_watermark: -1,
+            records: Some(Bytes::new()),
+            ..PartitionData::default()
+        })
+    }
+
+    async fn read(
+        &self,
+        door: &Door,
+        tp: TopicPartition,
+        offset: i64,
+        room: Budget,
+    ) -> Result<PartitionData, ErrorCode> {
+        let marks = marks_around(door, tp, offset).await?;
+        let end = self.end(marks);
+        let wants = offset < end && (room.0 > 0 || room.1);
+        // Before the records: retention takes both away together.
+        let mut aborted = match wants && self.is_committed {
+            true => door.site.aborted(tp, offset, end),
+            false => Vec::new(),
+        };
+        let batches = match wants {
+            true => self.batches(door, tp, (offset, end), room).await?,
+            false => Vec::new(),
+        };
+        let next = batches.last().map_or(i64::MIN, RecordBatch::next_offset);
+        aborted.retain(|one| one.first_offset < next);
+        let aborted = aborted.into_iter().map(|one| AbortedTransaction {
+            producer_id: one.producer_id,
+            first_offset: one.first_offset,
+        });
+        Ok(PartitionData {
+            aborted_transactions: self.is_committed.then(|| aborted.collect()),
+            records: Some(joined(batches)),
+            ..told(marks)
+        })
+    }
+
+    async fn batches(
+        &self,
+        door: &Door,
+        tp: TopicPartition,
+        (offset, end): (i64, i64),
+        room: Budget,
+    ) -> Result<Vec<RecordBatch>, ErrorCode> {
+        let mut served = Served::default();
+        let mut next = Some((offset, room.0.min(FIRST_READ_BYTES_MAX)));
+        while let Some((from, bytes)) = next {
+            let mut stored = match door.site.read_to_hole(tp, from, bytes).await {
+                Ok(stored) => stored,
+                Err(error) if served.batches.is_empty() => return Err(unreadable(&error)),
+                // The next request meets the error.
+                Err(_) => break,
+            };
+            stored.retain(|batch| batch.base_offset() < end);
+            if stored.is_empty() && served.batches.is_empty() {
+                // These offsets have no records, as after a damaged disk. The consumer has to pass
+                // them.
+                return Ok(vec![RecordBatch::empty(end - 1)]);
+            }
+            let has_more =
+                !stored.is_empty() && stored.into_iter().all(|one| served.add(one, room));
+            next = served.next_read(end, room.0).filter(|_| has_more);
+        }
+        self.check_codecs(served.batches)
+    }
+
+    /// Refuses batches in a codec that this version of the request cannot carry.
+    fn check_codecs(&self, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>, ErrorCode> {
+        let is_zstd = |batch: &RecordBatch| batch.compression() == Compression::Zstd;
+        match self.version < ZSTD_VERSION && batches.iter().any(is_zstd) {
+            true => Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),
+            false => Ok(batches),
+        }
+    }
+
+    /// The first offset that this consumer may not see.
+    fn end(&self, marks: Marks) -> i64 {
+        match self.is_committed {
+            true => marks.stable_end,
+            false => marks.committed_end,
+        }
+    }
+}
+
+/// The marks of a partition, unless the offset is out of its range. An offset behind the end may be
+/// one that another gateway has told: the consumer then waits here, and keeps its place.
+async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
+    let marks = || {
+        door.site
+            .marks(tp)
+            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    };
+    let known = marks()?;
+    if offset < known.start {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    if offset > known.committed_end && door.is_caught_up().await && offset > marks()?.committed_end
+    {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    Ok(known)
+}
+
+fn told(marks: Marks) -> PartitionData {
+    PartitionData {
+        high_watermark: marks.committed_end,
+        last_stable_offset: marks.stable_end,
+        log_start_offset: marks.start,
+        ..PartitionData::default()
+    }
+}
+
+/// Batches one behind the other.
+fn joined(mut batches: Vec<RecordBatch>) -> Bytes {
+    if batches.len() <= 1 {
+        return batches
+            .pop()
+            .map(RecordBatch::into_bytes)
+            .unwrap_or_default();
+    }
+    let bytes = batches.iter().map(|batch| batch.bytes().len());
+    let mut all = BytesMut::with_capacity(bytes.sum());
+    batches
+        .iter()
+        .for_each(|batch| all.extend_from_slice(batch.bytes()));
+    all.freeze()
+}

@@ -1,0 +1,122 @@
+//! ListOffsets: the start or the end of a partition, or the first record from a time on.
+
+use edge_site::{Site, TopicPartition};
+use kafka_wire::DECOMPRESSED_BYTES_MAX;
+use kafka_wire::protocol::{
+    ErrorCode, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ListOffsetsTopicResponse,
+};
+
+use super::{Api, Client, api, code, each_once};
+use crate::client::rights::{Action, partition};
+use crate::error::unreadable;
+
+pub(super) const API: Api = api!(
+    ListOffsetsRequest,
+    1..=10,
+    answer,
+    "no leader epoch is told"
+);
+
+/// Times that stand for something else.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+
+/// So much is read at once in the search for a time.
+const READ_BYTES: usize = 64 << 10;
+
+/// An offset, and the time of its record or -1.
+type Found = Option<(i64, i64)>;
+
+async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    // While the site has no leader, this gateway tells what it has.
+    client.door.is_caught_up().await;
+    let (is_committed, mut response) =
+        (request.isolation_level == 1, ListOffsetsResponse::default());
+    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
+        let (topic, mut partitions) = (client.topic(&asked.name, Action::Describe), Vec::new());
+        for one in each_once(asked.partitions, |one| one.partition_index) {
+            let tp = partition(&topic, one.partition_index);
+            let found = async { find(client.site(), tp?, one.timestamp, is_committed).await }.await;
+            let (offset, timestamp) = found.ok().flatten().unwrap_or((-1, -1));
+            partitions.push(ListOffsetsPartitionResponse {
+                partition_index: one.partition_index,
+                error_code: code(&found),
+                timestamp,
+                offset,
+                ..Default::default()
+            });
+        }
+        let topic = ListOffsetsTopicResponse::default().with_name(asked.name);
+        response.topics.push(topic.with_partitions(partitions));
+    }
+    response
+}
+
+async fn find(
+    site: &Site,
+    tp: TopicPartition,
+    time: i64,
+    is_committed: bool,
+) -> Result<Found, ErrorCode> {
+    let marks = site
+        .marks(tp)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let end = match is_committed {
+        true => marks.stable_end,
+        false => marks.committed_end,
+    };
+    match time {
+        LATEST => Ok(Some((end, -1))),
+        EARLIEST | EARLIEST_LOCAL => Ok(Some((marks.start, -1))),
+        MAX_TIMESTAMP => latest(site, tp, end).await,
+        0.. => first_from(site, tp, time, end).await,
+        // There is no tiered storage.
+        _ => Ok(None),
+    }
+}
+
+/// The first record before `end` whose time is not before `time`.
+async fn first_from(
+    site: &Site,
+    tp: TopicPartition,
+    time: i64,
+    end: i64,
+) -> Result<Found, ErrorCode> {
+    let near = site.offset_for_timestamp(tp, time).await;
+    let mut from = near.map_err(|error| unreadable(&error))?.unwrap_or(end);
+    // Mostly it is the first one, unless the index has found a record that was deleted.
+    while from < end {
+        let read = site.read(tp, from, READ_BYTES).await;
+        let batches = read.map_err(|error| unreadable(&error))?;
+        for batch in batches.iter().filter(|one| one.max_timestamp_ms() >= time) {
+            let records = batch.decompress(DECOMPRESSED_BYTES_MAX);
+            let records = records.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
+            let mut all = records
+                .views()
+                .flatten()
+                .map(|one| (one.offset, one.timestamp_ms));
+            if let Some(found) = all.find(|one| (from..end).contains(&one.0) && one.1 >= time) {
+                return Ok(Some(found));
+            }
+        }
+        from = batches.last().map_or(end, |last| last.next_offset());
+    }
+    Ok(None)
+}
+
+/// The first record with the latest time, by halving the range of times.
+async fn latest(site: &Site, tp: TopicPartition, end: i64) -> Result<Found, ErrorCode> {
+    let (mut best, mut least, mut most) = (None, 0, i64::MAX);
+    while least <= most {
+        let middle = least.midpoint(most);
+        match first_from(site, tp, middle, end).await? {
+            Some(found @ (_, i64::MAX)) => return Ok(Some(found)),
+            Some(found) => (best, least) = (Some(found), found.1 + 1),
+            None => most = middle - 1,
+        }
+    }
+    Ok(best)
+}

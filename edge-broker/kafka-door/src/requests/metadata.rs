@@ -1,0 +1,133 @@
+//! Metadata: the brokers, and the topics with this gateway as their leader. It may create a topic.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use door::within;
+use edge_site::{Topic, check_topic_name};
+use kafka_wire::protocol::{
+    ErrorCode, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+
+use super::describe_cluster::cluster_id;
+use super::{Api, Client, api, code, each_once, text};
+use crate::brokers::{Broker, Cluster};
+use crate::client::rights::{Action, Resource};
+use crate::error::ApiError;
+
+pub(super) const API: Api = api!(
+    MetadataRequest,
+    0..=12,
+    answer,
+    "the gateway that is asked is the leader and only replica; authorized operations are not told"
+);
+
+/// One request waits so long for topics that it creates. The client asks again for the rest.
+const CREATE_MAX: Duration = Duration::from_secs(2);
+
+async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
+    let may_create = request.allow_auto_topic_creation && client.site().config().auto_create;
+    let until = may_create.then(|| Instant::now() + CREATE_MAX);
+    let cluster = Cluster::of(client);
+    let leader = cluster.own_id;
+    let topics = match request.topics {
+        Some(named) if version > 0 || !named.is_empty() => {
+            named_ones(client, named, until, leader).await
+        }
+        _ => client
+            .topics()
+            .iter()
+            .map(|one| described(client, one, leader))
+            .collect(),
+    };
+    let brokers = cluster
+        .brokers
+        .into_iter()
+        .map(|Broker { id, host, port }| {
+            let broker = MetadataResponseBroker::default().with_node_id(id);
+            broker.with_host(host).with_port(port)
+        });
+    MetadataResponse {
+        brokers: brokers.collect(),
+        cluster_id: Some(cluster_id(client)),
+        controller_id: leader,
+        topics,
+        ..Default::default()
+    }
+}
+
+async fn named_ones(
+    client: &Client,
+    named: Vec<MetadataRequestTopic>,
+    until: Option<Instant>,
+    leader: i32,
+) -> Vec<MetadataResponseTopic> {
+    let id = |one: &MetadataRequestTopic| Some(one.topic_id).filter(|id| *id != Default::default());
+    let name = |one: &MetadataRequestTopic| one.name.as_ref().map(KafkaString::to_string);
+    let mut topics = Vec::new();
+    for one in each_once(named, |one| id(one).ok_or_else(|| name(one))) {
+        let found = match (id(&one), &one.name) {
+            (None, Some(name)) => find(client, name, until).await,
+            _ => client.topic_by_id(one.topic_id.into(), Action::Describe),
+        };
+        topics.push(match &found {
+            Ok(topic) => described(client, topic, leader),
+            Err(_) => MetadataResponseTopic {
+                error_code: code(&found),
+                name: one.name,
+                topic_id: one.topic_id,
+                ..Default::default()
+            },
+        });
+    }
+    topics
+}
+
+/// The topic of that name; with `until` it is created if it is missing.
+async fn find(
+    client: &Client,
+    name: &KafkaString,
+    until: Option<Instant>,
+) -> Result<Arc<Topic>, ErrorCode> {
+    check_topic_name(name.as_str()).map_err(|_| ErrorCode::INVALID_TOPIC_EXCEPTION)?;
+    let found = client.topic(name, Action::Describe);
+    let is_missing = found == Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let may_create = is_missing && client.may(Resource::Topic(name.as_str(), Action::Write));
+    let Some(until) = until.filter(|_| may_create) else {
+        return found;
+    };
+    let left = until.checked_duration_since(Instant::now());
+    let left = left.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+    let settings = client.door.forward_rules.settings_for(name.as_str());
+    let create = client.site().ensure_topic_with(name.as_str(), &settings);
+    let made = within(left, create).await;
+    made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
+        .map_err(|error| {
+            client.say("its topic cannot be created", &error);
+            match ApiError::from(error).code {
+                code if code.retriable() => ErrorCode::LEADER_NOT_AVAILABLE,
+                code => code,
+            }
+        })
+}
+
+fn described(client: &Client, topic: &Topic, leader: i32) -> MetadataResponseTopic {
+    // Batches name the term in which they were written as their leader epoch.
+    let leader_epoch = client.site().lead().term as i32;
+    let partitions = (0..topic.partitions).map(|index| MetadataResponsePartition {
+        partition_index: index.cast_signed(),
+        leader_id: leader,
+        leader_epoch,
+        replica_nodes: vec![leader],
+        isr_nodes: vec![leader],
+        ..Default::default()
+    });
+    MetadataResponseTopic {
+        name: Some(text(&topic.name)),
+        topic_id: topic.id.into(),
+        is_internal: topic.is_internal(),
+        partitions: partitions.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,41 @@
+//! OffsetDelete: a group forgets its offsets of topics that it reads no more.
+
+use edge_site::coordinator::GroupCall;
+use kafka_wire::protocol::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use kafka_wire::protocol::{ErrorCode, OffsetDeleteRequest, OffsetDeleteResponse};
+
+use super::{Api, Client, api};
+use crate::client::rights::{Action, partition};
+
+pub(super) const API: Api = api!(OffsetDeleteRequest, 0..=0, answer, "");
+
+async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let mut places = Vec::new();
+    for asked in &request.topics {
+        let topic = client.topic(&asked.name, Action::Read);
+        let indexes = asked.partitions.iter().map(|one| one.partition_index);
+        places
+            .extend(indexes.map(|at| partition(&topic, at).map(|tp| (tp, asked.name.to_string()))));
+    }
+    let call = GroupCall::Forget(places.iter().flatten().cloned().collect());
+    let mut told = match client
+        .call_group::<Vec<ErrorCode>>(&request.group_id, call)
+        .await
+    {
+        Ok(codes) => codes.into_iter(),
+        Err(code) => return OffsetDeleteResponse::default().with_error_code(code.0),
+    };
+    let code_of = |place: Result<_, ErrorCode>| place.err().or_else(|| told.next());
+    let mut codes = places.into_iter().filter_map(code_of);
+    let topics = request.topics.into_iter().map(|asked| {
+        let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
+            let partition = OffsetDeleteResponsePartition::default().with_error_code(code.0);
+            partition.with_partition_index(one.partition_index)
+        });
+        let topic = OffsetDeleteResponseTopic::default().with_partitions(partitions.collect());
+        topic.with_name(asked.name)
+    });
+    OffsetDeleteResponse::default().with_topics(topics.collect())
+}

@@ -1,0 +1,159 @@
+//! OffsetFetch: the committed offsets of groups.
+//!
+//! Up to version 7 a request names one group, and from 8 on several. The older form is answered as
+//! the newer one, and then written in its own.
+
+use edge_site::Topic;
+use edge_site::coordinator::{Fetched, GroupCall};
+use edge_site::state::{Committed, GroupState};
+use kafka_wire::protocol::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use kafka_wire::protocol::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use kafka_wire::protocol::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse};
+
+use super::{Api, Client, api, code, each_once, text};
+use crate::client::rights::{Action, partition};
+
+pub(super) const API: Api = api!(OffsetFetchRequest, 1..=9, answer, "");
+
+async fn answer(
+    client: &mut Client,
+    version: i16,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
+    let mut response = OffsetFetchResponse::default();
+    reserve(client, &request).await;
+    if version >= 8 {
+        for asked in each_once(request.groups, |group| group.group_id.to_string()) {
+            let mut group = of_group(client, asked, request.require_stable).await;
+            group.topics.retain(|_| group.error_code == 0);
+            response.groups.push(group);
+        }
+        return response;
+    }
+    let topics = request.topics.map(|topics| {
+        let topics = topics.into_iter();
+        topics
+            .map(|one| asked_for(one.name, one.partition_indexes))
+            .collect()
+    });
+    let asked = OffsetFetchRequestGroup::default().with_group_id(request.group_id);
+    let group = of_group(client, asked.with_topics(topics), request.require_stable).await;
+    // Version 1 has codes for partitions only.
+    let topics = group
+        .topics
+        .into_iter()
+        .filter(|_| version == 1 || group.error_code == 0);
+    response.error_code = group.error_code;
+    response.with_topics(topics.map(older).collect())
+}
+
+/// Waits for the memory that the offsets of these groups take in the answer.
+async fn reserve(client: &mut Client, request: &OffsetFetchRequest) {
+    let ids = request
+        .groups
+        .iter()
+        .map(|group| &group.group_id)
+        .chain([&request.group_id]);
+    let ids = each_once(ids.map(|id| id.to_string()).collect(), String::clone);
+    let offsets = |group: &GroupState| group.offsets.values().map(Committed::bytes).sum();
+    client.reserve_for_groups(ids, offsets).await;
+}
+
+fn asked_for(
+    name: kafka_wire::protocol::KafkaString,
+    indexes: Vec<i32>,
+) -> OffsetFetchRequestTopics {
+    let topic = OffsetFetchRequestTopics::default().with_name(name);
+    topic.with_partition_indexes(indexes)
+}
+
+async fn of_group(
+    client: &Client,
+    asked: OffsetFetchRequestGroup,
+    wants_stable: bool,
+) -> OffsetFetchResponseGroup {
+    let mut fetched = client
+        .call_group::<Fetched>(&asked.group_id, GroupCall::Fetch)
+        .await;
+    for fetched in fetched.iter_mut().filter(|_| !wants_stable) {
+        fetched.unstable.clear();
+    }
+    let topics = match asked.topics {
+        Some(topics) => each_once(topics, |topic| topic.name.to_string()),
+        None => fetched
+            .iter()
+            .flat_map(|all| all_topics(client, all))
+            .collect(),
+    };
+    let topics = topics
+        .into_iter()
+        .map(|topic| of_topic(client, topic, &fetched));
+    OffsetFetchResponseGroup {
+        error_code: code(&fetched),
+        topics: topics.collect(),
+        group_id: asked.group_id,
+        ..Default::default()
+    }
+}
+
+/// All partitions that the group has offsets of.
+fn all_topics(client: &Client, fetched: &Fetched) -> Vec<OffsetFetchRequestTopics> {
+    let of_topic = |topic: &std::sync::Arc<Topic>| {
+        let known = fetched
+            .offsets
+            .range(topic.partition(0)..=topic.partition(u32::MAX));
+        let indexes: Vec<i32> = known.map(|(tp, _)| tp.partition.cast_signed()).collect();
+        (!indexes.is_empty()).then(|| asked_for(text(&topic.name), indexes))
+    };
+    client.topics().iter().filter_map(of_topic).collect()
+}
+
+fn of_topic(
+    client: &Client,
+    asked: OffsetFetchRequestTopics,
+    fetched: &Result<Fetched, ErrorCode>,
+) -> OffsetFetchResponseTopics {
+    let topic = client.topic(&asked.name, Action::Describe);
+    let partitions = each_once(asked.partition_indexes, |index| *index).into_iter();
+    let partitions = partitions.map(|index| {
+        let found = match (fetched, partition(&topic, index)) {
+            (Err(code), _) => Err(*code),
+            (Ok(all), Ok(tp)) if all.unstable.contains(&tp) => {
+                Err(ErrorCode::UNSTABLE_OFFSET_COMMIT)
+            }
+            (Ok(all), Ok(tp)) => Ok(all.offsets.get(&tp)),
+            (Ok(_), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => Ok(None),
+            (Ok(_), Err(code)) => Err(code),
+        };
+        let known = found.ok().flatten();
+        OffsetFetchResponsePartitions {
+            partition_index: index,
+            committed_offset: known.map_or(-1, |known| known.offset),
+            committed_leader_epoch: known.map_or(-1, |known| known.leader_epoch),
+            metadata: Some(text(known.map_or("", |known| &known.metadata))),
+            error_code: code(&found),
+            ..Default::default()
+        }
+    });
+    let topic = OffsetFetchResponseTopics::default().with_partitions(partitions.collect());
+    topic.with_name(asked.name)
+}
+
+fn older(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter();
+    let partitions = partitions.map(|one| OffsetFetchResponsePartition {
+        partition_index: one.partition_index,
+        committed_offset: one.committed_offset,
+        committed_leader_epoch: one.committed_leader_epoch,
+        metadata: one.metadata,
+        error_code: one.error_code,
+        ..Default::default()
+    });
+    let older = OffsetFetchResponseTopic::default().with_name(topic.name);
+    older.with_partitions(partitions.collect())
+}

@@ -1,0 +1,313 @@
+//! Produce: each batch is checked, handed to the site as it is, and answered once it is committed.
+//!
+//! ```text
+//! request ─▶ rights, checksum, records ─▶ Site::append, a ticket for each batch
+//!                                                   └─▶ task: all tickets ─▶ answer, in its turn
+//! ```
+//! Repeats, sequences and transactions are judged by the leader of the site, before it gives
+//! offsets.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use door::accounts::Access;
+use door::{rights, wall_ms, within};
+use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
+use kafka_wire::protocol::{
+    ApiKey, BatchIndexAndErrorMessage, ErrorCode, Message, PartitionProduceData,
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
+    response_frame,
+};
+use kafka_wire::{BatchHeader, BatchRules, Compression, InvalidBatch, RecordBatch, RecordView};
+
+use super::{Answer, Api, Client, Closed};
+use crate::client::rights::{Action, Resource, partition};
+use crate::error::ApiError;
+
+/// Versions 0 to 2 are only named: an older librdkafka does not compress without them
+/// (KAFKA-18659).
+pub(super) const API: Api = Api {
+    key: ApiKey::Produce,
+    versions: 0..=11,
+    differs: "served from 3 on; acks=1 waits for the disk as acks=all does; the records of a batch \
+              have 16 MiB at most",
+    serve: |client, version, id, body| Box::pin(serve(client, version, id, body)),
+};
+
+/// The records of one batch are not larger once they are decompressed.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+/// Memory that a batch takes on its way beside its bytes, about.
+const PART_BYTES: usize = 512;
+
+/// A request has at least this time, whatever it says: a card may take seconds for a sync.
+const TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// A request that waits for a leader looks this often.
+const LEADER_LOOK: Duration = Duration::from_millis(20);
+
+/// The value of `acks` for no answer at all, and for all replicas.
+const NO_ACKS: i16 = 0;
+const ALL_ACKS: i16 = -1;
+
+/// The first version whose clients all read zstd.
+const ZSTD_VERSION: i16 = 7;
+
+/// A batch that the site has taken.
+struct Sent {
+    tp: TopicPartition,
+    ticket: Ticket,
+    /// It waits for a second gateway.
+    goal: Option<Goal>,
+    log_append_time_ms: i64,
+}
+
+/// The topics of a request, each with the number and the fate of its partitions.
+type Parts = Vec<(TopicProduceResponse, Vec<(i32, Result<Sent, ApiError>)>)>;
+
+async fn serve(
+    client: &mut Client,
+    version: i16,
+    correlation_id: i32,
+    mut body: Bytes,
+) -> Result<Answer, Closed> {
+    let bytes = body.len();
+    let mut request = ProduceRequest::decode(&mut body, version)?;
+    let count = request.topic_data.iter();
+    let count: usize = count.map(|topic| 1 + topic.partition_data.len()).sum();
+    client.request.set(bytes + count * PART_BYTES);
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let until = Instant::now() + timeout.max(TIMEOUT_MIN);
+    let parts = match request.acks == NO_ACKS || await_leader(client.site(), until).await {
+        true => send_all(client, version, &mut request).await,
+        false => time_out_all(&request),
+    };
+    let (site, acks) = (client.site().clone(), request.acks);
+    Ok(client.later(async move {
+        let response = settle_all(&site, parts, until).await;
+        match acks {
+            NO_ACKS => no_answer(&response),
+            _ => Ok(response_frame::<ProduceRequest>(
+                version,
+                correlation_id,
+                &response,
+            )?),
+        }
+    }))
+}
+
+/// Whether the site has a leader by this time. Without one, the retries of a producer would fill
+/// the queue and the spool that MQTT clients depend on.
+async fn await_leader(site: &Site, until: Instant) -> bool {
+    while !site.has_leader() && site.members().list.len() > 1 {
+        if Instant::now() >= until {
+            return false;
+        }
+        smol::Timer::after(LEADER_LOOK).await;
+    }
+    true
+}
+
+fn time_out_all(request: &ProduceRequest) -> Parts {
+    let topics = request.topic_data.iter().map(|data| {
+        let timed_out = |index| (index, Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+        let parts = data.partition_data.iter().map(|part| timed_out(part.index));
+        let topic = TopicProduceResponse::default().with_name(data.name.to_string().into());
+        (topic, parts.collect())
+    });
+    topics.collect()
+}
+
+async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -> Parts {
+    let mut parts = Vec::new();
+    for data in std::mem::take(&mut request.topic_data) {
+        let (topic, mut sent) = (client.topic(&data.name, Action::Write), Vec::new());
+        for part in data.partition_data {
+            let header = BatchHeader::read(part.records.as_deref().unwrap_or_default());
+            let (index, tp) = (part.index, partition(&topic, part.index));
+            let outcome = send(client, (version, request), &topic, part).await;
+            if request.acks == NO_ACKS && outcome.is_err() {
+                // Its client hears no more than the end of its connection.
+                let count = header.map_or(0, |header| header.record_count.max(0) as u64);
+                let cause = LossCause::QueueLimit;
+                client.site().shed(cause, tp.ok(), count).await;
+            }
+            sent.push((index, outcome));
+        }
+        let name = data.name.to_string().into();
+        parts.push((TopicProduceResponse::default().with_name(name), sent));
+    }
+    parts
+}
+
+/// Hands one batch to the site; waits while its queue is full.
+async fn send(
+    client: &Client,
+    (version, request): (i16, &ProduceRequest),
+    topic: &Result<Arc<Topic>, ErrorCode>,
+    part: PartitionProduceData,
+) -> Result<Sent, ApiError> {
+    let tp = partition(topic, part.index)?;
+    let (topic, site) = (topic.as_ref().map_err(|code| *code)?, client.site());
+    let batch = parse(topic, part.records.unwrap_or_default())?;
+    check_request(client, version, request, &batch)?;
+    if batch.compression() != Compression::None {
+        // Decompressing takes its time, and other clients have theirs.
+        smol::future::yield_now().await;
+    }
+    let (batch, log_append_time_ms) = checked(client, topic, batch)?;
+    let wants_two = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
+    let mut goal = (wants_two && site.members().list.len() > 1).then(|| site.goal());
+    goal.iter_mut()
+        .for_each(|goal| goal.add(0, tp, AckLevel::Site));
+    let level = match request.acks {
+        NO_ACKS => AckLevel::Memory,
+        _ => AckLevel::Disk,
+    };
+    let append = AppendRequest::batches(vec![(tp, batch)], level);
+    Ok(Sent {
+        tp,
+        ticket: site.append(append).await?,
+        goal,
+        log_append_time_ms,
+    })
+}
+
+fn parse(topic: &Topic, bytes: Bytes) -> Result<RecordBatch, ApiError> {
+    let bytes_max = topic.config.max_message_bytes as usize;
+    if bytes.len() > bytes_max {
+        let bytes = bytes.len();
+        return Err(edge_site::Refused::TooLarge { bytes, bytes_max }.into());
+    }
+    Ok(RecordBatch::parse(bytes).map_err(InvalidBatch::from)?)
+}
+
+/// Whether the request allows a batch of this kind.
+fn check_request(
+    client: &Client,
+    version: i16,
+    request: &ProduceRequest,
+    batch: &RecordBatch,
+) -> Result<(), ErrorCode> {
+    if !(ALL_ACKS..=1).contains(&request.acks) {
+        return Err(ErrorCode::INVALID_REQUIRED_ACKS);
+    }
+    if batch.compression() == Compression::Zstd && version < ZSTD_VERSION {
+        return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
+    }
+    match (batch.header().is_transactional(), &request.transactional_id) {
+        (false, _) => Ok(()),
+        (true, Some(id)) => client.check(Resource::Transaction(id.as_str())),
+        (true, None) => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+    }
+}
+
+/// The batch as it is stored, and the time that the gateway gave it or -1. Each record is read: one
+/// that is damaged would stop every consumer of the partition.
+fn checked(
+    client: &Client,
+    topic: &Topic,
+    batch: RecordBatch,
+) -> Result<(RecordBatch, i64), ApiError> {
+    let (config, now_ms) = (&topic.config, wall_ms());
+    let (stamps, (before_ms, after_ms)) = (config.has_log_append_time(), config.timestamp_ms_max());
+    let rules = BatchRules {
+        decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+        needs_keys: config.cleanup_policy.compacts(),
+        timestamps_ms: match stamps {
+            true => i64::MIN..=i64::MAX,
+            false => now_ms.saturating_sub(before_ms)..=now_ms.saturating_add(after_ms),
+        },
+    };
+    let max_timestamp_ms = validate(client, topic, &batch, &rules)?;
+    Ok(match stamps {
+        true => (batch.with_log_append_time(now_ms), now_ms),
+        false => (batch.with_max_timestamp(max_timestamp_ms), -1),
+    })
+}
+
+/// The latest time in a batch that follows the rules, and whose MQTT topics the client may publish.
+fn validate(
+    client: &Client,
+    topic: &Topic,
+    batch: &RecordBatch,
+    rules: &BatchRules,
+) -> Result<i64, ApiError> {
+    let is_limited = |access: &&Access| !access.allows(Action::Write, rights::Resource::Everything);
+    let limited = client.access.as_ref().filter(is_limited);
+    let limited = limited.map(|access| (access, client.door.routes.mqtt_topics(&topic.name)));
+    let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
+    let validated = batch.validate(rules, |record: &RecordView<'_>| {
+        if let (Some((access, topics)), None) = (&limited, &denied) {
+            denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
+        }
+    })?;
+    denied.map_or(Ok(validated.max_timestamp_ms), |name| {
+        let what = "a header or a key names an MQTT topic that the client may not publish to";
+        let name = format!("{:.200}", String::from_utf8_lossy(&name));
+        client.say(what, &name);
+        let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        Err(ApiError::new(code, format_args!("{what}: {name}")))
+    })
+}
+
+async fn settle_all(site: &Site, parts: Parts, until: Instant) -> ProduceResponse {
+    let mut response = ProduceResponse::default();
+    for (mut topic, partitions) in parts {
+        for (index, sent) in partitions {
+            let left = until.saturating_duration_since(Instant::now());
+            let settled = within(left, settle(site, sent)).await;
+            let settled = settled.unwrap_or_else(|| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
+            let settled = settled.unwrap_or_else(refusal).with_index(index);
+            topic.partition_responses.push(settled);
+        }
+        response.responses.push(topic);
+    }
+    response
+}
+
+async fn settle(
+    site: &Site,
+    sent: Result<Sent, ApiError>,
+) -> Result<PartitionProduceResponse, ApiError> {
+    let sent = sent?;
+    let mut appended = sent.ticket.await?;
+    if let Some(goal) = sent.goal {
+        appended = site.reach(goal, appended).await?;
+    }
+    Ok(PartitionProduceResponse {
+        base_offset: appended.offsets.first().copied().unwrap_or(-1),
+        log_append_time_ms: sent.log_append_time_ms,
+        log_start_offset: site.marks(sent.tp).map_or(-1, |marks| marks.start),
+        ..Default::default()
+    })
+}
+
+fn refusal(error: ApiError) -> PartitionProduceResponse {
+    let record = error.record.map(|index| BatchIndexAndErrorMessage {
+        batch_index: index,
+        batch_index_error_message: error.message.clone(),
+        ..Default::default()
+    });
+    PartitionProduceResponse {
+        error_code: error.code.0,
+        base_offset: -1,
+        record_errors: record.into_iter().collect(),
+        error_message: error.message,
+        ..Default::default()
+    }
+}
+
+/// A client that wants no answer learns of a refusal by the end of its connection.
+fn no_answer(response: &ProduceResponse) -> Result<BytesMut, Closed> {
+    let topics = response.responses.iter();
+    let mut partitions = topics.flat_map(|topic| &topic.partition_responses);
+    match partitions.find(|one| one.error_code != 0) {
+        None => Ok(BytesMut::new()),
+        Some(one) => {
+            let what = "records that it sent with acks=0 are not stored";
+            Err(Closed::For(what, ErrorCode(one.error_code).to_string()))
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! SaslHandshake and SaslAuthenticate: the envelopes of a login. `login` has its steps.
+
+use kafka_wire::protocol::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+
+use super::{Api, Client, api, code, text};
+use crate::client::login::MECHANISMS;
+
+pub(super) const HANDSHAKE: Api = api!(
+    SaslHandshakeRequest,
+    0..=1,
+    handshake,
+    "every listener takes PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512"
+);
+
+pub(super) const AUTHENTICATE: Api = api!(
+    SaslAuthenticateRequest,
+    0..=2,
+    authenticate,
+    "a login lasts until its user is removed, locked or gets another password"
+);
+
+/// The client hears the same for an unknown user as for a wrong password. The log says which it is.
+const FAILED: &str = "the user name or the password is wrong; the gateway's log says more";
+
+async fn handshake(
+    client: &mut Client,
+    version: i16,
+    request: SaslHandshakeRequest,
+) -> SaslHandshakeResponse {
+    SaslHandshakeResponse {
+        error_code: code(&client.choose(request.mechanism.as_str(), version == 0)),
+        mechanisms: MECHANISMS.iter().map(|(name, _)| text(name)).collect(),
+        ..Default::default()
+    }
+}
+
+async fn authenticate(
+    client: &mut Client,
+    _: i16,
+    request: SaslAuthenticateRequest,
+) -> SaslAuthenticateResponse {
+    let reply = client.authenticate(&request.auth_bytes).await;
+    SaslAuthenticateResponse {
+        error_code: code(&reply),
+        error_message: reply.is_err().then(|| text(FAILED)),
+        auth_bytes: reply.unwrap_or_default(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,63 @@
+//! TxnOffsetCommit: offsets of a group that count once a transaction commits.
+
+use edge_site::coordinator::TransactionCall;
+use edge_site::state::ProducerEpoch;
+use kafka_wire::protocol::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_wire::protocol::{ErrorCode, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
+use super::offset_commit::Commit;
+use super::{Api, Client, api, who};
+use crate::client::rights::{Action, Resource};
+
+pub(super) const API: Api = api!(TxnOffsetCommitRequest, 0..=3, answer, "");
+
+async fn answer(
+    client: &Client,
+    _: i16,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
+    let mut commit = Commit::default();
+    for asked in &request.topics {
+        let topic = client.topic(&asked.name, Action::Read);
+        for one in &asked.partitions {
+            let at = (one.committed_offset, one.committed_leader_epoch);
+            commit.add(
+                (&topic, one.partition_index),
+                at,
+                one.committed_metadata.as_ref(),
+            );
+        }
+    }
+    let outcome = stage(client, &request, &mut commit).await;
+    let mut codes = commit.codes(outcome);
+    let topics = request.topics.into_iter().map(|asked| {
+        let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
+            let partition = TxnOffsetCommitResponsePartition::default().with_error_code(code);
+            partition.with_partition_index(one.partition_index)
+        });
+        let topic = TxnOffsetCommitResponseTopic::default().with_partitions(partitions.collect());
+        topic.with_name(asked.name)
+    });
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+async fn stage(
+    client: &Client,
+    request: &TxnOffsetCommitRequest,
+    commit: &mut Commit,
+) -> Result<(), ErrorCode> {
+    client.check(Resource::Group(request.group_id.as_str()))?;
+    let (id, epoch) = (request.producer_id, request.producer_epoch);
+    let instance = request.group_instance_id.as_ref();
+    let who = who(&request.member_id, instance, request.generation_id);
+    let (group, offsets) = (
+        request.group_id.to_string(),
+        std::mem::take(&mut commit.offsets),
+    );
+    let call = TransactionCall::Commit(ProducerEpoch { id, epoch }, group, who, offsets);
+    client
+        .call_transaction(&request.transactional_id, false, call)
+        .await
+}

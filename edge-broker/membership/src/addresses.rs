@@ -1,0 +1,88 @@
+//! Addresses by which the other gateways reach this one.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+
+use host::machine;
+
+use crate::SiteSettings;
+
+/// More are of no use to anybody.
+const ADDRESSES_MAX: usize = 8;
+
+/// `HOST:PORT`, the likeliest first; `listen` is the real address of the socket.
+pub fn own(config: &SiteSettings, listen: SocketAddr) -> Vec<String> {
+    if !config.addresses.is_empty() {
+        return config.addresses.clone();
+    }
+    let ips = match listen.ip().is_unspecified() {
+        true => sorted(machine::own_addresses(), towards_others()),
+        false => vec![listen.ip()],
+    };
+    let address = |ip| SocketAddr::new(ip, listen.port()).to_string();
+    ips.into_iter().map(address).take(ADDRESSES_MAX).collect()
+}
+
+/// The broadcast addresses at which this gateway looks for missing members. There are none where
+/// the configuration fixes its address, and so none for a gateway on loopback.
+pub fn broadcasts(config: &SiteSettings, listen: SocketAddr) -> Vec<Ipv4Addr> {
+    match config.addresses.is_empty() && listen.ip().is_unspecified() {
+        true => machine::broadcast_addresses(),
+        false => Vec::new(),
+    }
+}
+
+/// The address that this machine uses towards others. Nothing is sent to find it.
+fn towards_others() -> Option<IpAddr> {
+    const SOMEBODY: &str = "192.0.2.1:9";
+    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
+    socket.connect(SOMEBODY).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// On a machine without a network only programs on it are left.
+fn sorted(mut ips: Vec<IpAddr>, main: Option<IpAddr>) -> Vec<IpAddr> {
+    if ips.iter().any(|ip| !ip.is_loopback()) {
+        ips.retain(|ip| !ip.is_loopback());
+    }
+    ips.sort_by_key(|ip| (Some(*ip) != main, ip.is_ipv6()));
+    ips
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn the_address_that_others_can_use_comes_first() {
+        let ips = |texts: &[&str]| -> Vec<IpAddr> {
+            texts.iter().map(|text| text.parse().unwrap()).collect()
+        };
+        let all = ips(&["127.0.0.1", "fd00::7", "172.17.0.1", "192.168.7.2", "::1"]);
+        let main = "192.168.7.2".parse().ok();
+        assert_eq!(
+            sorted(all, main),
+            ips(&["192.168.7.2", "172.17.0.1", "fd00::7"])
+        );
+        let lonely = ips(&["127.0.0.1", "::1"]);
+        assert_eq!(sorted(lonely.clone(), None), lonely);
+    }
+
+    #[test]
+    fn a_gateway_with_a_fixed_address_does_not_broadcast() {
+        let mut config = SiteSettings::default();
+        assert!(broadcasts(&config, "127.0.0.2:4883".parse().unwrap()).is_empty());
+        config.addresses = vec!["gw1.example:4883".into()];
+        assert!(broadcasts(&config, "[::]:4883".parse().unwrap()).is_empty());
+    }
+
+    #[test]
+    fn an_address_that_is_named_is_the_only_one() {
+        let listen = "127.0.0.2:5000".parse().unwrap();
+        let mut config = SiteSettings::default();
+        assert_eq!(own(&config, listen), ["127.0.0.2:5000"]);
+        config.addresses = vec!["gw1.example:4883".into()];
+        assert_eq!(own(&config, listen), ["gw1.example:4883"]);
+    }
+}

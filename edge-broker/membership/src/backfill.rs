@@ -1,0 +1,353 @@
+//! Backfill: the messages that a gateway had before it joined go to the site's topics.
+//!
+//! ```text
+//! before/  mqtt[0]  1200 … 1850 ─▶ the site's mqtt[0], each once ─▶ trimmed here ─▶ folder removed
+//! ```
+//! The old log opens as a site of its own, and shrinks as its messages arrive: its starts say how
+//! far it is. After a power cut the newest ones are sent again, and the site knows them by the
+//! numbers that they bring, as it knows those of devices.
+//!
+//! The new messages of its devices are held meanwhile, so that each key keeps its order. That hold
+//! has a limit: hours of messages must not keep devices waiting.
+//!
+//! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
+//! since a door must not open a second time. In a compacted topic the site's message of a key wins.
+//! Of Kafka's transactions only the committed ones come, as plain records.
+//!
+//! A gateway that joined its own site anew brings what it acknowledged and the others never got:
+//! its spool, and what it wrote while a person let another one go on. The rest is there.
+
+mod image;
+mod keys;
+mod request;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use edge_log::StoreConfig;
+use edge_site::{
+    Committed, FORWARD_DEFAULT, Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
+    TopicPartition, Unpacked, next_readable, node_id, read_up_to_damage,
+};
+use host::failure::{Exit, Failure};
+use smol::future::Boxed;
+
+pub use self::image::CopyNote;
+use self::keys::Keys;
+use self::request::Request;
+use super::{Membership, swap};
+
+/// Bytes of one read.
+const READ_BYTES: usize = 256 << 10;
+/// A site that does not take them now is asked again after so long.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// Topics whose messages mean something to the old log only.
+const LEFT_OUT: [&str; 1] = ["_wills"];
+
+/// The next start drops the messages of before, instead of handing them in.
+pub fn forget(data: &Path) -> io::Result<()> {
+    swap::write(&swap::site(data).join("forget"), b"")
+}
+
+/// Messages that only this log has, for a gateway that is about to join; of a log that several
+/// gateways share it does not know.
+pub fn waiting(log: &Site) -> u64 {
+    match is_shared(log) {
+        true => 0,
+        false => left(log, &Begins::new()),
+    }
+}
+
+/// Whether other gateways have this log, too.
+fn is_shared(log: &Site) -> bool {
+    let members = log.members();
+    members.list.keys().any(|id| *id != log.store_id())
+}
+
+/// Offsets at which the messages begin that only the old log has, if it is not with the first one.
+type Begins = BTreeMap<TopicPartition, i64>;
+
+/// Messages from there on that central lacks.
+fn left(log: &Site, begins: &Begins) -> u64 {
+    let topics = log.topics();
+    let partitions = topics.iter().flat_map(|topic| partitions(topic));
+    let rests = partitions.filter_map(|tp| rest(log, begins, tp));
+    rests.map(|(next, end)| (end - next) as u64).sum()
+}
+
+/// Offsets that are still to come.
+fn rest(log: &Site, begins: &Begins, tp: TopicPartition) -> Option<(i64, i64)> {
+    let marks = log.marks(tp)?;
+    let begin = begins.get(&tp).copied().unwrap_or(0);
+    let next = next(&marks).max(begin);
+    (next < marks.committed_end).then_some((next, marks.committed_end))
+}
+
+fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> + use<'_> {
+    let count = match LEFT_OUT.contains(&&*topic.name) {
+        true => 0,
+        false => topic.partitions,
+    };
+    (0..count).map(|number| topic.partition(number))
+}
+
+/// The first offset that the site and central lack.
+fn next(marks: &Marks) -> i64 {
+    let forwarded = marks.forwarded.unwrap_or(0);
+    forwarded.clamp(marks.start, marks.committed_end)
+}
+
+impl Membership {
+    /// Hands the messages of before in, if there are any, and goes on with a broken-off copy.
+    pub(super) async fn bring(&self) {
+        self.go_on_joining().await;
+        let before = swap::before(&self.data);
+        if !before.exists() {
+            return;
+        }
+        if let Err(failure) = self.try_bring(&before).await {
+            log::error!(
+                "messages of before this gateway joined stay in {}: {}",
+                before.display(),
+                failure.message
+            );
+        }
+        self.site.release_appends();
+        self.brings.store(false, Ordering::Relaxed);
+    }
+
+    async fn try_bring(&self, before: &Path) -> Result<(), Failure> {
+        let forgets = swap::site(&self.data).join("forget");
+        if !forgets.exists() {
+            let note = CopyNote::read(&self.data).await;
+            let spooled = self.bring_spool(before, note).await?;
+            let (dir, config) = (before.to_owned(), beside(&self.store));
+            let opened = smol::unblock(move || Site::open(&dir, config)).await;
+            let (log, opened) = opened.map_err(|error| failure(error.to_string()))?;
+            let bringer = Backfill {
+                log,
+                site: self.site.clone(),
+                name: format!("before {}", node_id(self.store_id)),
+                is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
+            };
+            let brought = bringer.bring(&self.left).await;
+            self.site.release_appends();
+            bringer.log.stop().await;
+            let brought = spooled + brought?;
+            if brought > 0 {
+                log::info!("{brought} messages of before it joined are in the site's log now");
+            }
+        }
+        let before = before.to_owned();
+        let removed = smol::unblock(move || {
+            swap::remove(&before)?;
+            match std::fs::remove_file(&forgets) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                _ => Ok(()),
+            }
+        });
+        removed.await.map_err(|error| failure(error.to_string()))
+    }
+
+    /// Hands in what the old log never got.
+    async fn bring_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
+        let spool = before.join("spool");
+        if !spool.exists() {
+            return Ok(0);
+        }
+        let (site, config) = (&self.site, &self.store.store);
+        let taken = match note.map(|note| (note.store_id, note.next_proposal)) {
+            Some(parted) => site.take_spool_of_copy(&spool, config, parted).await,
+            None => site.take_spool(&spool, config).await,
+        };
+        taken.map_err(|error| failure(error.to_string()))
+    }
+}
+
+fn failure(what: String) -> Failure {
+    Failure::new(Exit::IO, what)
+}
+
+/// Numbers for a log that is only read: little memory, and nothing goes because of its size.
+fn beside(own: &SiteConfig) -> SiteConfig {
+    const MIB: usize = 1 << 20;
+    SiteConfig {
+        store: StoreConfig {
+            slices_open_max: 2,
+            cache_bytes: MIB as u64,
+            bytes_max: 64 << 40,
+            free_bytes_min: 0,
+            ballast_bytes: 0,
+            ..own.store.clone()
+        },
+        wear_gb_per_day: 0.0,
+        queue_bytes_max: 2 * MIB,
+        raft_memory_bytes_max: 2 * MIB,
+        memory_bytes_max: 16 * MIB + own.store.slice_bytes as usize,
+        ..own.clone()
+    }
+}
+
+/// From the old log to the site's.
+struct Backfill {
+    log: Site,
+    site: Site,
+    /// By which the site knows messages that come twice. It names the new store, because the old
+    /// stores of gateways that began as one image have the same id.
+    name: String,
+    /// The old log is a copy of that of a member which went on beside it.
+    is_copy: bool,
+}
+
+impl Backfill {
+    /// Returns how many came. `left` counts down.
+    async fn bring(&self, shown: &AtomicU64) -> Result<u64, Failure> {
+        let Some(begins) = self.begins().await? else {
+            return Ok(0);
+        };
+        let all = left(&self.log, &begins);
+        shown.store(all, Ordering::Relaxed);
+        if all == 0 {
+            return Ok(0);
+        }
+        log::info!("{all} messages of before this gateway joined go to the site's log");
+        let mut brought = 0;
+        for topic in self.log.topics().iter() {
+            if partitions(topic).all(|tp| rest(&self.log, &begins, tp).is_none()) {
+                continue;
+            }
+            let to = self.topic(topic).await?;
+            let mut keys = to.config.cleanup_policy.compacts().then(Keys::default);
+            for from in partitions(topic) {
+                if let (Some(keys), Some(rest)) = (&mut keys, rest(&self.log, &begins, from)) {
+                    keys.look_ahead(self, from, rest).await?;
+                }
+                while let Some((offset, end)) = rest(&self.log, &begins, from) {
+                    brought += self.step((from, offset, end), &to, &mut keys).await?;
+                    shown.store(left(&self.log, &begins), Ordering::Relaxed);
+                }
+            }
+        }
+        shown.store(0, Ordering::Relaxed);
+        Ok(brought)
+    }
+
+    /// The first messages that only the old log has; none if the site has all of it.
+    async fn begins(&self) -> Result<Option<Begins>, Failure> {
+        let members = self.log.status().await.members;
+        let was_alone = members.iter().all(|one| one.is_self || !one.votes);
+        if !is_shared(&self.log) || self.is_copy && was_alone {
+            return Ok(Some(image::common_ends(&self.log, &self.site).await));
+        }
+        let (then, now) = (self.log.members(), self.site.members());
+        let parted = then.site_id == now.site_id && then.line.reign() < now.line.reign();
+        if !parted || !was_alone {
+            return Ok(None);
+        }
+        let topics = self.log.topics();
+        let all = topics.iter().flat_map(|topic| partitions(topic));
+        let ends = all.filter_map(|tp| Some((tp, self.log.marks(tp)?.committed_end)));
+        let ends: Begins = ends.collect();
+        let mut begins = ends.clone();
+        let lacks = self.site.lacks_behind(ends).await;
+        begins.extend(lacks.map_err(|error| failure(error.to_string()))?);
+        Ok(Some(begins))
+    }
+
+    /// The site's topic of that name, made like the old one if it is missing.
+    async fn topic(&self, topic: &Topic) -> Result<std::sync::Arc<Topic>, Failure> {
+        let config = &topic.config;
+        // A topic that follows `central.include` goes on doing so.
+        let follows = config.is_given(FORWARD_DEFAULT) && !config.is_given("edge.forward");
+        let settings = config.to_map().into_iter();
+        let settings = settings
+            .filter(|(name, _)| !follows || *name != "edge.forward")
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
+        loop {
+            if let Some(known) = self.site.topics().get(&topic.name) {
+                return Ok(known.clone());
+            }
+            let partitions = Some(topic.partitions);
+            match self
+                .site
+                .create_topic(&topic.name, partitions, &settings)
+                .await
+            {
+                Ok(made) => return Ok(made),
+                Err(TopicError::Exists(_)) => {}
+                Err(TopicError::Refused(refused)) if refused.is_retriable() => {}
+                Err(error) => return Err(failure(format!("topic {}: {error}", topic.name))),
+            }
+            smol::Timer::after(AGAIN).await;
+        }
+    }
+
+    /// Hands in some messages of a partition, and trims them here once they are there.
+    async fn step(
+        &self,
+        (from, offset, end): (TopicPartition, i64, i64),
+        to: &Topic,
+        keys: &mut Option<Keys>,
+    ) -> Result<u64, Failure> {
+        let (batches, next) = self.read(from, offset, end).await?;
+        if let Some(keys) = keys {
+            keys.follow(&self.site, to).await?;
+        }
+        let begin = || Request::new(&self.site, &self.name, from, to);
+        let (mut request, mut brought) = (begin(), 0);
+        for batch in &batches {
+            for (at, record) in Unpacked::new(batch, offset).records() {
+                match record {
+                    Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(at, &record)) => {
+                        if request.is_full(&record) {
+                            brought += std::mem::replace(&mut request, begin()).send().await?;
+                        }
+                        request.add(at, &record);
+                    }
+                    Ok(_) => {}
+                    Err(error) => log::error!("a message of {} is damaged: {error}", to.name),
+                }
+            }
+        }
+        brought += request.send().await?;
+        let trimmed = self.log.trim(from, next).await;
+        trimmed.map_err(|error| failure(error.to_string()))?;
+        Ok(brought)
+    }
+
+    /// Some batches, and the offset behind them. What cannot be read is passed over.
+    async fn read(
+        &self,
+        from: TopicPartition,
+        offset: i64,
+        end: i64,
+    ) -> Result<(Vec<RecordBatch>, i64), Failure> {
+        let read = |at, bytes_max| -> Boxed<_> {
+            let log = self.log.clone();
+            Box::pin(async move { log.read(from, at, bytes_max).await })
+        };
+        let committed = self.log.ask(move |state| Committed::for_good(state, from));
+        let committed = committed.await.map_err(|e| failure(e.to_string()))?;
+        match read_up_to_damage(&read, offset, READ_BYTES).await {
+            // Offsets may be left out at the end.
+            Ok(mut batches) => {
+                let next = committed.sift(&mut batches).unwrap_or(end);
+                Ok((batches, next))
+            }
+            Err(ReadError::Storage(_)) => {
+                let next = next_readable(&read, offset, end).await;
+                log::error!(
+                    "the disk lost messages at the offsets {offset} to {}",
+                    next - 1
+                );
+                Ok((Vec::new(), next))
+            }
+            Err(error) => Err(failure(error.to_string())),
+        }
+    }
+}

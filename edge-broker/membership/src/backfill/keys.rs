@@ -1,0 +1,85 @@
+//! Keys of a compacted topic: which records of the old log come to the site.
+//!
+//! For a key that the site has, the old log has nothing to say. Of any other key only the newest
+//! record comes: once an older one was there, the key would count as the site's.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use edge_site::{ReadError, RecordView, Site, Topic, TopicPartition, Unpacked};
+use host::failure::Failure;
+
+use super::{Backfill, READ_BYTES, failure};
+
+/// Hashes of the keys, eight bytes each.
+#[derive(Default)]
+pub struct Keys {
+    known: HashSet<u64>,
+    /// By partition, the first offset that was not read.
+    next: Vec<i64>,
+    /// The offset of each key's newest record, in the old partition that is under way.
+    newest: HashMap<u64, i64>,
+}
+
+impl Keys {
+    /// Whether this is the newest record of a key that the site lacks. A deletion of such a key
+    /// means nothing.
+    pub fn wants(&self, offset: i64, record: &RecordView<'_>) -> bool {
+        let comes = |key| !self.known.contains(&key) && self.newest.get(&key) == Some(&offset);
+        record.value.is_some() && record.key.map(hash).is_some_and(comes)
+    }
+
+    /// Reads what is left of a partition of the old log, before any of it is handed in.
+    pub(super) async fn look_ahead(
+        &mut self,
+        bringer: &Backfill,
+        from: TopicPartition,
+        (mut offset, end): (i64, i64),
+    ) -> Result<(), Failure> {
+        self.newest.clear();
+        while offset < end {
+            let (batches, next) = bringer.read(from, offset, end).await?;
+            for batch in &batches {
+                let unpacked = Unpacked::new(batch, offset);
+                let records = unpacked.records();
+                let keys = records.filter_map(|(at, record)| Some((hash(record.ok()?.key?), at)));
+                self.newest.extend(keys);
+            }
+            offset = next;
+        }
+        Ok(())
+    }
+
+    /// Reads what came to the topic since the last time.
+    pub async fn follow(&mut self, site: &Site, topic: &Topic) -> Result<(), Failure> {
+        self.next.resize(topic.partitions as usize, 0);
+        for (number, next) in (0..).zip(&mut self.next) {
+            let tp = topic.partition(number);
+            while let Some(marks) = site.marks(tp).filter(|marks| *next < marks.stable_end) {
+                *next = marks.start.max(*next);
+                let committed = site.committed(tp, *next);
+                let mut batches = match site.read(tp, *next, READ_BYTES).await {
+                    Ok(batches) => batches,
+                    // Retention was faster.
+                    Err(ReadError::OffsetOutOfRange { .. }) => continue,
+                    Err(error) => return Err(failure(error.to_string())),
+                };
+                let behind = committed.sift(&mut batches);
+                for batch in &batches {
+                    let unpacked = Unpacked::new(batch, *next);
+                    let records = unpacked.records().filter_map(|(_, record)| record.ok());
+                    let keys = records.filter_map(|record| record.key.map(hash));
+                    self.known.extend(keys);
+                }
+                *next = behind.unwrap_or(marks.stable_end);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn hash(key: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    hasher.finish()
+}

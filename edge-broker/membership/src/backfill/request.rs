@@ -1,0 +1,153 @@
+//! Messages of the old log on their way into the site's, some hundred at a time.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use edge_site::{
+    AckLevel, AppendRequest, Change, Items, LossCause, RecordParts, RecordView, Refused, Site,
+    Topic, TopicPartition, record_bytes,
+};
+use host::failure::Failure;
+
+use super::{AGAIN, failure};
+
+/// Bytes of one request: a frame takes twice as much.
+const REQUEST_BYTES: usize = 512 << 10;
+/// Bytes beside the parts of each record in a request: its number.
+const NUMBER_BYTES: usize = 128;
+
+/// The clients that get a message, if not all do. It stands before the sender.
+const ONLY_FOR: &[u8] = b"mqtt.only_for";
+const TOPIC: &[u8] = b"mqtt.topic";
+const CLIENT_ID: &[u8] = b"mqtt.client_id";
+
+/// Messages of one partition.
+pub struct Request<'b> {
+    site: &'b Site,
+    /// By which the site knows those that come twice.
+    name: &'b str,
+    from: TopicPartition,
+    to: &'b Topic,
+    items: Items,
+    changes: Vec<Change>,
+    bytes: usize,
+}
+
+impl<'b> Request<'b> {
+    /// None yet.
+    pub fn new(site: &'b Site, name: &'b str, from: TopicPartition, to: &'b Topic) -> Self {
+        Request {
+            site,
+            name,
+            from,
+            to,
+            items: Items::default(),
+            changes: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Whether there is no room for this one.
+    pub fn is_full(&self, record: &RecordView<'_>) -> bool {
+        !self.items.is_empty() && self.bytes + bytes_of(record) > REQUEST_BYTES
+    }
+
+    /// Adds a record by its old offset.
+    pub fn add(&mut self, offset: i64, record: &RecordView<'_>) {
+        let to = self.to.partition(self.partition_for(record));
+        let headers = match self.to.is_internal() {
+            true => record.headers().collect(),
+            false => for_nobody(record),
+        };
+        let parts = RecordParts {
+            key: record.key,
+            value: record.value,
+            headers: headers.iter().copied(),
+        };
+        let item = self.items.len();
+        self.items.push(to, record.timestamp_ms, parts);
+        let writer = (self.name, hash(&self.from));
+        let numbered = Change::numbered((item, to), writer, offset);
+        self.changes.push(numbered);
+        self.bytes += bytes_of(record);
+    }
+
+    /// The same number, unless the site's topic has fewer partitions.
+    fn partition_for(&self, record: &RecordView<'_>) -> u32 {
+        let (from, count) = (self.from.partition, self.to.partitions);
+        match record.key {
+            _ if from < count => from,
+            Some(key) => kafka_wire::partition_for_key(key, count),
+            None => from % count,
+        }
+    }
+
+    /// Returns how many came, once they are stored: on this gateway's disk at least.
+    pub async fn send(self) -> Result<u64, Failure> {
+        let count = self.items.len();
+        if count == 0 {
+            return Ok(0);
+        }
+        let request = AppendRequest {
+            items: self.items,
+            changes: self.changes,
+            apart: true,
+            ..AppendRequest::records(Vec::new(), AckLevel::Disk)
+        };
+        loop {
+            let request = request.clone();
+            let stored = async { self.site.append_ahead(request)?.await };
+            let refused = match stored.await {
+                // A compacted topic may take some keys and not others. Repeats are left out.
+                Ok(appended) if appended.refused.iter().any(|one| one.why.is_retriable()) => {
+                    smol::Timer::after(AGAIN).await;
+                    continue;
+                }
+                Ok(appended) => appended.refused.len(),
+                Err(Refused::TooLarge { .. }) => count,
+                Err(refused) if refused.is_retriable() && refused != Refused::Stopping => {
+                    smol::Timer::after(AGAIN).await;
+                    continue;
+                }
+                Err(refused) => return Err(failure(refused.to_string())),
+            };
+            count_too_large(self.site, self.to, refused);
+            return Ok((count - refused) as u64);
+        }
+    }
+}
+
+fn bytes_of(record: &RecordView<'_>) -> usize {
+    record_bytes(record.parts().bytes()) + NUMBER_BYTES
+}
+
+/// A number for a partition, the same after each start.
+fn hash(partition: &TopicPartition) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    partition.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn count_too_large(site: &Site, to: &Topic, count: usize) {
+    if count > 0 {
+        site.count_dropped(LossCause::TooLarge, Some(to.id), count as u64);
+        let name = &to.name;
+        log::error!("{count} messages are larger than topic {name} of the site takes");
+    }
+}
+
+/// Its headers; an MQTT message says that no client gets it: it is old, and had its subscribers.
+fn for_nobody<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
+    let mut headers: Vec<_> = record.headers().collect();
+    if headers.first().is_none_or(|(name, _)| *name != TOPIC) {
+        return headers;
+    }
+    // The record of a Kafka client may have no sender, and this header more than once.
+    let sender = headers.iter().position(|(name, _)| *name == CLIENT_ID);
+    let sender = sender.unwrap_or(headers.len());
+    let mut ours = headers[..sender].iter_mut().rev();
+    match ours.find(|(name, _)| *name == ONLY_FOR) {
+        Some((_, clients)) => *clients = Some(b""),
+        None => headers.insert(sender, (ONLY_FOR, Some(b""))),
+    }
+    headers
+}

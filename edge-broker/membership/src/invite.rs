@@ -1,0 +1,399 @@
+//! A member's side of a join: it issues tokens, and admits the gateway that presents one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use edge_site::{Member, Members, SiteStatus, TopicError};
+use host::failure::{Exit, Failure};
+use peers::Key;
+
+use super::protocol::{Answer, JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
+use super::token::{Secret, Side, Token};
+use super::{Exclusion, Membership, addresses};
+use crate::api::{InviteToSite, Invited};
+use crate::invitations::VALID;
+
+/// A member that says anything in this time runs.
+const RUNS_MS: u64 = 3000;
+/// A member that says anything in this time runs beyond doubt, however late its messages arrive.
+const SURELY_RUNS_MS: u64 = 1000;
+/// A promoted gateway leads as soon as its disk has taken what it was writing.
+const PROMOTION_MAX: Duration = Duration::from_secs(10);
+/// Letters of a gateway's name.
+const NAME_LETTERS_MAX: usize = 40;
+
+impl Membership {
+    /// Makes a token for one more gateway, and the site if there is none yet.
+    pub async fn invite(self: &Arc<Self>, wanted: &InviteToSite) -> Result<Invited, Failure> {
+        let _alone = self.changes.acquire().await;
+        self.check_not_excluded()?;
+        self.found(wanted.name.as_deref()).await?;
+        let links = self.open(self.site.members().site_id).await?;
+        let secret = door::random().map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        let secret = Secret(secret);
+        self.invitations().add(self.now_ms(), secret.clone());
+        let members = self.site.members();
+        let own = addresses::own(&self.config, links.listen_addr());
+        Ok(Invited {
+            token: Token::new(secret, own).to_string(),
+            valid_s: VALID.as_secs(),
+            site: members.site_name.clone(),
+            gateways: members.list.values().map(|one| one.name.clone()).collect(),
+        })
+    }
+
+    /// A gateway that its site refuses cannot change that site.
+    fn check_not_excluded(&self) -> Result<(), Failure> {
+        self.exclusion().map_or(Ok(()), |why| Err(refused_as(why)))
+    }
+
+    /// Founds a site with this gateway alone, unless it is in one.
+    async fn found(self: &Arc<Self>, name: Option<&str>) -> Result<(), Failure> {
+        let members = self.site.members();
+        if members.list.contains_key(&self.store_id) {
+            return Ok(());
+        }
+        if members.site_id != 0 {
+            return Err(refused_as(Exclusion::Removed));
+        }
+        let name = match name {
+            Some(name) => check_name(name)?.to_owned(),
+            None => name_of_host(),
+        };
+        let random = door::random().map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        let site_id = u128::from_be_bytes(random) | 1;
+        let links = self.open(site_id).await?;
+        let member = Member {
+            name,
+            key: self.identity().await?.key().0,
+            addresses: addresses::own(&self.config, links.listen_addr()),
+        };
+        let founded = self.site.found(site_id, &self.site.name(), member).await;
+        if let Err(error) = founded {
+            self.hang_up().await;
+            return Err(Failure::new(Exit::REFUSED, error.to_string()));
+        }
+        Ok(())
+    }
+
+    /// Takes a gateway out of the site.
+    pub async fn remove(&self, name: &str) -> Result<(), Failure> {
+        let _alone = self.changes.acquire().await;
+        self.check_not_excluded()?;
+        let members = self.site.members();
+        if members.list.len() == 1 && members.list.values().any(|one| one.name == name) {
+            let text = format!("{name} is the only gateway of its site: there is nothing to leave");
+            return Err(Failure::new(Exit::REFUSED, text));
+        }
+        if members
+            .list
+            .get(&self.store_id)
+            .is_some_and(|own| own.name == name)
+        {
+            // The others would not speak with it any more, not even to say that it is done.
+            let text = format!("{name} is this gateway: another one has to take it out");
+            let fix = format!("on a gateway that stays: edge-broker site remove {name}");
+            return Err(Failure::new(Exit::REFUSED, text).fix(fix));
+        }
+        let left = self.site.let_leave(name).await;
+        left.map_err(|error| Failure::new(Exit::REFUSED, said(error)))
+    }
+
+    /// Lets this gateway lead though it does not see the other one: a person knows that it is off.
+    pub async fn promote(&self) -> Result<(), Failure> {
+        self.check_not_excluded()?;
+        if self.site.members().site_id != 0 && !self.is_in_own_log().await {
+            return Err(refused_as(Exclusion::Removed));
+        }
+        if self.site.members().list.len() < 2 {
+            let text = "this gateway is in no site with others: it goes on by itself";
+            return Err(Failure::new(Exit::REFUSED, text));
+        }
+        let status = self.site.status().await;
+        let mut others = status.members.iter().filter(|one| !one.is_self);
+        let runs = |silent_ms: u64| silent_ms < RUNS_MS;
+        if let Some(other) = others.find(|one| one.silent_ms.is_some_and(runs)) {
+            let text = format!("{} is not off: it was heard a moment ago", other.name);
+            return Err(
+                Failure::new(Exit::REFUSED, text).fix("see who leads: edge-broker site status")
+            );
+        }
+        // A promotion would make the offsets of one that goes on alone jump for nothing.
+        let is_alone = status.members.iter().all(|one| one.votes == one.is_self);
+        if !is_alone {
+            self.site.promote_by_hand();
+        }
+        self.wait_for_lead().await
+    }
+
+    async fn wait_for_lead(&self) -> Result<(), Failure> {
+        let mut lead = self.site.watch_lead();
+        let leads = door::within(PROMOTION_MAX, async {
+            while !self.site.lead().is_here {
+                lead.changed().await;
+            }
+        });
+        leads.await.ok_or_else(|| {
+            let text = "this gateway is promoted, but does not lead yet";
+            Failure::new(Exit::REFUSED, text).fix("see what its disk does: edge-broker status")
+        })
+    }
+
+    /// Answers a gateway that wants to join.
+    pub(super) async fn answer(&self, key: Key, request: &Bytes) -> Bytes {
+        let Some(request) = decode::<Proven>(request) else {
+            return Bytes::new();
+        };
+        let (secret, answer) = match self.admit(key, &request) {
+            Ok(secret) => (secret, self.take_in(key, &request.message).await),
+            Err(why) => {
+                log::warn!("a gateway with the key {key} wants to join the site: {why}");
+                let remedy = "make a new one: edge-broker site invite";
+                (None, Err(format!("{why}; {remedy}")))
+            }
+        };
+        if let (Some(secret), Err(why)) = (&secret, &answer)
+            && why.ends_with(SAME_KEY)
+        {
+            self.invitations().release(secret);
+        }
+        let message = encode::<Answer>(&answer);
+        let own = self.identity().await.map(|identity| identity.key()).ok();
+        let proof = secret.map(|secret| secret.prove(Side::Member, key, own, &message));
+        let proof = proof.unwrap_or_default();
+        encode(&Proven { proof, message }).into()
+    }
+
+    /// The secret that it proves to know. A member needs none: it is known by its key.
+    fn admit(&self, key: Key, request: &Proven) -> Result<Option<Secret>, &'static str> {
+        let Proven { proof, message } = request;
+        let is_member = self
+            .site
+            .members()
+            .list
+            .values()
+            .any(|one| one.key == key.0);
+        if proof.is_empty() && is_member {
+            return Ok(None);
+        }
+        let joiner = (Side::Joiner, key, None);
+        let knows = |secret: &Secret| secret.is_proven(joiner, message, proof);
+        let admitted = self.invitations().admit(self.now_ms(), key, knows);
+        admitted.map(Some)
+    }
+
+    async fn take_in(&self, key: Key, wish: &[u8]) -> Answer {
+        let _alone = self.changes.acquire().await;
+        let update = "its version is another one: update edge-broker on the older gateway";
+        let wish: JoinRequest = decode(wish).ok_or(update)?;
+        let members = self.site.members();
+        let replaced = self.replaced(&members, key, &wish).await?;
+        let name = name_for(&members, &wish, replaced.as_deref())?;
+        // The old store of the same gateway goes as the new one comes, or not at all: without a
+        // place it could not ask again.
+        let is_other = |name: &&str| !has_key(&members, name, key);
+        if let Some(other) = replaced.as_deref().filter(is_other) {
+            self.site.let_leave(other).await.map_err(said)?;
+        }
+        let member = Member {
+            name: name.clone(),
+            key: key.0,
+            addresses: wish.addresses,
+        };
+        self.site
+            .let_join(wish.store_id, member)
+            .await
+            .map_err(said)?;
+        log::info!("{name} joins the site");
+        Ok(welcome(&self.site.members(), name))
+    }
+
+    /// The member that makes room: the one that is named, or the same gateway with its old store.
+    async fn replaced(
+        &self,
+        members: &Members,
+        key: Key,
+        wish: &JoinRequest,
+    ) -> Result<Option<String>, String> {
+        let mut list = members.list.iter();
+        let itself = list.find(|(id, one)| one.key == key.0 && **id != wish.store_id);
+        let itself = itself.map(|(_, one)| one.name.clone());
+        let Some(named) = wish.replaces.clone().or(itself.clone()) else {
+            return Ok(None);
+        };
+        // One that has just been switched off was heard a moment ago, too.
+        smol::Timer::after(Duration::from_millis(RUNS_MS)).await;
+        let status = self.site.status().await;
+        if let Some(original) = itself.filter(|itself| is_copy(&status, itself, &named)) {
+            return Err(format!("{original} is another gateway; {SAME_KEY}"));
+        }
+        let Some(known) = status.members.iter().find(|one| one.name == named) else {
+            // If it is there itself, the answer of the first time got lost.
+            let is_there = members.list.contains_key(&wish.store_id);
+            let why = format!("no such member; see edge-broker site status: {named}");
+            return is_there.then_some(None).ok_or(why);
+        };
+        match known.silent_ms.is_some_and(|silent_ms| silent_ms < RUNS_MS) {
+            true => Err(format!(
+                "{named} runs; stop it before another takes its place"
+            )),
+            false => Ok(Some(named)),
+        }
+    }
+}
+
+fn refused_as(exclusion: Exclusion) -> Failure {
+    Failure::new(Exit::REFUSED, exclusion.text()).fix(Exclusion::FIX)
+}
+
+/// Whether a gateway that has the key of the member `original`, and is to take the place of the
+/// member `replaced`, is another machine than the original.
+fn is_copy(status: &SiteStatus, original: &str, replaced: &str) -> bool {
+    let member = status.members.iter().find(|one| one.name == original);
+    let silent_ms = member.and_then(|one| one.silent_ms);
+    original != replaced || silent_ms.is_some_and(|silent_ms| silent_ms < SURELY_RUNS_MS)
+}
+
+fn has_key(members: &Members, name: &str, key: Key) -> bool {
+    let mut members = members.list.values();
+    members.any(|one| one.name == name && one.key == key.0)
+}
+
+fn welcome(members: &Members, name: String) -> Welcome {
+    let list = members.list.iter();
+    Welcome {
+        site_id: members.site_id,
+        site_name: members.site_name.clone(),
+        name,
+        members: list.map(|(id, member)| (*id, member.clone())).collect(),
+    }
+}
+
+/// A name that no other member has.
+fn name_for(
+    members: &Members,
+    wish: &JoinRequest,
+    replaced: Option<&str>,
+) -> Result<String, String> {
+    if let Some(known) = members.list.get(&wish.store_id) {
+        return Ok(known.name.clone());
+    }
+    let is_free = |name: &str| {
+        let mut others = members
+            .list
+            .values()
+            .filter(|one| Some(&*one.name) != replaced);
+        others.all(|one| one.name != name)
+    };
+    if let Some(name) = &wish.name {
+        check_name(name).map_err(|failure| failure.message)?;
+        return match is_free(name) {
+            true => Ok(name.clone()),
+            false => Err(format!(
+                "a member has this name, choose another one with --name: {name}"
+            )),
+        };
+    }
+    if let Some(replaced) = replaced {
+        return Ok(replaced.to_owned());
+    }
+    let host = like_a_name(&wish.host);
+    let numbered = (2..).map(|number| format!("{host}-{number}"));
+    let mut names = std::iter::once(host.clone()).chain(numbered);
+    Ok(names.find(|name| is_free(name)).unwrap_or_default())
+}
+
+/// The name of this machine, as a gateway may have it.
+pub(super) fn name_of_host() -> String {
+    like_a_name(&rustix::system::uname().nodename().to_string_lossy())
+}
+
+/// Letters, digits and hyphens of the first part of a host's name.
+fn like_a_name(host: &str) -> String {
+    let first = host.split('.').next().unwrap_or_default().to_lowercase();
+    let letters = first.chars().filter(|letter| is_letter(*letter));
+    // A number may follow.
+    let name: String = letters.take(NAME_LETTERS_MAX - 4).collect();
+    match name.is_empty() {
+        true => "gateway".to_owned(),
+        false => name,
+    }
+}
+
+fn is_letter(letter: char) -> bool {
+    letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-'
+}
+
+/// The rule for names of gateways.
+pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
+    match (1..=NAME_LETTERS_MAX).contains(&name.len()) && name.chars().all(is_letter) {
+        true => Ok(name),
+        false => {
+            let text = format!("a gateway's name has a-z, 0-9 and -, at most 40: {name}");
+            Err(Failure::new(Exit::USAGE, text))
+        }
+    }
+}
+
+/// The reason why a site cannot change, with the remedy where the other gateways are away.
+fn said(error: TopicError) -> String {
+    match error {
+        TopicError::Refused(edge_site::Refused::NoLeader) => {
+            "no gateway leads the site now, so it cannot change; see edge-broker site status".into()
+        }
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn wish(host: &str) -> JoinRequest {
+        JoinRequest {
+            store_id: 9,
+            name: None,
+            host: host.into(),
+            replaces: None,
+            addresses: Vec::new(),
+        }
+    }
+
+    fn members(names: &[&str]) -> Members {
+        let member = |name: &&str| Member {
+            name: (*name).to_owned(),
+            ..Member::default()
+        };
+        Members {
+            list: (1..).zip(names.iter().map(member)).collect(),
+            ..Members::default()
+        }
+    }
+
+    #[test]
+    fn gateways_with_one_host_name_get_numbers() {
+        let members = members(&["raspberrypi", "raspberrypi-2"]);
+        let name = |host: &str| name_for(&members, &wish(host), None).unwrap();
+        assert_eq!(name("RaspberryPi.local"), "raspberrypi-3");
+        assert_eq!(name("gw_7"), "gw7");
+        assert_eq!(name("_"), "gateway");
+    }
+
+    #[test]
+    fn a_new_card_has_the_name_of_the_gateway_that_it_replaces() {
+        let members = members(&["gw1", "gw2"]);
+        assert_eq!(
+            name_for(&members, &wish("host"), Some("gw2")).unwrap(),
+            "gw2"
+        );
+        let mut named = wish("host");
+        named.name = Some("gw1".into());
+        let refused = name_for(&members, &named, Some("gw2")).unwrap_err();
+        assert!(refused.contains("--name"), "{refused}");
+        named.name = Some("GW 3".into());
+        assert!(name_for(&members, &named, None).is_err());
+    }
+}

@@ -1,0 +1,467 @@
+//! Joins this gateway to a site, while it goes on serving its devices.
+//!
+//! ```text
+//! new store ─▶ request with a token ─▶ welcome ─▶ plan ─▶ copy ─▶ swap ─▶ restart
+//!                                                  └──── a power cut goes on here
+//! ```
+//! The plan is a file: once it is written no token is needed any more, since the members know the
+//! key and the new store. A member whose store has no place in the site any more needs none at all:
+//! an older image of its disk was put back, say, or the disk lost something.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cloud_sync::Seat;
+use door::within;
+use edge_site::Members;
+use edge_site::copy::{CopyRequest, copy_into, new_store};
+use host::failure::{Exit, Failure};
+use peers::{AskError, Event, Identity, JOIN, Key, ask};
+use smol::channel::Sender;
+use smol::lock::SemaphoreGuard;
+
+use super::invite::{check_name, name_of_host};
+use super::log_transfer::{LogFetcher, LogTransfers};
+use super::protocol::{Answer, JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
+use super::swap::Plan;
+use super::token::{Secret, Side, Token};
+use super::{Exclusion, Membership, addresses, backfill, peer_of, swap};
+use crate::api::{JoinSite, JoinStep, Joining};
+
+/// A member asks the others before it answers.
+const ANSWER_LIMIT: Duration = Duration::from_secs(40);
+/// A member that was not heard for so long is away.
+const SILENT_MS_MAX: u64 = 2000;
+/// The last words for a command that does not listen are not waited for.
+const TELL_LIMIT: Duration = Duration::from_secs(1);
+
+/// Tells the command about each step, if it still listens.
+pub type Told = Sender<JoinStep>;
+
+impl Membership {
+    /// Joins a site; `told` hears how it goes. Ends with a restart of the gateway.
+    pub async fn join(self: Arc<Self>, order: JoinSite, told: Told) {
+        let joined = match self.may_join(&order).await {
+            Ok((token, _alone)) => self.join_by(Credential::Token(&token), &order, &told).await,
+            Err(failure) => Err(failure),
+        };
+        if let Err(failure) = joined {
+            log::warn!("this gateway did not join a site: {}", failure.message);
+            tell(&told, JoinStep::Refused(failure.into())).await;
+        }
+    }
+
+    /// Goes on with joining that a restart broke off.
+    pub(super) async fn go_on_joining(&self) {
+        let data = self.data.clone();
+        let Some(plan) = smol::unblock(move || Plan::left(&data)).await else {
+            return;
+        };
+        let Some(_alone) = self.changes.try_acquire() else {
+            return;
+        };
+        let (told, _) = smol::channel::bounded(1);
+        if let Err(failure) = self.copy(&plan, &told).await {
+            let site = &plan.welcome.site_name;
+            log::error!("joining {site} stopped: {}", failure.message);
+        }
+    }
+
+    /// Joins its own site anew, with an empty store. What only the old one has is handed in later.
+    /// Its frames up to `own_index` are known to be the site's.
+    pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
+        let Some(_alone) = self.changes.try_acquire() else {
+            return Err(Failure::new(Exit::REFUSED, "it is about to join already"));
+        };
+        let members = self.site.members();
+        // A member that hears the old store takes it for another gateway with the same key.
+        self.hang_up().await;
+        let order = JoinSite::default();
+        let (told, _) = smol::channel::bounded(1);
+        let way = Credential::Member(&members, own_index);
+        let joined = self.join_by(way, &order, &told).await;
+        if joined.as_ref().is_err_and(has_same_key) {
+            self.exclude(Exclusion::Copy).await;
+        } else if joined.is_err() {
+            // So that people see the others in the status, and the others this one.
+            self.link(&members).await?;
+        }
+        joined
+    }
+
+    async fn join_by(
+        &self,
+        way: Credential<'_>,
+        order: &JoinSite,
+        told: &Told,
+    ) -> Result<(), Failure> {
+        let joined = self.try_join(way, order, told).await;
+        if joined.is_err() {
+            let data = self.data.clone();
+            smol::unblock(move || Plan::give_up(&data)).await;
+        }
+        joined
+    }
+
+    async fn try_join(
+        &self,
+        way: Credential<'_>,
+        order: &JoinSite,
+        told: &Told,
+    ) -> Result<(), Failure> {
+        let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
+        let made = smol::unblock(move || {
+            swap::remove(&dir).map_err(|error| error.to_string())?;
+            new_store(&dir, &config).map_err(|error| error.to_string())
+        });
+        let store_id = made.await.map_err(|what| Failure::new(Exit::IO, what))?;
+        let welcome = self.knock_with_own_key(way, order, store_id).await?;
+        self.may_move(&welcome, order)?;
+        let welcomed = JoinStep::Welcome {
+            site: welcome.site_name.clone(),
+            name: welcome.name.clone(),
+        };
+        tell(told, welcomed).await;
+        self.check_referee(&welcome, told).await;
+        let plan = Plan {
+            store_id,
+            welcome,
+            forget: order.forget,
+            own_index: way.own_index(),
+        };
+        let (data, written) = (self.data.clone(), plan.clone());
+        let written = smol::unblock(move || written.write(&data)).await;
+        written.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        self.copy(&plan, told).await
+    }
+
+    /// Whether it may; nobody else changes the site meanwhile.
+    async fn may_join(&self, order: &JoinSite) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
+        let token = order.token.parse();
+        let token = token.map_err(|what: &str| Failure::new(Exit::USAGE, what))?;
+        order.name.as_deref().map(check_name).transpose()?;
+        let alone = self.changes.try_acquire().ok_or_else(|| {
+            Failure::new(
+                Exit::REFUSED,
+                "this gateway is about to join a site already",
+            )
+            .fix("see how far it is: edge-broker site status")
+        })?;
+        self.check_is_free(&token).await?;
+        if swap::before(&self.data).exists() {
+            let text = "messages of before this gateway joined the last time still wait";
+            return Err(Failure::new(Exit::REFUSED, text)
+                .fix("see how many, and try again once there are none: edge-broker site status"));
+        }
+        Ok((token, alone))
+    }
+
+    /// Refuses the gateway that made the token, and a member that takes part in its site.
+    async fn check_is_free(&self, token: &Token) -> Result<(), Failure> {
+        if self.invitations().has(&token.secret) {
+            return Err(Failure::new(Exit::REFUSED, "this gateway made the token")
+                .fix("run the same command on the gateway that is to join"));
+        }
+        // One that hears no leader may have been removed without being told, and one that leads
+        // alone may be a copy.
+        let mut heard = self.site.status().await.members;
+        heard.retain(|one| one.silent_ms.is_some_and(|ms| ms < SILENT_MS_MAX));
+        let is_led = heard.len() > 1 && heard.iter().any(|one| one.leads);
+        let members = self.site.members();
+        match members.list.get(&self.store_id) {
+            Some(own) if self.is_member() && is_led && self.exclusion().is_none() => {
+                let text = format!("this gateway is a member of {} already", members.site_name);
+                let name = &own.name;
+                let fix =
+                    format!("to move it, run on another member: edge-broker site remove {name}");
+                Err(Failure::new(Exit::REFUSED, text).fix(fix))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether it shares its log with others, as far as it knows.
+    fn is_member(&self) -> bool {
+        let members = self.site.members();
+        members.list.len() > 1 && members.list.contains_key(&self.store_id)
+    }
+
+    /// Its copy of a site's log may be the last one: only a person lets it go for another site.
+    fn may_move(&self, welcome: &Welcome, order: &JoinSite) -> Result<(), Failure> {
+        let members = self.site.members();
+        if !self.is_member() || members.site_id == welcome.site_id || order.forget {
+            return Ok(());
+        }
+        let text = format!(
+            "this gateway has the log of another site: {}",
+            members.site_name
+        );
+        let fix = "if the other gateways there still have it, join with a new token and --forget";
+        Err(Failure::new(Exit::REFUSED, text).fix(fix))
+    }
+
+    /// Knocks. An invited gateway that has the key of another member, because its data folder is a
+    /// copy, makes a key of its own and so joins beside that member.
+    async fn knock_with_own_key(
+        &self,
+        way: Credential<'_>,
+        order: &JoinSite,
+        store_id: u64,
+    ) -> Result<Welcome, Failure> {
+        let (key, members) = (self.identity().await?.key(), self.site.members());
+        let is_known_copy = self.exclusion() == Some(Exclusion::Copy)
+            && members.list.values().any(|one| one.key == key.0);
+        if !is_known_copy {
+            let answer = self.knock(way, order, store_id).await;
+            if way.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
+                return answer;
+            }
+        }
+        let noted = backfill::CopyNote::write(&self.data, &self.site).await;
+        noted.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        let folder = swap::site(&self.data);
+        let made = smol::unblock(move || Identity::make(&folder)).await;
+        made.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        log::info!("this gateway had the key of another one, and has made its own");
+        self.knock(way, order, store_id).await
+    }
+
+    /// Asks at each address that it knows.
+    async fn knock(
+        &self,
+        way: Credential<'_>,
+        order: &JoinSite,
+        store_id: u64,
+    ) -> Result<Welcome, Failure> {
+        let identity = self.identity().await?;
+        let wish = JoinRequest {
+            store_id,
+            name: order.name.clone(),
+            host: name_of_host(),
+            replaces: order.replaces.clone(),
+            addresses: addresses::own(&self.config, self.listen().await?),
+        };
+        let mut reasons = Vec::new();
+        for (address, member) in way.doors(identity.key()) {
+            match knock_at(&address, member, way.secret(), &identity, &wish).await {
+                Ok(answer) => {
+                    let refused = |why| {
+                        let text = format!("the gateway at {address} says no: {why}");
+                        Failure::new(Exit::REFUSED, text)
+                    };
+                    return answer.map_err(refused);
+                }
+                Err(error) => reasons.push((address, error)),
+            }
+        }
+        Err(nobody_there(&reasons))
+    }
+
+    /// A pair needs somebody who says which gateway goes on alone. Better known now than in the
+    /// night when one of them dies.
+    async fn check_referee(&self, welcome: &Welcome, told: &Told) {
+        if !super::referee::is_central(&self.config, &self.central) {
+            return;
+        }
+        let seat = Seat::new(&self.central, welcome.site_id);
+        if let Err(error) = seat.probe().await {
+            let text = format!("central cannot say which of two gateways goes on alone: {error}");
+            log::warn!("{text}; {}", error.hint());
+            let fix = error.hint().to_owned();
+            tell(told, JoinStep::Note { text, fix }).await;
+        }
+    }
+
+    /// Copies on a thread of its own, since writing takes its time.
+    async fn copy_by(&self, courier: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
+        let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
+        let progress = self.progress(&plan.welcome.site_name, told);
+        let (old, own_index) = (self.site.clone(), plan.own_index);
+        let copied = smol::unblock(move || {
+            smol::block_on(async {
+                let ask = async |request: CopyRequest| {
+                    let answer = courier.ask(request.clone()).await?;
+                    Some(old.add_own_frames(&request, answer, own_index).await)
+                };
+                copy_into(&dir, &config, ask, progress).await
+            })
+        });
+        let copied = copied.await;
+        copied
+            .map(drop)
+            .map_err(|error| Failure::new(Exit::IO, error.to_string()))
+    }
+
+    /// Shows how far a copy is: bytes that came, and of how many.
+    pub(super) fn progress(&self, site: &str, told: &Told) -> impl Fn(u64, u64) + use<> {
+        let (shown, told, site) = (self.copied.clone(), told.clone(), site.to_owned());
+        let progress = move |bytes, bytes_total| {
+            shown.set(Some(Joining {
+                site: site.clone(),
+                bytes,
+                bytes_total,
+            }));
+            // A command that has not read the last one yet gets the next.
+            let _ = told.try_send(JoinStep::Copied { bytes, bytes_total });
+        };
+        progress(0, 0);
+        progress
+    }
+
+    /// Copies the site's log beside the own one, and asks for a restart.
+    async fn copy(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
+        self.hang_up().await;
+        let (copies, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
+        let heard = copies.clone();
+        let hear = move |event: Event| heard.hear(&event);
+        let nobody = |_, _, _| async { Bytes::new() };
+        let links = self
+            .dial((welcome.site_id, plan.store_id), hear, nobody)
+            .await?;
+        let members = welcome.members.iter();
+        links.set_peers(members.map(|(id, member)| peer_of((id, member))).collect());
+        let (listening, linked) = (copies.clone(), links.clone());
+        let _listening = smol::spawn(async move { listening.run(None, &linked).await });
+        let courier = LogFetcher::new(links.clone(), copies, self.config.copy_mbit_max);
+        let copied = self.copy_by(courier, plan, told).await;
+        links.close().await;
+        self.copied.set(None);
+        copied?;
+        self.change_logs(plan, told).await
+    }
+
+    /// The next start goes on with the site's log.
+    async fn change_logs(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
+        let own = backfill::waiting(&self.site);
+        let (data, forget) = (self.data.clone(), plan.forget);
+        let begun = smol::unblock(move || {
+            if forget {
+                backfill::forget(&data)?;
+            }
+            swap::begin(&data)
+        });
+        let begun = begun.await;
+        begun.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        if forget {
+            log::warn!("{own} messages that only this gateway has are dropped, as it was told");
+        }
+        let restarting = JoinStep::Restarting { own, forget };
+        tell(told, restarting).await;
+        // A second wish is the same.
+        let _ = self.restart.0.try_send(());
+        Ok(())
+    }
+}
+
+/// The credential with which a gateway asks to join.
+#[derive(Clone, Copy)]
+enum Credential<'a> {
+    /// Somebody invited it.
+    Token(&'a Token),
+    /// It is known by its key: a member of this site, with the site's frames up to an index.
+    Member(&'a Members, u64),
+}
+
+impl Credential<'_> {
+    /// Addresses to ask at, and the key that must answer there, if it is known.
+    fn doors(self, own: Key) -> Vec<(String, Option<Key>)> {
+        match self {
+            Credential::Token(token) => token
+                .addresses
+                .iter()
+                .map(|at| (at.clone(), None))
+                .collect(),
+            Credential::Member(members, _) => {
+                let others = members.list.values().filter(|one| one.key != own.0);
+                let doors = others.flat_map(|one| {
+                    let addresses = one.addresses.iter();
+                    addresses.map(|at| (at.clone(), Some(Key(one.key))))
+                });
+                doors.collect()
+            }
+        }
+    }
+
+    fn secret(&self) -> Option<&Secret> {
+        match self {
+            Credential::Token(token) => Some(&token.secret),
+            Credential::Member(..) => None,
+        }
+    }
+
+    fn own_index(self) -> u64 {
+        match self {
+            Credential::Token(_) => 0,
+            Credential::Member(_, own_index) => own_index,
+        }
+    }
+}
+
+/// An error says that nobody answers there.
+async fn knock_at(
+    address: &str,
+    member: Option<Key>,
+    secret: Option<&Secret>,
+    identity: &Identity,
+    wish: &JoinRequest,
+) -> Result<Answer, AskError> {
+    let (own, message) = (identity.key(), encode(wish));
+    let proof = secret.map(|secret| secret.prove(Side::Joiner, own, None, &message));
+    let proof = proof.unwrap_or_default();
+    let request = Bytes::from(encode(&Proven { proof, message }));
+    match ask(address, member, identity, JOIN, request, ANSWER_LIMIT).await {
+        Ok((member, answer)) => Ok(read(secret, own, member, &answer)),
+        Err(AskError::Refused(why)) if !why.ends_with(SAME_KEY) => Ok(Err(why)),
+        Err(error) => Err(error),
+    }
+}
+
+/// The answer of a member, if it proves to know the secret of the token. Without one its key was
+/// enough.
+fn read(secret: Option<&Secret>, own: Key, member: Key, answer: &[u8]) -> Answer {
+    let stranger = "it does not know the token, so it is another machine";
+    let Proven { proof, message } = decode(answer).ok_or(stranger)?;
+    let said: Answer = decode(&message).ok_or(stranger)?;
+    let between = (Side::Member, own, Some(member));
+    let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
+    match said {
+        // Only this refusal makes the gateway change anything.
+        Err(why) if why.ends_with(SAME_KEY) && !is_proven => Err(stranger.into()),
+        Err(why) => Err(why),
+        Ok(_) if !is_proven => Err(stranger.into()),
+        Ok(welcome) => Ok(welcome),
+    }
+}
+
+fn has_same_key(failure: &Failure) -> bool {
+    failure.message.ends_with(SAME_KEY)
+}
+
+/// The failure of a join at addresses that did not answer, each with its error.
+fn nobody_there(reasons: &[(String, AskError)]) -> Failure {
+    let said = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
+    let said = said.collect::<Vec<_>>().join(", ");
+    let text = match reasons {
+        [] => "no address is known".to_owned(),
+        _ => format!("nobody answers at the known addresses: {said}"),
+    };
+    let failure = Failure::new(Exit::REFUSED, text);
+    // The likeliest address comes first. An error of the address itself names its own remedy.
+    let Some((address, AskError::Silent(_) | AskError::OtherKey(_))) = reasons.first() else {
+        return failure;
+    };
+    let (host, port) = door::parse_address(address).unwrap_or_default();
+    failure
+        .fix("check that the gateway runs there; see its site.listen and site.addresses")
+        .fix(format!("let UDP port {port} through, both ways"))
+        .fix(format!(
+            "if ping -M do -s 1200 {host} fails and a plain ping works, raise the MTU of the \
+             network between the gateways to 1280"
+        ))
+}
+
+async fn tell(told: &Told, step: JoinStep) {
+    // The command may have been ended; the gateway goes on.
+    let _ = within(TELL_LIMIT, told.send(step)).await;
+}

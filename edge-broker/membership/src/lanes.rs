@@ -1,0 +1,125 @@
+//! The links of this gateway, and the lane on which each kind of message goes.
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::Site;
+use edge_site::core::PeerMessage;
+use peers::{Event, Lane, Links};
+use smol::Task;
+
+use super::Membership;
+use super::log_transfer::LogTransfers;
+
+/// The links, once there are any, with the task that answers those who copy the log.
+#[derive(Default)]
+pub struct Lanes {
+    open: Mutex<Option<Open>>,
+    /// Takes messages at QoS 0 that clients of other gateways sent.
+    live: OnceLock<Box<HearLive>>,
+    /// Takes the announcements of other gateways' Kafka listeners.
+    listeners: OnceLock<Box<HearListeners>>,
+}
+
+type HearLive = dyn Fn(Bytes) + Send + Sync;
+
+type HearListeners = dyn Fn(u64, &[u8]) + Send + Sync;
+
+/// The first byte of an announcement on the control lane. A message of the core begins with the
+/// number of its variant, which is far lower.
+const LISTENERS: u8 = 0xff;
+
+type Open = (Arc<Links>, Task<()>);
+
+impl Lanes {
+    /// The links, if this gateway has a site.
+    pub fn get(&self) -> Option<Arc<Links>> {
+        let open = lock(&self.open);
+        open.as_ref().map(|(links, _)| links.clone())
+    }
+
+    /// Uses these links from now on; gives back those of before.
+    pub fn set(&self, open: Option<Open>) -> Option<Arc<Links>> {
+        let mut place = lock(&self.open);
+        std::mem::replace(&mut *place, open).map(|(links, _)| links)
+    }
+
+    /// Sends a message of the core, from its thread. Without a link, or behind too many others, it
+    /// is lost: the core says it again.
+    pub fn speak(&self, to: u64, message: &PeerMessage) {
+        if let Some(links) = self.get() {
+            links.send(to, lane_of(message), message.encode());
+        }
+    }
+}
+
+impl Membership {
+    /// Carries QoS 0 messages between gateways. `hear` takes those of other gateways. The result
+    /// sends one to a gateway, and returns false if it is lost.
+    pub fn carry_live(&self, hear: Box<HearLive>) -> impl Fn(u64, Bytes) -> bool + use<> {
+        let lanes = self.lanes.clone();
+        // The gateway has one MQTT door.
+        let _ = lanes.live.set(hear);
+        move |to, message| {
+            let links = lanes.get();
+            links.is_some_and(|links| links.send(to, Lane::Live, message))
+        }
+    }
+
+    /// Carries the announcements of Kafka listeners. `hear` takes those of other gateways, and the
+    /// result sends one to a gateway. One that is lost is soon repeated.
+    pub fn carry_listeners(&self, hear: Box<HearListeners>) -> impl Fn(u64, &[u8]) + use<> {
+        let lanes = self.lanes.clone();
+        // The gateway has one Kafka door.
+        let _ = lanes.listeners.set(hear);
+        move |to, announcement| {
+            if let Some(links) = lanes.get() {
+                let message = [&[LISTENERS][..], announcement].concat();
+                links.send(to, Lane::Control, message.into());
+            }
+        }
+    }
+}
+
+fn lane_of(message: &PeerMessage) -> Lane {
+    match message {
+        PeerMessage::Raft(_) => Lane::Raft,
+        // The metadata of a group may be large.
+        PeerMessage::HandIn { .. } | PeerMessage::Call { .. } | PeerMessage::Replied { .. } => {
+            Lane::HandIn
+        }
+        _ => Lane::Control,
+    }
+}
+
+/// Hands an event of a link to the core, to clients, or to those who copy the log.
+pub fn hear(site: &Site, lanes: &Lanes, copies: &LogTransfers, event: &Event) {
+    let Event::Message {
+        peer,
+        lane,
+        message,
+    } = event
+    else {
+        return copies.hear(event);
+    };
+    match lane {
+        Lane::Copy => copies.hear(event),
+        Lane::Live => {
+            let live = lanes.live.get();
+            live.into_iter().for_each(|hear| hear(message.clone()));
+        }
+        Lane::Control if message.first() == Some(&LISTENERS) => {
+            if let Some(hear) = lanes.listeners.get() {
+                hear(*peer, &message[1..]);
+            }
+        }
+        Lane::Control | Lane::Raft | Lane::HandIn => match PeerMessage::decode(message) {
+            Some(message) => site.hear(*peer, message),
+            None => log::warn!(
+                "gateway {} says what this version does not know: update this gateway",
+                edge_site::node_id(*peer)
+            ),
+        },
+    }
+}

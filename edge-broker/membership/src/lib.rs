@@ -1,0 +1,364 @@
+//! Internal to edge-broker: the links to the other gateways of a site, and how one more joins.
+//!
+//! ```text
+//!  core ─▶ lanes ═══ QUIC ═══▶ lanes ─▶ core of another gateway
+//!
+//!  site invite ─▶ invite: a token ─▶ a person ─▶ site join ─▶ join
+//!                 invite: admits it ◀── request, proof ───────┤
+//!                 log_transfer: pieces of the log ────────────┴─▶ a copy beside its own log
+//!                                          restart: swap ─▶ backfill: its earlier messages
+//! ```
+//! The package `peers` has QUIC and the keys. `edge-site` decides who leads and what is committed.
+
+mod addresses;
+pub mod api;
+mod backfill;
+mod exclusion;
+mod invitations;
+mod invite;
+mod join;
+mod lanes;
+mod log_transfer;
+mod member_tasks;
+mod protocol;
+mod referee;
+mod settings;
+pub mod swap;
+mod token;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use cloud_sync::CentralConfig;
+use door::{lock, parse_address, resolve};
+use edge_site::{Member, Members, Site, SiteConfig};
+use host::failure::{Exit, Failure, Refusal};
+use peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
+use smol::channel::{Receiver, Sender, bounded};
+use smol::future::Boxed;
+use smol::lock::Semaphore;
+
+use self::exclusion::Exclusions;
+pub use self::exclusion::{Exclusion, RunningCopy};
+use self::invitations::Invitations;
+use self::lanes::Lanes;
+use self::log_transfer::LogTransfers;
+use self::protocol::COPY_NOTICE;
+pub use self::referee::name as referee_name;
+pub use self::settings::SiteSettings;
+use crate::api::Joining;
+
+/// A port that is taken is tried again after so long.
+const PORT_RETRY: Duration = Duration::from_secs(5);
+
+const LISTEN_FIX: &str =
+    "to listen on all addresses, set site.listen = \":4883\" and restart the gateway";
+
+/// This gateway's part in a site.
+pub struct Membership {
+    site: Site,
+    store_id: u64,
+    data: PathBuf,
+    config: SiteSettings,
+    central: CentralConfig,
+    /// For stores that it opens beside its log.
+    store: SiteConfig,
+    lanes: Arc<Lanes>,
+    copies: Arc<LogTransfers>,
+    invitations: Mutex<Invitations>,
+    begun: Instant,
+    /// One change of the site at a time.
+    changes: Semaphore,
+    /// Why the others cannot reach it.
+    fault: Mutex<Option<Refusal>>,
+    exclusions: Mutex<Exclusions>,
+    /// Messages of before it joined that the site does not have yet.
+    left: AtomicU64,
+    brings: AtomicBool,
+    /// The copy of a site's log that is under way.
+    copied: JoinProgress,
+    restart: (Sender<()>, Receiver<()>),
+    tasks: Mutex<Vec<smol::Task<()>>>,
+}
+
+impl Membership {
+    /// Links this gateway to the others of its site, as soon as there are any.
+    pub async fn start(
+        data: &Path,
+        config: &SiteSettings,
+        central: &CentralConfig,
+        store: SiteConfig,
+        site: &Site,
+    ) -> Arc<Membership> {
+        let store_id = site.status().await.store_id;
+        let own = Exclusion::recorded(data, store_id);
+        let membership = Arc::new(Membership {
+            site: site.clone(),
+            store_id,
+            data: data.to_owned(),
+            config: config.clone(),
+            central: central.clone(),
+            store,
+            lanes: Arc::default(),
+            copies: Arc::default(),
+            invitations: Mutex::default(),
+            begun: Instant::now(),
+            changes: Semaphore::new(1),
+            fault: Mutex::default(),
+            exclusions: Mutex::new(Exclusions { own, copy: None }),
+            left: AtomicU64::default(),
+            brings: swap::before(data).exists().into(),
+            copied: JoinProgress::default(),
+            restart: bounded(1),
+            tasks: Mutex::default(),
+        });
+        membership.spawn_tasks();
+        membership
+    }
+
+    fn spawn_tasks(self: &Arc<Self>) {
+        let lanes = self.lanes.clone();
+        self.site
+            .speak_by(move |to, message| lanes.speak(to, &message));
+        let followed = self.clone();
+        let follow = self
+            .site
+            .spawn("links of the site", async move { followed.follow().await });
+        let brought = self.clone();
+        let bring = smol::spawn(async move { brought.bring().await });
+        let behind = self.clone();
+        let catch_up = smol::spawn(async move { behind.catch_up().await });
+        let moving = self.clone();
+        let tell = smol::spawn(async move { moving.tell_moves().await });
+        self.tasks().extend([follow, bring, catch_up, tell]);
+        self.send_notices_if_copy();
+    }
+
+    /// Ends all links; the site has stopped before.
+    pub async fn stop(&self) {
+        let tasks = std::mem::take(&mut *self.tasks());
+        for task in tasks {
+            task.cancel().await;
+        }
+        self.hang_up().await;
+    }
+
+    /// Resolves when the gateway has to start again, to go on with another log.
+    pub async fn wants_restart(&self) {
+        if self.restart.1.recv().await.is_err() {
+            smol::future::pending().await
+        }
+    }
+
+    /// Anything that keeps this gateway, or a copy of a member, out of the site.
+    pub fn link_state(&self) -> LinkState {
+        let fault = self.fault.lock();
+        LinkState {
+            fault: fault.unwrap_or_else(PoisonError::into_inner).clone(),
+            exclusion: self.exclusion(),
+            copy: self.running_copy(),
+        }
+    }
+
+    /// Messages of before it joined that are still on their way into the site's log.
+    pub fn left(&self) -> u64 {
+        self.left.load(Ordering::Relaxed)
+    }
+
+    /// Whether its log of before is still being handed in.
+    pub fn brings(&self) -> bool {
+        self.brings.load(Ordering::Relaxed)
+    }
+
+    /// The site that it is about to join.
+    pub fn joining(&self) -> Option<Joining> {
+        lock(&self.copied.0).clone()
+    }
+
+    /// Follows the list of members for as long as the gateway runs.
+    async fn follow(self: Arc<Self>) {
+        let mut changes = self.site.watch_members();
+        loop {
+            let members = self.site.members();
+            let outcome = match members.site_id {
+                0 => Ok(()),
+                _ => self.link(&members).await,
+            };
+            let fault = outcome.err().map(Refusal::from);
+            let is_faulty = fault.is_some();
+            let before = std::mem::replace(&mut *lock(&self.fault), fault.clone());
+            if let Some(fault) = fault.filter(|_| before.is_none()) {
+                log::error!("the other gateways cannot reach this one: {}", fault.error);
+            }
+            match is_faulty {
+                true => drop(smol::Timer::after(PORT_RETRY).await),
+                false => changes.changed().await,
+            }
+        }
+    }
+
+    async fn link(self: &Arc<Self>, members: &Members) -> Result<(), Failure> {
+        if self.exclusion().is_none() {
+            let links = self.open(members.site_id).await?;
+            links.set_peers(members.list.iter().map(peer_of).collect());
+            links.set_revision(revision(members));
+        }
+        Ok(())
+    }
+
+    /// The links, opened with the first call.
+    async fn open(self: &Arc<Self>, site_id: u128) -> Result<Arc<Links>, Failure> {
+        if let Some(links) = self.lanes.get() {
+            return Ok(links);
+        }
+        let (site, copies) = (self.site.clone(), self.copies.clone());
+        let lanes = self.lanes.clone();
+        let hear = move |event| lanes::hear(&site, &lanes, &copies, &event);
+        let links = self
+            .dial((site_id, self.store_id), hear, self.answering())
+            .await?;
+        log::info!(
+            "other gateways reach this one at {}, UDP",
+            links.listen_addr()
+        );
+        let (site, copies, served) = (self.site.clone(), self.copies.clone(), links.clone());
+        let serve = smol::spawn(async move { copies.run(Some(&site), &served).await });
+        self.lanes.set(Some((links.clone(), serve)));
+        let asks = self.ask_referee(site_id).await?;
+        let heeds = smol::spawn(self.clone().heed_refusals(links.refusals()));
+        self.tasks().extend([asks, heeds]);
+        Ok(links)
+    }
+
+    /// Opens the socket for a site and a store of this gateway.
+    async fn dial<F: Future<Output = Bytes> + Send + 'static>(
+        &self,
+        (site_id, store_id): (u128, u64),
+        hear: impl Fn(Event) + Send + Sync + 'static,
+        answer: impl Fn(Key, SocketAddr, Bytes) -> F + Send + Sync + 'static,
+    ) -> Result<Arc<Links>, Failure> {
+        let config = LinksConfig {
+            listen: self.listen().await?,
+            identity: self.identity().await?,
+            site_id,
+            store_id,
+        };
+        let links = Links::open(&config, hear, answer);
+        let links = links.map_err(|error| cannot_open(config.listen, &error))?;
+        Ok(Arc::new(links))
+    }
+
+    /// Answers those who want to join, and copies of members.
+    fn answering(self: &Arc<Self>) -> impl Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + use<> {
+        let membership = Arc::downgrade(self);
+        move |key, from: SocketAddr, request: Bytes| {
+            let membership = membership.clone();
+            Box::pin(async move {
+                match membership.upgrade() {
+                    Some(membership) if request == COPY_NOTICE => {
+                        membership.hear_of_copy(key, from.ip());
+                        request
+                    }
+                    Some(membership) => membership.answer(key, &request).await,
+                    None => Bytes::new(),
+                }
+            })
+        }
+    }
+
+    async fn hang_up(&self) {
+        if let Some(links) = self.lanes.set(None) {
+            links.close().await;
+        }
+    }
+
+    /// The address for the socket: one socket takes IPv4 and IPv6.
+    async fn listen(&self) -> Result<SocketAddr, Failure> {
+        let text = self.config.listen.clone();
+        let found = smol::unblock(move || {
+            let (host, port) = parse_address(&text)?;
+            let found = resolve(&host, port).map_err(|error| format!("{text}: {error}"))?;
+            found
+                .into_iter()
+                .next()
+                .ok_or(format!("{text}: no address"))
+        });
+        found.await.map_err(|what| {
+            let text = format!("site.listen cannot be used: {what}");
+            Failure::new(Exit::CONFIG, text).fix(LISTEN_FIX)
+        })
+    }
+
+    /// The key by which the others know it. The first call makes it.
+    async fn identity(&self) -> Result<Identity, Failure> {
+        let folder = swap::site(&self.data);
+        let opened = smol::unblock(move || Identity::open(&folder)).await;
+        opened.map_err(|error| {
+            let fix = "let the gateway's user read and write that file; it tries again by itself";
+            Failure::new(Exit::IO, error.to_string()).fix(fix)
+        })
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
+    fn invitations(&self) -> MutexGuard<'_, Invitations> {
+        lock(&self.invitations)
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, Vec<smol::Task<()>>> {
+        lock(&self.tasks)
+    }
+}
+
+/// The state of this gateway's links to its site.
+#[derive(Default)]
+pub struct LinkState {
+    /// The reason why the others cannot reach it, and the remedy.
+    pub fault: Option<Refusal>,
+    /// The reason why the site refuses it.
+    pub exclusion: Option<Exclusion>,
+    /// A copy of a member that runs elsewhere.
+    pub copy: Option<RunningCopy>,
+}
+
+/// The progress of a copy, as `status` shows it.
+#[derive(Clone, Default)]
+struct JoinProgress(Arc<Mutex<Option<Joining>>>);
+
+impl JoinProgress {
+    fn set(&self, joining: Option<Joining>) {
+        *lock(&self.0) = joining;
+    }
+}
+
+/// A member for the links.
+fn peer_of((store_id, member): (&u64, &Member)) -> Peer {
+    Peer {
+        store_id: *store_id,
+        key: Key(member.key),
+        addresses: member.addresses.clone(),
+    }
+}
+
+/// A list that was written after a promotion is newer than any from before it.
+fn revision(members: &Members) -> Revision {
+    Revision::from(members.line.reign()) << 64 | Revision::from(members.changed_index)
+}
+
+fn cannot_open(listen: SocketAddr, error: &peers::OpenError) -> Failure {
+    let failure = Failure::new(Exit::UNAVAILABLE, error.to_string());
+    if error.error.kind() != std::io::ErrorKind::AddrInUse {
+        return failure.fix(LISTEN_FIX);
+    }
+    let port = if listen.port() == 4885 { 4886 } else { 4885 };
+    failure.fix(format!(
+        "stop the program that uses this port; or set site.listen = \":{port}\", let that port \
+         through the firewall, and restart the gateway"
+    ))
+}

@@ -1,0 +1,185 @@
+//! Transfers the log to a gateway that lacks it, over the lane `Copy` of the links.
+//!
+//! ```text
+//! 7, request  ─▶ a member reads a piece of its log
+//! 7, response ◀─┘
+//! ```
+//! One request is in flight at a time. The lane has the lowest priority, so devices notice nothing.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use door::{lock, within};
+use edge_site::Site;
+use edge_site::copy::{CopyAnswer, CopyRequest};
+use peers::{Event, Lane, Links};
+use serde::{Deserialize, Serialize};
+use smol::channel::{Receiver, Sender, bounded};
+
+use super::protocol::{decode, encode};
+
+/// Messages that wait; those beyond are asked for again.
+const MESSAGES_MAX: usize = 8;
+/// An answer that takes longer got lost, or its sender is gone.
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// How long a question waits for a link.
+const LINK_LIMIT: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+enum Message {
+    Question(CopyRequest),
+    Answer(CopyAnswer),
+}
+
+type Numbered = (u64, Message);
+
+/// Both ends of a channel.
+type Ends<T> = (Sender<T>, Receiver<T>);
+
+/// The gateways that are linked, and what they say on the lane.
+pub struct LogTransfers {
+    linked: Mutex<BTreeSet<u64>>,
+    arrivals: (Sender<()>, Receiver<()>),
+    messages: Ends<(u64, Bytes)>,
+    answers: Ends<(u64, CopyAnswer)>,
+}
+
+impl Default for LogTransfers {
+    fn default() -> LogTransfers {
+        LogTransfers {
+            linked: Mutex::default(),
+            arrivals: bounded(1),
+            messages: bounded(MESSAGES_MAX),
+            answers: bounded(MESSAGES_MAX),
+        }
+    }
+}
+
+impl LogTransfers {
+    /// Takes note of an event of a link.
+    pub fn hear(&self, event: &Event) {
+        match event {
+            Event::Up { peer } => {
+                lock(&self.linked).insert(*peer);
+                // One that was not noticed yet says the same.
+                let _ = self.arrivals.0.try_send(());
+            }
+            Event::Down { peer } => drop(lock(&self.linked).remove(peer)),
+            Event::Message {
+                peer,
+                lane: Lane::Copy,
+                message,
+            } => drop(self.messages.0.try_send((*peer, message.clone()))),
+            Event::Message { .. } => {}
+        }
+    }
+
+    /// Answers questions from this site, and hands answers on. Runs until it is dropped.
+    pub async fn run(&self, site: Option<&Site>, links: &Links) {
+        while let Ok((peer, message)) = self.messages.1.recv().await {
+            let decoded = smol::unblock(move || decode::<Numbered>(&message));
+            match decoded.await {
+                Some((number, Message::Answer(answer))) => {
+                    // Nobody waits for one that is late.
+                    let _ = self.answers.0.try_send((number, answer));
+                }
+                Some((number, Message::Question(request))) => {
+                    if let Some(site) = site {
+                        let answer = Message::Answer(site.copy_piece(request).await);
+                        say(links, peer, (number, answer)).await;
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+/// False = it is lost.
+async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
+    let message = smol::unblock(move || Bytes::from(encode(&message))).await;
+    links.ready(peer, Lane::Copy).await;
+    links.send(peer, Lane::Copy, message)
+}
+
+/// Asks the others for pieces of the log.
+pub struct LogFetcher {
+    links: Arc<Links>,
+    copies: Arc<LogTransfers>,
+    next: AtomicU64,
+    /// The gateway that was asked last.
+    from: AtomicU64,
+    mbit_max: u64,
+}
+
+impl LogFetcher {
+    /// By these links, with at most so many megabits a second; 0 = no limit.
+    pub fn new(links: Arc<Links>, copies: Arc<LogTransfers>, mbit_max: u64) -> LogFetcher {
+        LogFetcher {
+            links,
+            copies,
+            next: AtomicU64::new(1),
+            from: AtomicU64::new(0),
+            mbit_max,
+        }
+    }
+
+    /// Asks a gateway that is linked. If it has no answer, the next question goes to another one.
+    pub async fn ask(&self, request: CopyRequest) -> Option<CopyAnswer> {
+        let from = self.gateway().await?;
+        let begun = Instant::now();
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        let answered = async {
+            if !say(&self.links, from, (number, Message::Question(request))).await {
+                return None;
+            }
+            loop {
+                match self.copies.answers.1.recv().await.ok()? {
+                    (answered, answer) if answered == number => return Some(answer),
+                    _ => {}
+                }
+            }
+        };
+        let answer = within(ANSWER_LIMIT, answered).await.flatten();
+        match &answer {
+            None | Some(CopyAnswer::NotNow) => self.turn_to_next(from),
+            Some(answer) => self.slow_down(begun, answer).await,
+        }
+        answer
+    }
+
+    /// The one that was asked last, as long as it is linked.
+    async fn gateway(&self) -> Option<u64> {
+        let choose = || {
+            let linked = lock(&self.copies.linked);
+            let last = self.from.load(Ordering::Relaxed);
+            linked
+                .range(last..)
+                .next()
+                .or_else(|| linked.first())
+                .copied()
+        };
+        let mut chosen = choose();
+        if chosen.is_none() {
+            within(LINK_LIMIT, self.copies.arrivals.1.recv()).await;
+            chosen = choose();
+        }
+        chosen.inspect(|chosen| self.from.store(*chosen, Ordering::Relaxed))
+    }
+
+    fn turn_to_next(&self, from: u64) {
+        self.from.store(from.wrapping_add(1), Ordering::Relaxed);
+    }
+
+    /// Keeps to `site.copy_mbit_max`.
+    async fn slow_down(&self, begun: Instant, answer: &CopyAnswer) {
+        let bits = 8 * encode(answer).len() as u64;
+        if let Some(least_us) = bits.checked_div(self.mbit_max) {
+            let least = Duration::from_micros(least_us);
+            smol::Timer::after(least.saturating_sub(begun.elapsed())).await;
+        }
+    }
+}

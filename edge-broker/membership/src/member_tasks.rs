@@ -1,0 +1,180 @@
+//! The background tasks of a member of a site: it asks the referee, tells the others where it
+//! is, copies what it missed, and joins anew if its store has no place in the site any more.
+//!
+//! ```text
+//! away for too long                          copy the difference ─▶ restart
+//! an older image of the disk, or overruled   join anew: a new store, a copy of all ─▶ restart
+//! the disk lost its newest writes            the same: the store goes on under another id
+//! the disk lost old records                  the same; those that only it has stay
+//! ```
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use edge_site::Member;
+use edge_site::core::Lack;
+use edge_site::referee::Wish;
+use host::failure::Failure;
+use peers::Links;
+use smol::channel::bounded;
+
+use super::log_transfer::LogFetcher;
+use super::referee::Referee;
+use super::{Membership, addresses};
+
+/// A copy that failed is tried again after so long, then later and later.
+const COPY_RETRY: Duration = Duration::from_secs(30);
+const COPY_RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// A cable or a lease changes the address now and then.
+const LOOK_FOR_MOVES: Duration = Duration::from_secs(5);
+
+/// A member that runs has answered a call within this time after the links were opened.
+const FIRST_ANSWER: Duration = Duration::from_secs(1);
+/// It has then accepted or refused the call within this time.
+const GREETING_MAX: Duration = Duration::from_secs(5);
+const LOOK_FOR_GREETING: Duration = Duration::from_millis(50);
+
+impl Membership {
+    /// Lets the core ask the referee, if the settings name one. Ends with its task.
+    pub(super) async fn ask_referee(
+        self: &Arc<Self>,
+        site_id: u128,
+    ) -> Result<smol::Task<()>, Failure> {
+        let identity = self.identity().await?;
+        let own = (self.data.as_path(), &identity);
+        let referee = Referee::of(&self.config, &self.central, own, site_id);
+        let (asks, asked) = bounded(1);
+        // While one question is under way the core asks the next one again.
+        self.site
+            .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
+        let (membership, opened) = (self.clone(), Instant::now());
+        Ok(smol::spawn(async move {
+            let Some(referee) = referee else { return };
+            while let Ok(question) = asked.recv().await {
+                if question.is_some_and(|question| question.wish == Wish::Alone) {
+                    membership.wait_for_greetings(opened).await;
+                }
+                membership.site.hear_referee(match membership.exclusion() {
+                    Some(exclusion) => Err(exclusion.text().to_owned()),
+                    None => referee.ask(question).await,
+                });
+            }
+        }))
+    }
+
+    /// Gives a member that runs the time to refuse this gateway. The referee cannot tell a copy
+    /// from its original, and would let the copy go on alone beside the pair.
+    async fn wait_for_greetings(&self, opened: Instant) {
+        smol::Timer::at(opened + FIRST_ANSWER).await;
+        let until = Instant::now() + GREETING_MAX;
+        let awaits = || {
+            self.lanes
+                .get()
+                .is_some_and(|links| links.awaits_greeting())
+        };
+        while awaits() && Instant::now() < until {
+            smol::Timer::after(LOOK_FOR_GREETING).await;
+        }
+    }
+
+    /// Tells the others where this gateway is: by broadcast while one of them has no link, and in
+    /// the log when its address has changed.
+    pub(super) async fn tell_moves(self: Arc<Self>) {
+        loop {
+            smol::Timer::after(LOOK_FOR_MOVES).await;
+            if let Some(links) = self.lanes.get() {
+                self.announce(&links);
+                self.record_move(links.listen_addr()).await;
+            }
+        }
+    }
+
+    fn announce(&self, links: &Links) {
+        for port in links.missing_ports() {
+            for broadcast in addresses::broadcasts(&self.config, links.listen_addr()) {
+                links.announce(broadcast, port);
+            }
+        }
+    }
+
+    async fn record_move(&self, listen: SocketAddr) {
+        let members = self.site.members();
+        let has_leader = self.site.lead().gateway.is_some();
+        let Some(member) = members.list.get(&self.store_id).filter(|_| has_leader) else {
+            return;
+        };
+        let addresses = addresses::own(&self.config, listen);
+        let main = addresses.first();
+        if main.is_some_and(|at| !member.addresses.contains(at)) {
+            log::info!("this gateway is at {} now", addresses.join(", "));
+            let member = Member {
+                addresses,
+                ..member.clone()
+            };
+            // If the leader is lost meanwhile, the next look tries again.
+            let _ = self.site.let_join(self.store_id, member).await;
+        }
+    }
+
+    /// Gets from the others what raft cannot bring, whenever something is missing.
+    pub(super) async fn catch_up(self: Arc<Self>) {
+        let mut pause = COPY_RETRY;
+        let said = |failure: Failure| failure.message;
+        loop {
+            let lack = match self.is_unknown().await {
+                true => Lack::Place,
+                false => self.site.lacks().await,
+            };
+            if self.exclusion().is_some() {
+                return;
+            }
+            let caught_up = match lack {
+                Lack::Place => self.join_anew(0).await.map_err(said),
+                Lack::Records { own_index } => self.join_anew(own_index).await.map_err(said),
+                _ => self.copy_missing().await,
+            };
+            match caught_up {
+                Ok(()) => return,
+                Err(why) => log::error!("the log of the site cannot be copied: {why}"),
+            }
+            smol::Timer::after(pause).await;
+            pause = COPY_RETRY_MAX.min(2 * pause);
+        }
+    }
+
+    /// Whether the site has this gateway with another store: a store that lost something has a new
+    /// id, and the others do not speak with it.
+    async fn is_unknown(&self) -> bool {
+        let members = self.site.members();
+        if members.list.len() < 2 || members.list.contains_key(&self.store_id) {
+            return false;
+        }
+        let own = self.identity().await.map(|identity| identity.key());
+        let mut members = members.list.values();
+        own.is_ok_and(|own| members.any(|one| one.key == own.0))
+    }
+
+    /// Copies on a thread of its own, since writing takes its time.
+    async fn copy_missing(&self) -> Result<(), String> {
+        let links = self.lanes.get().ok_or("there are no links yet")?;
+        let courier = LogFetcher::new(links, self.copies.clone(), self.config.copy_mbit_max);
+        let site = self.site.clone();
+        let name = site.members().site_name.clone();
+        log::warn!("this gateway was away for too long: it copies the log of {name}");
+        // Nobody waits for this copy at a terminal.
+        let (told, _) = bounded(1);
+        let progress = self.progress(&name, &told);
+        let copied = smol::unblock(move || {
+            smol::block_on(async {
+                let ask = async |request| courier.ask(request).await;
+                site.copy_missing(ask, progress).await
+            })
+        });
+        copied.await.map_err(|error| error.to_string())?;
+        // A second wish is the same.
+        let _ = self.restart.0.try_send(());
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! The one who says which gateway of a pair goes on alone, as `site.referee` names it.
+//!
+//! | `site.referee` | |
+//! |---|---|
+//! | `central` | the central cluster keeps the line |
+//! | `HOST:PORT` | a machine with `edge-broker referee`, known by the key that it showed first |
+//! | `none` | a person: `edge-broker site promote` |
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use cloud_sync::{CentralConfig, Seat};
+use edge_site::referee::{Line, Question};
+use peers::{AskError, Identity, Key};
+
+use super::swap;
+use crate::SiteSettings;
+
+/// A referee that can be asked.
+pub enum Referee {
+    /// The central cluster.
+    Central(Box<Seat>),
+    /// A machine of its own.
+    Machine(Machine),
+}
+
+/// The referee of the settings, for people; none where a person decides.
+pub fn name(config: &SiteSettings, central: &CentralConfig) -> Option<String> {
+    match config.referee.as_str() {
+        _ if is_central(config, central) => Some("the central cluster".to_owned()),
+        "auto" | "none" => None,
+        address => Some(address.to_owned()),
+    }
+}
+
+/// Whether the central cluster is the referee.
+pub fn is_central(config: &SiteSettings, central: &CentralConfig) -> bool {
+    match config.referee.as_str() {
+        "central" => true,
+        "auto" => !central.bootstrap.is_empty(),
+        _ => false,
+    }
+}
+
+impl Referee {
+    /// The referee of the settings; none where a person decides.
+    pub fn of(
+        config: &SiteSettings,
+        central: &CentralConfig,
+        (data, identity): (&Path, &Identity),
+        site_id: u128,
+    ) -> Option<Referee> {
+        if is_central(config, central) {
+            return Some(Referee::Central(Box::new(Seat::new(central, site_id))));
+        }
+        match config.referee.as_str() {
+            "auto" | "none" => None,
+            address => Some(Referee::Machine(Machine {
+                address: address.to_owned(),
+                identity: identity.clone(),
+                site_id,
+                key_file: swap::site(data).join("referee.key"),
+            })),
+        }
+    }
+
+    /// Asks for the line; without a question it only reads. An error says why there is no answer,
+    /// and what helps. Then nothing is known.
+    pub async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
+        match self {
+            Referee::Central(seat) => {
+                let asked = match question {
+                    Some(question) => seat.ask(question).await,
+                    None => seat.read().await,
+                };
+                asked.map_err(|error| format!("{error}; {}", error.hint()))
+            }
+            Referee::Machine(machine) => machine.ask(question).await,
+        }
+    }
+}
+
+/// A machine with `edge-broker referee`.
+pub struct Machine {
+    address: String,
+    identity: Identity,
+    site_id: u128,
+    key_file: PathBuf,
+}
+
+impl Machine {
+    async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
+        let file = self.key_file.clone();
+        let address = self.address.clone();
+        let known = smol::unblock(move || known_key(&file, &address)).await?;
+        let asked =
+            peers::referee::ask(&self.address, known, &self.identity, self.site_id, question);
+        let (key, line) = asked.await.map_err(|error| self.explained(&error))?;
+        if known.is_none() {
+            let (file, text) = (self.key_file.clone(), format!("{} {key}\n", self.address));
+            let written = smol::unblock(move || swap::write(&file, text.as_bytes())).await;
+            written.map_err(|error| format!("the referee's key cannot be kept: {error}"))?;
+        }
+        Ok(line)
+    }
+
+    fn explained(&self, error: &AskError) -> String {
+        let (address, file) = (&self.address, self.key_file.display());
+        match error {
+            AskError::OtherKey(key) => format!(
+                "another machine answers at {address}, its key is {key}; if you replaced the \
+                 referee while both gateways were linked, delete {file}"
+            ),
+            error => format!("the referee at {address}: {error}"),
+        }
+    }
+}
+
+/// The key that the machine at this address showed first.
+fn known_key(file: &Path, address: &str) -> Result<Option<Key>, String> {
+    let text = match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(|error| format!("{}: {error}", file.display()))?,
+    };
+    match text.trim().split_once(' ') {
+        Some((known, key)) if known == address => {
+            let key = key
+                .parse()
+                .map_err(|what| format!("{}: {what}", file.display()));
+            key.map(Some)
+        }
+        // The settings name another referee now.
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,270 @@
+//! A joined gateway changes its log: the copy of the site's log comes in, its own goes aside.
+//!
+//! ```text
+//! file site/swap   none   "out"                        "in"                          none
+//! the folder       own    own ─▶ before/, name by name  joining/ ─▶ here, by name    the site's
+//! ```
+//! The gateway writes `out` once the copy is whole, and restarts. Each start finishes a change that
+//! a power cut left half done, before it opens the log. Each name is moved at most once in a phase,
+//! and the next phase begins when all moves are on the disk: so it never matters where it stopped.
+
+mod plan;
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use peers::files;
+use rustix::fs::FlockOperation;
+
+pub(crate) use self::plan::Plan;
+
+/// Names of a store in its folder, the one first that goes first and comes last: where `identity`
+/// is, the store is whole. The lock stays: this process holds it by its name.
+pub const STORE_NAMES: [&str; 8] = [
+    "identity",
+    "checkpoint",
+    "slices",
+    "quarantine",
+    "spool",
+    "compacted",
+    "wear",
+    "ballast",
+];
+
+/// The copy of the site's log, until it is whole.
+pub fn joining(data: &Path) -> PathBuf {
+    data.join("joining")
+}
+
+/// The log of before the gateway joined, until the site has its messages.
+pub fn before(data: &Path) -> PathBuf {
+    data.join("before")
+}
+
+/// The folder of everything about the site but its log.
+pub fn site(data: &Path) -> PathBuf {
+    data.join("site")
+}
+
+fn marker(data: &Path) -> PathBuf {
+    site(data).join("swap")
+}
+
+/// From now on the next start changes the logs. The copy must be closed.
+pub fn begin(data: &Path) -> io::Result<()> {
+    mark(data, "out")
+}
+
+/// Finishes a change that was begun. A copy that nobody goes on with is removed. Returns
+/// whether the log is another one now. Blocks; called before the log is opened.
+pub fn finish(data: &Path) -> io::Result<bool> {
+    match try_finish(data) {
+        // On a card that can only be read, the store that is whole is served.
+        Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => {
+            match data.join("identity").exists() {
+                true => Ok(false),
+                false => Err(error),
+            }
+        }
+        // The folder is another user's. The log cannot be opened either, and names the remedy.
+        Err(error) if is_denied(&error) => match fs::metadata(data.join("identity")) {
+            Err(denied) if is_denied(&denied) => Ok(false),
+            _ => Err(error),
+        },
+        finished => finished,
+    }
+}
+
+fn is_denied(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::PermissionDenied
+}
+
+fn try_finish(data: &Path) -> io::Result<bool> {
+    let phase = match fs::read_to_string(marker(data)) {
+        Ok(phase) => phase,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            if Plan::left(data).is_none() {
+                remove(&joining(data))?;
+            }
+            return Ok(false);
+        }
+        Err(error) => return Err(error),
+    };
+    // Another process may be at work here. Then the log cannot be opened either, which says so.
+    let Some(_lock) = lock(data)? else {
+        return Ok(false);
+    };
+    if phase != "in" {
+        fs::create_dir_all(before(data))?;
+        move_all(data, &before(data), STORE_NAMES.iter())?;
+        mark(data, "in")?;
+    }
+    move_all(&joining(data), data, STORE_NAMES.iter().rev())?;
+    remove(&joining(data))?;
+    Plan::remove(data)?;
+    fs::remove_file(marker(data))?;
+    sync(&site(data))?;
+    Ok(true)
+}
+
+fn move_all<'n>(
+    from: &Path,
+    to: &Path,
+    names: impl Iterator<Item = &'n &'n str>,
+) -> io::Result<()> {
+    for name in names {
+        match fs::rename(from.join(name), to.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            moved => moved?,
+        }
+    }
+    sync(to)?;
+    match from.exists() {
+        true => sync(from),
+        false => Ok(()),
+    }
+}
+
+fn mark(data: &Path, phase: &str) -> io::Result<()> {
+    write(&marker(data), phase.as_bytes())?;
+    sync(data)
+}
+
+/// Writes a small file in the folder of the site, which is made if need be.
+pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), files::make_folder)?;
+    files::write(path, bytes)
+}
+
+/// Takes a folder away; gone already is as good.
+pub fn remove(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+fn lock(data: &Path) -> io::Result<Option<File>> {
+    let mut options = File::options();
+    let file = options.create(true).truncate(false).write(true);
+    let file = file.open(data.join("lock"))?;
+    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(Some(file)),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    /// A store with its own text in each name that it has.
+    fn store(at: &Path, names: &[&str], text: &str) {
+        for name in names {
+            match *name {
+                "slices" | "checkpoint" | "quarantine" | "spool" => {
+                    fs::create_dir_all(at.join(name)).unwrap();
+                    fs::write(at.join(name).join("file"), text).unwrap();
+                }
+                _ => fs::write(at.join(name), text).unwrap(),
+            }
+        }
+    }
+
+    fn text(at: &Path, name: &str) -> Option<String> {
+        let path = at.join(name);
+        let path = if path.is_dir() {
+            path.join("file")
+        } else {
+            path
+        };
+        fs::read_to_string(path).ok()
+    }
+
+    const OLD: [&str; 5] = ["identity", "checkpoint", "slices", "wear", "quarantine"];
+    const NEW: [&str; 4] = ["identity", "checkpoint", "slices", "compacted"];
+
+    fn prepared() -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path();
+        store(data, &OLD, "old");
+        fs::write(data.join("tls"), "kept").unwrap();
+        fs::create_dir(joining(data)).unwrap();
+        store(&joining(data), &NEW, "new");
+        folder
+    }
+
+    fn check(data: &Path, stop: &str) {
+        for name in STORE_NAMES {
+            let has = |names: &[&str], text: &str| names.contains(&name).then(|| text.to_owned());
+            assert_eq!(text(data, name), has(&NEW, "new"), "{name}, {stop}");
+            assert_eq!(
+                text(&before(data), name),
+                has(&OLD, "old"),
+                "{name}, {stop}"
+            );
+        }
+        assert_eq!(text(data, "tls").as_deref(), Some("kept"));
+        assert!(!joining(data).exists() && !marker(data).exists(), "{stop}");
+    }
+
+    #[test]
+    fn the_logs_change_places_wherever_the_power_was_cut() {
+        let folder = prepared();
+        begin(folder.path()).unwrap();
+        assert!(finish(folder.path()).unwrap());
+        check(folder.path(), "never");
+        assert!(!finish(folder.path()).unwrap(), "once");
+
+        for stop in 0..OLD.len() {
+            let folder = prepared();
+            let data = folder.path();
+            begin(data).unwrap();
+            fs::create_dir(before(data)).unwrap();
+            for name in &OLD[..stop] {
+                fs::rename(data.join(name), before(data).join(name)).unwrap();
+            }
+            assert!(finish(data).unwrap());
+            check(data, &format!("out {stop}"));
+        }
+        for stop in 0..=NEW.len() {
+            let folder = prepared();
+            let data = folder.path();
+            fs::create_dir(before(data)).unwrap();
+            move_all(data, &before(data), STORE_NAMES.iter()).unwrap();
+            mark(data, "in").unwrap();
+            for name in &NEW[..stop] {
+                fs::rename(joining(data).join(name), data.join(name)).unwrap();
+            }
+            assert!(finish(data).unwrap());
+            check(data, &format!("in {stop}"));
+        }
+    }
+
+    #[test]
+    fn a_copy_that_is_not_whole_goes_and_the_own_log_stays() {
+        let folder = prepared();
+        assert!(!finish(folder.path()).unwrap());
+        assert_eq!(text(folder.path(), "identity").as_deref(), Some("old"));
+        assert!(!joining(folder.path()).exists() && !before(folder.path()).exists());
+    }
+
+    #[test]
+    fn a_folder_that_another_process_uses_is_left_alone() {
+        let folder = prepared();
+        begin(folder.path()).unwrap();
+        let held = lock(folder.path()).unwrap();
+        assert!(!finish(folder.path()).unwrap());
+        drop(held);
+        assert_eq!(text(folder.path(), "identity").as_deref(), Some("old"));
+        assert!(finish(folder.path()).unwrap());
+    }
+}

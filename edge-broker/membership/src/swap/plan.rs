@@ -1,0 +1,48 @@
+//! The file with which a join goes on after a power cut.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::{Welcome, decode, encode};
+
+/// Everything that a gateway needs to go on with joining after a power cut.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    pub store_id: u64,
+    pub welcome: Welcome,
+    pub forget: bool,
+    /// Frames of the old store up to this index go into the copy; 0 = none.
+    pub own_index: u64,
+}
+
+impl Plan {
+    fn file(data: &Path) -> PathBuf {
+        super::site(data).join("plan")
+    }
+
+    /// The plan of a gateway that was joining when it ended.
+    pub fn left(data: &Path) -> Option<Plan> {
+        decode(&fs::read(Plan::file(data)).ok()?)
+    }
+
+    pub fn write(&self, data: &Path) -> std::io::Result<()> {
+        super::write(&Plan::file(data), &encode(self))
+    }
+
+    /// It is carried out, or given up.
+    pub fn remove(data: &Path) -> std::io::Result<()> {
+        match fs::remove_file(Plan::file(data)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Nothing is left of it.
+    pub fn give_up(data: &Path) {
+        // If the disk does not let go of the file, the next start goes on with the copy.
+        let _ = Plan::remove(data).and_then(|()| super::remove(&super::joining(data)));
+    }
+}

@@ -1,0 +1,306 @@
+//! The token by which a gateway joins a site, short enough to be typed.
+//!
+//! ```text
+//! aebag-bafay…   level │ secret of 128 bits │ addresses of the gateway that gave it out │ checksum
+//! ```
+//! Both sides prove that they know the secret, and neither says it: a stranger who answers at that
+//! address learns nothing, and cannot pose as the site. The keys of both are part of the proofs, so
+//! nobody can pass them on as his own. Pure, but for the random number.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+
+use peers::Key;
+use ring::hmac;
+
+/// The port that gateways of a site listen on, unless `site.listen` names another one.
+pub const PORT: u16 = 4883;
+/// Addresses in a token: each makes it longer.
+const ADDRESSES_MAX: usize = 2;
+/// Letters between two hyphens.
+const GROUP: usize = 5;
+/// Level of the format.
+const LEVEL: u8 = 1;
+
+/// Letters of base32 (RFC 4648), as in the names of nodes and keys.
+const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+
+/// The secret of an invitation.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(pub [u8; 16]);
+
+/// The side that proves to know a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// The gateway that wants to join.
+    Joiner,
+    /// The gateway of the site that answers it.
+    Member,
+}
+
+impl Secret {
+    /// A proof for a message between the two gateways with these keys.
+    ///
+    /// The joiner does not know the other key yet, so it leaves that one out.
+    pub fn prove(&self, side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
+        let tag = hmac::sign(&self.key(), &said(side, joiner, member, message));
+        tag.as_ref().to_vec()
+    }
+
+    /// Whether such a proof is right.
+    pub fn is_proven(
+        &self,
+        (side, joiner, member): (Side, Key, Option<Key>),
+        message: &[u8],
+        proof: &[u8],
+    ) -> bool {
+        hmac::verify(&self.key(), &said(side, joiner, member, message), proof).is_ok()
+    }
+
+    fn key(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, &self.0)
+    }
+}
+
+fn said(side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
+    let side = [side as u8, u8::from(member.is_some())];
+    let member = member.map_or([0; 32], |key| key.0);
+    [&side[..], &joiner.0, &member, message].concat()
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+/// A token as text is what `site invite` prints and `site join` takes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// Known to the one who made the token, and to whom it was given.
+    pub secret: Secret,
+    /// `HOST:PORT` of the gateway that gave it out.
+    pub addresses: Vec<String>,
+}
+
+impl Token {
+    /// A token with the first of these addresses.
+    pub fn new(secret: Secret, mut addresses: Vec<String>) -> Token {
+        addresses.truncate(ADDRESSES_MAX);
+        Token { secret, addresses }
+    }
+}
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut bytes = vec![LEVEL];
+        bytes.extend(self.secret.0);
+        self.addresses
+            .iter()
+            .for_each(|address| put_address(&mut bytes, address));
+        bytes.extend(checksum(&bytes));
+        let letters = base32(&bytes);
+        let groups: Vec<&str> = (0..letters.len())
+            .step_by(GROUP)
+            .map(|at| &letters[at..letters.len().min(at + GROUP)])
+            .collect();
+        f.write_str(&groups.join("-"))
+    }
+}
+
+impl FromStr for Token {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Token, Self::Err> {
+        const WRONG: &str = "this is no whole token; copy it again, all of the last word that \
+                             edge-broker site invite printed";
+        let letters = text.chars().filter(|letter| !letter.is_whitespace());
+        let letters: String = letters.filter(|letter| *letter != '-').collect();
+        let bytes = from_base32(&letters).ok_or(WRONG)?;
+        let (content, sum) = bytes.split_last_chunk::<2>().ok_or(WRONG)?;
+        let (level, content) = content
+            .split_first()
+            .filter(|_| checksum(content) == *sum)
+            .ok_or(WRONG)?;
+        if *level != LEVEL {
+            return Err("a later version made this token: update edge-broker on this gateway");
+        }
+        let (secret, mut rest) = content.split_first_chunk::<16>().ok_or(WRONG)?;
+        let mut addresses = Vec::new();
+        while !rest.is_empty() {
+            addresses.push(take_address(&mut rest).ok_or(WRONG)?);
+        }
+        let secret = Secret(*secret);
+        Ok(Token { secret, addresses })
+    }
+}
+
+/// Two bytes: one typing error in 65,536 is not noticed here, and then the proof fails.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+    let digest = digest.as_ref();
+    [digest[0], digest[1]]
+}
+
+/// Kinds of addresses: the first byte of each.
+const V4: u8 = 4;
+const V6: u8 = 6;
+const NAME: u8 = 0;
+/// Added to a kind that is followed by a port of its own.
+const WITH_PORT: u8 = 8;
+
+/// An IP address takes 5 or 17 bytes with the usual port, 7 or 19 with another one.
+fn put_address(to: &mut Vec<u8>, address: &str) {
+    let Ok(socket) = address.parse::<SocketAddr>() else {
+        let name = address.as_bytes();
+        let name = &name[..name.len().min(u8::MAX.into())];
+        to.extend([NAME, name.len() as u8]);
+        return to.extend(name);
+    };
+    let (kind, ip) = match socket.ip() {
+        IpAddr::V4(ip) => (V4, ip.octets().to_vec()),
+        IpAddr::V6(ip) => (V6, ip.octets().to_vec()),
+    };
+    match socket.port() {
+        PORT => to.push(kind),
+        port => {
+            to.push(kind | WITH_PORT);
+            to.extend(port.to_be_bytes());
+        }
+    }
+    to.extend(ip);
+}
+
+fn take_address(from: &mut &[u8]) -> Option<String> {
+    let kind = take::<1>(from)?[0];
+    if kind == NAME {
+        let len = usize::from(take::<1>(from)?[0]);
+        let (name, rest) = from.split_at_checked(len)?;
+        *from = rest;
+        return String::from_utf8(name.to_vec()).ok();
+    }
+    let port = match kind & WITH_PORT {
+        0 => PORT,
+        _ => u16::from_be_bytes(take(from)?),
+    };
+    let ip: IpAddr = match kind & !WITH_PORT {
+        V4 => Ipv4Addr::from(take::<4>(from)?).into(),
+        V6 => Ipv6Addr::from(take::<16>(from)?).into(),
+        _ => return None,
+    };
+    Some(SocketAddr::new(ip, port).to_string())
+}
+
+fn take<const LEN: usize>(from: &mut &[u8]) -> Option<[u8; LEN]> {
+    let (taken, rest) = from.split_first_chunk::<LEN>()?;
+    *from = rest;
+    Some(*taken)
+}
+
+fn base32(bytes: &[u8]) -> String {
+    let (mut text, mut bits, mut count) = (String::new(), 0_u32, 0);
+    for byte in bytes {
+        bits = bits << 8 | u32::from(*byte);
+        count += 8;
+        while count >= 5 {
+            count -= 5;
+            text.push(char::from(LETTERS[(bits >> count) as usize & 31]));
+        }
+        bits &= (1 << count) - 1;
+    }
+    if count > 0 {
+        text.push(char::from(LETTERS[(bits << (5 - count)) as usize & 31]));
+    }
+    text
+}
+
+/// None where a letter is none of ours. Bits that are left over do not count.
+fn from_base32(text: &str) -> Option<Vec<u8>> {
+    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
+    for letter in text.bytes() {
+        let letter = letter.to_ascii_lowercase();
+        let value = LETTERS.iter().position(|known| *known == letter)?;
+        bits = (bits << 5 | value as u32) & 0xfff;
+        count += 5;
+        if count >= 8 {
+            count -= 8;
+            bytes.push((bits >> count) as u8);
+        }
+    }
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn token(addresses: &[&str]) -> Token {
+        let addresses = addresses.iter().map(|one| (*one).to_owned());
+        Token::new(Secret(*b"0123456789abcdef"), addresses.collect())
+    }
+
+    #[test]
+    fn a_token_comes_out_as_it_went_in_however_it_is_written() {
+        let all = [
+            &["10.0.0.1:4883"][..],
+            &["10.0.0.1:5000", "[fd00::7]:4883"],
+            &["gw1.plant.example:4883", "[fd00::7]:1"],
+            &[],
+        ];
+        for addresses in all {
+            let token = token(addresses);
+            let text = token.to_string();
+            assert_eq!(text.parse(), Ok(token.clone()), "{text}");
+            let typed = text.to_uppercase().replace('-', " ") + "\n";
+            assert_eq!(typed.parse(), Ok(token), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_token_can_be_typed_from_a_screen() {
+        let text = token(&["192.168.7.2:4883"]).to_string();
+        assert_eq!(text.len(), 39 + 7, "{text}");
+        assert!(!text.starts_with('-'));
+    }
+
+    #[test]
+    fn a_typing_error_is_noticed_before_anybody_is_asked() {
+        let text = token(&["10.0.0.1:4883"]).to_string();
+        let letters: Vec<char> = text.chars().collect();
+        let is_letter = |at: &usize| letters[*at] != '-';
+        for at in (0..letters.len()).filter(is_letter) {
+            let mut wrong = letters.clone();
+            wrong[at] = if wrong[at] == 'q' { 'r' } else { 'q' };
+            let wrong: String = wrong.into_iter().collect();
+            // The last letter has bits that mean nothing.
+            let same = wrong.parse() == Ok(token(&["10.0.0.1:4883"]));
+            assert!(wrong.parse::<Token>().is_err() || same, "{wrong}");
+            assert!(text[..at].parse::<Token>().is_err());
+        }
+        assert!("not a token!".parse::<Token>().is_err());
+    }
+
+    #[test]
+    fn a_proof_holds_for_this_pair_of_gateways_and_this_message_only() {
+        let (secret, other) = (Secret([7; 16]), Secret([8; 16]));
+        let [joiner, member, stranger] = [1, 2, 3].map(|number| Key([number; 32]));
+        let proof = secret.prove(Side::Member, joiner, Some(member), b"welcome");
+        let holds =
+            |secret: &Secret, between, message: &[u8]| secret.is_proven(between, message, &proof);
+        let between = (Side::Member, joiner, Some(member));
+        assert!(holds(&secret, between, b"welcome"));
+        assert!(!holds(&other, between, b"welcome"));
+        assert!(!holds(&secret, between, b"welcomf"));
+        for wrong in [
+            (Side::Joiner, joiner, Some(member)),
+            (Side::Member, stranger, Some(member)),
+            (Side::Member, joiner, Some(stranger)),
+            (Side::Member, joiner, None),
+        ] {
+            assert!(!holds(&secret, wrong, b"welcome"), "{wrong:?}");
+        }
+    }
+}

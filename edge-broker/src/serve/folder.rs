@@ -1,0 +1,124 @@
+//! Creates and locks the data folder, and opens the log in it.
+
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use edge_log::SledDisk;
+use edge_site::{OpenError, OpenReport, Site, SiteConfig, StoreConfig};
+use host::failure::{Exit, Failure};
+use host::machine;
+use host::units::show_bytes;
+use membership::swap;
+
+use crate::config::{Config, Disk, site_config, wear_budget};
+
+/// With this variable the program acts as its version before: for trials of an update.
+const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
+
+/// A gateway that joined a site has its log beside its own: now they change places.
+pub fn finish_joining(data: &Path) -> Result<(), Failure> {
+    let joined = swap::finish(data).map_err(|error| {
+        let text = format!(
+            "the site's log cannot take its place in {}: {error}",
+            data.display()
+        );
+        Failure::new(Exit::IO, text).fix("check the disk; the next start goes on, nothing is lost")
+    })?;
+    if joined {
+        log::info!("the site's log has taken the place of this gateway's own");
+    }
+    Ok(())
+}
+
+/// The folder by its whole name, made for this user alone: other programs find the socket in it.
+pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
+    let made = fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+        .and_then(|()| dir.canonicalize());
+    made.map_err(|error| {
+        Failure::new(
+            Exit::IO,
+            format!("data folder cannot be made: {}: {error}", dir.display()),
+        )
+        .fix("name another one: --data DIR, or storage.dir in the configuration")
+    })
+}
+
+/// The data folder while it is ours and its log is not open yet.
+pub struct Folder {
+    disk: SledDisk,
+    pub site: SiteConfig,
+    /// A line about the room it has.
+    pub room: String,
+    /// Bytes that commits may write a day, in words.
+    pub wear_budget: String,
+    pub memory_budget: String,
+}
+
+impl Folder {
+    pub fn lock(config: &Config) -> Result<Folder, Failure> {
+        let dir = &config.storage.dir;
+        let (bytes, _) = machine::filesystem(dir).unwrap_or_default();
+        let medium = machine::medium(dir);
+        let wear_budget = wear_budget(&config.storage, &medium).words;
+        let mut site = site_config(config, &Disk { bytes, medium });
+        let memory_budget = config.fit_memory(&mut site, machine::memory_limit());
+        site.level.0 -= u8::from(std::env::var_os(ONE_LEVEL_LESS).is_some());
+        let room = room(config, &site.store, bytes);
+        let disk = SledDisk::open(dir, &site.store);
+        let disk =
+            disk.map_err(|error| open_failure(dir, &edge_log::OpenError::from(error).into()));
+        Ok(Folder {
+            disk: disk?,
+            site,
+            room,
+            wear_budget,
+            memory_budget,
+        })
+    }
+
+    /// Opens the log, and reports how it was found.
+    pub fn open(self) -> Result<(Site, OpenReport), Failure> {
+        let dir = self.disk.dir().to_owned();
+        let opened = Site::open_folder(self.disk, self.site);
+        opened.map_err(|error| open_failure(&dir, &error))
+    }
+}
+
+/// How much is stored at most: chosen by itself, it stands in no file.
+fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
+    let why = match config.storage.bytes_max {
+        Some(_) => "storage.bytes_max".to_owned(),
+        None => format!("chosen for a disk of {}", show_bytes(filesystem_bytes)),
+    };
+    format!(
+        "room            up to {} ({why}); {} stay free for other programs",
+        show_bytes(store.bytes_max),
+        show_bytes(store.free_bytes_min)
+    )
+}
+
+fn open_failure(dir: &Path, error: &OpenError) -> Failure {
+    let (code, fix) = match error {
+        OpenError::Denied { what, remedy } => {
+            return Failure::new(Exit::IO, what).fix(remedy);
+        }
+        OpenError::Locked(_) => (
+            Exit::LOCKED,
+            format!(
+                "ask that one: edge-broker status --data {}; or use another folder: --data DIR",
+                dir.display()
+            ),
+        ),
+        OpenError::Storage(_) => (
+            Exit::IO,
+            "check that the disk is mounted and this user may write there, or use --data DIR"
+                .into(),
+        ),
+        OpenError::Config(_) => (Exit::CONFIG, "edge-broker check-config --effective".into()),
+    };
+    Failure::new(code, error.to_string()).fix(fix)
+}

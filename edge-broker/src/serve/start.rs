@@ -1,0 +1,176 @@
+//! Starts the parts of a gateway in order, and connects them with each other.
+//!
+//! ```text
+//!  admin server ─▶ log ─▶ membership ─▶ users ─▶ MQTT door ─▶ device door ─▶ central ─▶ Kafka door
+//! ```
+//! Each part is added to [`Parts`] as soon as it runs, so a start that fails stops what it began.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use admin::report::Doors;
+use admin::{Admin, App, Facts, Handles, Parts, Stage};
+use bridge::{Bridge, BridgeConfig};
+use edge_site::{AckLevel, Site, SiteConfig, node_id};
+use host::bind_failure::cannot_listen;
+use host::failure::{Exit, Failure};
+use host::signals::Signals;
+use kafka_door::{ForwardRules, KafkaConfig};
+use membership::{Membership, swap};
+use routes::Routes;
+use users::Users;
+
+use super::banner::{self, print};
+use super::folder::Folder;
+use super::progress::Note;
+use crate::config::Config;
+
+/// Starts everything, and lets the admin server answer.
+pub async fn start(
+    config: &Config,
+    signals: &Signals,
+    parts: &mut Parts,
+) -> Result<(Arc<App>, Doors), Failure> {
+    let folder = Folder::lock(config)?;
+    crate::private::close_data_folder(config);
+    let admin = Admin::start(&config.storage.dir, &config.admin)?;
+    let admin = parts.add(Stage::Admin, Arc::new(admin));
+    let (store, wear_budget) = (folder.site.clone(), folder.wear_budget.clone());
+    let lines = [
+        folder.room.clone(),
+        format!("wear            {wear_budget}"),
+        format!("memory          {}", folder.memory_budget),
+    ];
+    let (site, opened) = folder.open()?;
+    parts.add(Stage::Log, Arc::new(site.clone()));
+    signals.stop_in_order();
+    let node = node_id(opened.store_id);
+    banner::print_head(config, &site.name(), &node);
+    banner::print_log(&opened, &site.status().await);
+    lines.iter().for_each(|line| print(line));
+    let mut facts = facts(config, &store, node, wear_budget);
+    let handles = start_on_log(config, site, store, parts).await?;
+    let doors = doors(&handles, admin.doors.clone());
+    facts.doors = doors.clone();
+    let app = Arc::new(App::new(handles, parts.clone(), facts));
+    admin.enter(&app);
+    Ok((app, doors))
+}
+
+/// Starts the parts that need the open log.
+async fn start_on_log(
+    config: &Config,
+    site: Site,
+    store: SiteConfig,
+    parts: &mut Parts,
+) -> Result<Handles, Failure> {
+    let (data, central) = (&config.storage.dir, &config.central);
+    if swap::before(data).exists() {
+        // The messages from before this gateway joined go ahead of all that the doors take.
+        site.hold_appends();
+    }
+    let membership = Membership::start(data, &config.site, central, store, &site).await;
+    let membership = parts.add(Stage::Links, membership);
+    let users = parts.add(Stage::Admin, Users::start(&site, &config.bridge.mqtt).await);
+    let bridge = parts.add(Stage::Door, start_mqtt(config, &site, &users).await?);
+    let kafka = kafka_config(config, &site, &users)?;
+    carry_live(&membership, &bridge);
+    smol::spawn(kafka.forward_rules.clone().apply(site.clone())).detach();
+    let devices = device_door::start(
+        &config.device,
+        !central.bootstrap.is_empty(),
+        &site,
+        &bridge,
+    );
+    let devices = devices
+        .await
+        .map_err(|error| cannot_listen(&error, "--device", 7883))?;
+    let devices = parts.add(Stage::Door, Arc::new(devices));
+    parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
+    let central = cloud_sync::start(central.clone(), site.clone());
+    parts.add(Stage::Uplink, Arc::new(central.clone()));
+    let kafka = parts.add(Stage::Door, Arc::new(kafka_door::start(kafka, &site)));
+    kafka.announce_by(Box::new(
+        membership.carry_listeners(kafka.announcement_receiver()),
+    ));
+    Ok(Handles {
+        site,
+        bridge,
+        devices,
+        kafka,
+        users,
+        central,
+        membership,
+    })
+}
+
+async fn start_mqtt(config: &Config, site: &Site, users: &Users) -> Result<Arc<Bridge>, Failure> {
+    let doors = BridgeConfig {
+        site_name: site.name(),
+        accounts: users.accounts.clone(),
+        ..config.bridge.clone()
+    };
+    let started = bridge::start(doors, site.clone()).await;
+    started
+        .map(Arc::new)
+        .map_err(|error| mqtt_failure(config, &error))
+}
+
+fn mqtt_failure(config: &Config, error: &bridge::StartError) -> Failure {
+    match error {
+        bridge::StartError::Bind(error) => cannot_listen(error, "--mqtt", 1883),
+        _ => Failure::new(Exit::CONFIG, format!("{}: {error}", config.source)),
+    }
+}
+
+/// Carries QoS 0 messages between the clients of this gateway and those of others.
+fn carry_live(membership: &Membership, bridge: &Arc<Bridge>) {
+    let receiver = Arc::downgrade(bridge);
+    bridge.speak_live_by(membership.carry_live(Box::new(move |message| {
+        if let Some(bridge) = receiver.upgrade() {
+            bridge.hear_live(message);
+        }
+    })));
+}
+
+pub fn kafka_config(config: &Config, site: &Site, users: &Users) -> Result<KafkaConfig, Failure> {
+    let routes = Routes::compile(&site.name(), &config.bridge.routes);
+    let routes = Arc::new(routes.map_err(|error| mqtt_failure(config, &error.into()))?);
+    let central = &config.central;
+    Ok(KafkaConfig {
+        settings: config.kafka.clone(),
+        forward_rules: ForwardRules::new(&central.include, &central.exclude, &routes),
+        routes,
+        accounts: users.accounts.clone(),
+        central: central.bootstrap.clone(),
+        log_repeat_s: config.log.repeat_s,
+    })
+}
+
+/// Facts that do not change while it runs; the doors are added when they are open.
+fn facts(config: &Config, site: &SiteConfig, node: String, wear_budget: String) -> Facts {
+    let mut routes = config.bridge.routes.iter();
+    let wants_site = routes.find(|route| route.ack == AckLevel::Site);
+    Facts {
+        wants_site: wants_site.map(|route| route.filter.clone()),
+        data: config.storage.dir.clone(),
+        config: config.source.to_string(),
+        node,
+        memory_bytes_max: site.memory_bytes_max as u64,
+        central: config.central.clone(),
+        wear_budget,
+        doors: Doors::default(),
+    }
+}
+
+/// The real addresses of all doors, added to those of the admin server.
+fn doors(handles: &Handles, admin: Doors) -> Doors {
+    let (mqtt, kafka) = (handles.bridge.addresses(), handles.kafka.listeners.iter());
+    let devices = handles.devices.addresses().iter();
+    Doors {
+        mqtt: mqtt.iter().map(|(at, _)| at.to_string()).collect(),
+        kafka: kafka.map(|one| one.address.to_string()).collect(),
+        device: devices.map(SocketAddr::to_string).collect(),
+        ..admin
+    }
+}

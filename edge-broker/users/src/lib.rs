@@ -1,0 +1,130 @@
+//! Internal to edge-broker: keeps the accounts of the doors as the log and the files say.
+//!
+//! ```text
+//!  _users, _groups in the log of the site ─┐ looked at every second
+//!  mqtt.password_file, mqtt.acl_file ──────┴──▶ door::accounts ◀── login, rights: every door
+//!        ▲
+//!        └── edge-broker user, edge-broker group
+//! ```
+//! Each gateway of a site follows the same log, so a user added at one can connect to all.
+
+mod files;
+mod table;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bridge::{MqttConfig, NotPermitted};
+use door::accounts::{Accounts, Group, User};
+use door::lock;
+use edge_site::{ReadError, Site};
+
+use files::Files;
+pub use table::Table;
+
+/// The topic of the log that holds users, with what checks their passwords.
+pub const USERS: &str = "_users";
+/// The topic of the log that holds groups.
+const GROUPS: &str = "_groups";
+
+/// How often the log is looked at for changes by other gateways, and the files for any.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Users, groups and files, and the accounts that follow from them.
+pub struct Users {
+    /// Everything that doors ask.
+    pub accounts: Arc<Accounts>,
+    /// Users that were added by a command, and the tombstones of those that were removed.
+    pub users: Table<User>,
+    /// Groups.
+    pub groups: Table<Group>,
+    files: Mutex<Files>,
+    /// Held while the log is read, so that older rows never replace newer ones.
+    refreshing: smol::lock::Mutex<()>,
+    follower: Mutex<Option<smol::Task<()>>>,
+}
+
+/// Stands in for a group that cannot be read, whose denials nobody knows.
+fn closed_group() -> Group {
+    let mut group = Group::default();
+    group.rules.deny_publish.push("#".to_owned());
+    group.rules.deny_subscribe.push("#".to_owned());
+    group
+}
+
+impl Users {
+    /// Reads all users before any door opens, and follows their changes from then on.
+    pub async fn start(site: &Site, mqtt: &MqttConfig) -> Arc<Users> {
+        let users = Users::open(site, mqtt).await;
+        let follower = site.spawn("accounts", users.clone().follow());
+        *lock(&users.follower) = Some(follower);
+        users
+    }
+
+    /// Stops following the changes.
+    pub fn stop(&self) {
+        lock(&self.follower).take();
+    }
+
+    async fn open(site: &Site, mqtt: &MqttConfig) -> Arc<Users> {
+        let users = Arc::new(Users {
+            accounts: Arc::new(Accounts::new(mqtt.not_permitted == NotPermitted::Ignore)),
+            users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
+            groups: Table::new(site.clone(), GROUPS).with_stand_in(closed_group),
+            files: Mutex::new(Files::of(mqtt)),
+            refreshing: smol::lock::Mutex::new(()),
+            follower: Mutex::default(),
+        });
+        users.accounts.update(|tables| tables.is_unread = true);
+        users.clone().read_files().await;
+        if let Err(error) = users.refresh().await {
+            log::error!("nobody can log in until the users can be read from the log: {error}");
+        }
+        users
+    }
+
+    /// Takes over what the log says now.
+    pub async fn refresh(&self) -> Result<(), ReadError> {
+        let _refreshing = self.refreshing.lock().await;
+        let (users, groups) = (self.users.all().await?, self.groups.all().await?);
+        let now = self.accounts.tables();
+        let is_same = Arc::ptr_eq(&now.users, &users) && Arc::ptr_eq(&now.groups, &groups);
+        if now.is_unread || !is_same {
+            self.accounts.update(|tables| {
+                (tables.users, tables.groups) = (users, groups);
+                tables.is_unread = false;
+            });
+        }
+        Ok(())
+    }
+
+    /// Follows log and files, for as long as the gateway runs.
+    async fn follow(self: Arc<Self>) {
+        loop {
+            smol::Timer::after(LOOK).await;
+            // A damaged log mends itself within seconds; it is said at the start.
+            let _ = self.refresh().await;
+            if lock(&self.files).are_named() {
+                self.clone().read_files().await;
+            }
+        }
+    }
+
+    /// Reads the files again, whether they look changed or not.
+    pub async fn reload(self: Arc<Self>) {
+        lock(&self.files).forget();
+        self.read_files().await;
+    }
+
+    /// Mistakes in the files, each with the setting that names its file.
+    pub fn problems(&self) -> Vec<String> {
+        lock(&self.files).problems()
+    }
+
+    async fn read_files(self: Arc<Self>) {
+        smol::unblock(move || lock(&self.files).read(&self.accounts)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

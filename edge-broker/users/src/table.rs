@@ -1,0 +1,164 @@
+//! A small table that every gateway of the site has: rows by name, kept in a topic of their own.
+//!
+//! The topic is internal: it is compacted, and goes to no door and not to central. The key of a
+//! record is the name of a row, its value the row as JSON. So a table of devices holds this:
+//!
+//! ```text
+//! press-7   {"key": "9f2c…", "allow": ["dev/press-7/#"], "added_ms": 1799000000000}
+//! ```
+//! Used for devices, users and groups.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use door::lock;
+use edge_site::{
+    AckLevel, AppendRequest, ReadError, Record, Refused, Site, Topic, TopicError, Unpacked,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Bytes of one read.
+const READ_BYTES: usize = 1 << 20;
+
+/// The rows, as far as the log was read.
+pub struct Table<V> {
+    site: Site,
+    topic: &'static str,
+    known: Mutex<Known<V>>,
+}
+
+/// All rows by name.
+pub type Rows<V> = Arc<BTreeMap<String, Arc<V>>>;
+
+struct Known<V> {
+    rows: Rows<V>,
+    /// The first offset that was not read.
+    next: i64,
+    /// Makes the row that stands in for one that cannot be read; without it there is none.
+    stand_in: Option<fn() -> V>,
+}
+
+impl<V: Serialize + DeserializeOwned> Table<V> {
+    /// The table in that topic. Reads nothing yet.
+    pub fn new(site: Site, topic: &'static str) -> Table<V> {
+        let (rows, next, stand_in) = (Rows::default(), 0, None);
+        let known = Mutex::new(Known {
+            rows,
+            next,
+            stand_in,
+        });
+        Table { site, topic, known }
+    }
+
+    /// The same where a missing row would grant rights: this one stands in for a row that cannot be
+    /// read.
+    pub fn with_stand_in(self, stand_in: fn() -> V) -> Table<V> {
+        self.known().stand_in = Some(stand_in);
+        self
+    }
+
+    /// All rows, as the log has them now. Usually a look at one number.
+    pub async fn all(&self) -> Result<Rows<V>, ReadError> {
+        self.refresh().await?;
+        Ok(self.known().rows.clone())
+    }
+
+    /// One row.
+    pub async fn get(&self, name: &str) -> Result<Option<Arc<V>>, ReadError> {
+        self.refresh().await?;
+        Ok(self.known().rows.get(name).cloned())
+    }
+
+    /// Never held while something is read: thousands of devices ask at once.
+    fn known(&self) -> MutexGuard<'_, Known<V>> {
+        lock(&self.known)
+    }
+
+    /// Adds a row or replaces it; stored when it returns.
+    pub async fn set(&self, name: &str, row: &V) -> Result<(), TopicError> {
+        let value = serde_json::to_vec(row).unwrap_or_default();
+        self.store(name, Some(value.into())).await
+    }
+
+    /// Takes a row out; stored when it returns.
+    pub async fn remove(&self, name: &str) -> Result<(), TopicError> {
+        self.store(name, None).await
+    }
+
+    async fn store(&self, name: &str, value: Option<Bytes>) -> Result<(), TopicError> {
+        let topic = self.site.ensure_topic(self.topic).await?;
+        let record = Record {
+            timestamp_ms: door::wall_ms(),
+            key: Some(Bytes::copy_from_slice(name.as_bytes())),
+            value,
+            headers: Vec::new(),
+        };
+        let items = vec![(topic.partition(0), record)];
+        let ticket = self
+            .site
+            .append(AppendRequest::records(items, AckLevel::Disk));
+        let stored = async { ticket.await?.await };
+        stored.await.map(drop).map_err(|why: Refused| why.into())
+    }
+
+    /// Reads what came since the last time.
+    async fn refresh(&self) -> Result<(), ReadError> {
+        let Some(topic) = self.site.topics().get(self.topic).cloned() else {
+            return Ok(());
+        };
+        loop {
+            let (from, end) = (self.known().next, self.end(&topic));
+            if from >= end {
+                return Ok(());
+            }
+            let read = self.site.read(topic.partition(0), from, READ_BYTES).await;
+            let mut known = self.known();
+            match read {
+                // Somebody else was faster.
+                _ if known.next != from => {}
+                // Offsets may be left out at the end.
+                Ok(batches) if batches.is_empty() => known.next = end,
+                Ok(batches) => batches
+                    .iter()
+                    .for_each(|batch| known.take(self.topic, batch)),
+                Err(ReadError::OffsetOutOfRange { start, .. }) if start > from => {
+                    known.next = start;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn end(&self, topic: &Topic) -> i64 {
+        let marks = self.site.marks(topic.partition(0));
+        marks.map_or(0, |marks| marks.committed_end)
+    }
+}
+
+impl<V: DeserializeOwned> Known<V> {
+    fn take(&mut self, topic: &str, batch: &edge_site::RecordBatch) {
+        // A reader that was given the rows keeps them as they were.
+        let rows = Arc::make_mut(&mut self.rows);
+        for (_, record) in Unpacked::new(batch, self.next).records() {
+            let Ok(record) = record else { continue };
+            let Some(name) = record.key.and_then(|key| std::str::from_utf8(key).ok()) else {
+                continue;
+            };
+            match record.value.map(serde_json::from_slice::<V>) {
+                Some(Ok(row)) => drop(rows.insert(name.to_owned(), Arc::new(row))),
+                Some(Err(error)) => {
+                    // It may take rights away, so those of before do not go on.
+                    log::warn!("{name} of {topic} cannot be read and does not count: {error}");
+                    match self.stand_in {
+                        Some(stand_in) => rows.insert(name.to_owned(), Arc::new(stand_in())),
+                        None => rows.remove(name),
+                    };
+                }
+                None => drop(rows.remove(name)),
+            }
+        }
+        self.next = self.next.max(batch.next_offset());
+    }
+}
