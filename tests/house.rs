@@ -15,6 +15,7 @@ use std::process::Command;
 const ARROWS: &[(&str, &str)] = &[
     ("firmware-client", ""),
     ("kafka-wire", ""),
+    ("fuzz", "door kafka-wire"),
     ("settings", ""),
     ("door", "settings"),
     ("edge-log", "kafka-wire"),
@@ -171,7 +172,7 @@ struct Source {
 impl Source {
     /// Tests, benches and stand-ins: not part of what ships.
     fn is_test(&self) -> bool {
-        let parts = ["/tests/", "/tests.rs", "/benches/", "/fuzz/", "/examples/"];
+        let parts = ["/tests/", "/tests.rs", "/benches/", "/examples/"];
         self.path.starts_with("tests/")
             || self.path.starts_with("examples/")
             || self.path.contains("/simulation")

@@ -7,7 +7,8 @@
 use std::fmt;
 
 /// A value in `[central]` that cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{key}: {reason}")]
 pub struct ConfigError {
     /// The key, as in `central.tls.ca_file`.
     pub key: String,
@@ -23,14 +24,6 @@ impl ConfigError {
         }
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.key, self.reason)
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// The alarm where no way leads to central.
 pub(crate) const UNREACHABLE: &str = "central.unreachable";

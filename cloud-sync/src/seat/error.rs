@@ -3,7 +3,7 @@
 //! After any of these nothing is known: the line may have changed or not. Whoever asked begins
 //! again, and learns it from the next answer.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
 
@@ -15,15 +15,19 @@ use crate::{
 };
 
 /// Why a question to the referee has no answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeatError {
     /// No way to central.
+    #[error("{0}")]
     Connect(ConnectError),
     /// No answer within the deadline.
+    #[error("no answer from central within {0:?}")]
     Late(Duration),
     /// It passes by itself; the text says what it is.
+    #[error("{0}")]
     ForNow(String),
     /// Central refuses it until a person has acted there.
+    #[error("{reason}")]
     Refused {
         /// The right, the topic or the ability that is missing.
         reason: String,
@@ -89,15 +93,3 @@ impl From<CallError> for SeatError {
         }
     }
 }
-
-impl fmt::Display for SeatError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Connect(error) => error.fmt(f),
-            Self::Late(limit) => write!(f, "no answer from central within {limit:?}"),
-            Self::ForNow(reason) | Self::Refused { reason, .. } => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for SeatError {}

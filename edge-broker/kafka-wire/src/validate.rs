@@ -32,7 +32,8 @@ pub struct Validated {
 }
 
 /// The reason why a batch is refused, as the answer to `Produce` gives it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{code}: {message}")]
 pub struct InvalidBatch {
     /// Kafka's code.
     pub code: ErrorCode,
@@ -168,14 +169,6 @@ impl From<BatchError> for InvalidBatch {
         Self::new(code, error)
     }
 }
-
-impl fmt::Display for InvalidBatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code, self.message)
-    }
-}
-
-impl std::error::Error for InvalidBatch {}
 
 const NO_TIMESTAMP: i64 = -1;
 

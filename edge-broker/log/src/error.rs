@@ -1,58 +1,43 @@
 //! Errors, by who must act.
 
-use std::fmt;
-
 /// A frame that cannot be read: the store's damage, or a newer program's format.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The bytes end before the frame does.
+    #[error("frame ends early, at byte: {at_bytes}")]
     Short {
         /// The place in the frame.
         at_bytes: usize,
     },
     /// Written by a newer program.
+    #[error("frame is of a newer format, update the program; level: {0}")]
     Level(u8),
     /// An item of a kind this program does not know.
+    #[error("frame holds an unknown item, update the program; item: {0}")]
     Item(u8),
 }
 
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FrameError::Short { at_bytes } => write!(f, "frame ends early, at byte: {at_bytes}"),
-            FrameError::Level(level) => {
-                write!(
-                    f,
-                    "frame is of a newer format, update the program; level: {level}"
-                )
-            }
-            FrameError::Item(tag) => {
-                write!(
-                    f,
-                    "frame holds an unknown item, update the program; item: {tag}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
-
 /// The answer of a disk that cannot do what was asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
     /// No space left on the device.
+    #[error("no space left on the device, free some")]
     Full,
     /// Reading, writing or syncing failed.
+    #[error("the disk failed: {0}")]
     Io(String),
     /// The stored bytes are not those that were written.
+    #[error("stored bytes are damaged: {0}")]
     Damaged(String),
     /// Another process holds the folder.
+    #[error("the data folder is in use by another process: {0}")]
     Locked(String),
     /// The filesystem takes no writes; what is there can be read.
+    #[error("the filesystem is read-only")]
     ReadOnly,
     /// The system did not let us: a file of another user, too many open files, no memory. That says
     /// nothing about what is stored, so nothing is decided by it.
+    #[error("{what}; {remedy}")]
     Denied {
         /// The operation that was refused, and its file.
         what: String,
@@ -76,44 +61,16 @@ impl DiskError {
     }
 }
 
-impl fmt::Display for DiskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DiskError::Full => write!(f, "no space left on the device, free some"),
-            DiskError::Io(cause) => write!(f, "the disk failed: {cause}"),
-            DiskError::Damaged(what) => write!(f, "stored bytes are damaged: {what}"),
-            DiskError::Locked(by) => {
-                write!(f, "the data folder is in use by another process: {by}")
-            }
-            DiskError::ReadOnly => write!(f, "the filesystem is read-only"),
-            DiskError::Denied { what, remedy } => write!(f, "{what}; {remedy}"),
-        }
-    }
-}
-
-impl std::error::Error for DiskError {}
-
 /// Why a store could not be opened. Damage is no reason: it is salvaged and reported.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// Another process has it open.
+    #[error("the data folder is in use, stop the other process: {0}")]
     Locked(String),
     /// The folder cannot be read or written at all.
+    #[error("the data folder cannot be used: {0}")]
     Disk(DiskError),
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            OpenError::Locked(by) => {
-                write!(f, "the data folder is in use, stop the other process: {by}")
-            }
-            OpenError::Disk(cause) => write!(f, "the data folder cannot be used: {cause}"),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}
 
 impl From<DiskError> for OpenError {
     fn from(cause: DiskError) -> OpenError {
@@ -125,14 +82,16 @@ impl From<DiskError> for OpenError {
 }
 
 /// Why nothing became durable. The caller repeats the call with the same entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PersistError {
     /// No room: the store's own limit, or the filesystem's.
+    #[error("storage is full, free some: {cause}")]
     Full {
         /// The limit that was reached.
         cause: String,
     },
     /// A sync failed, and so did the proof of a new slice.
+    #[error("storage failed, next try in {retry_after_ms} ms: {cause}")]
     Poisoned {
         /// When to try again.
         retry_after_ms: u64,
@@ -142,58 +101,27 @@ pub enum PersistError {
         remedy: Option<String>,
     },
     /// The filesystem takes no writes.
+    #[error("{}", DiskError::ReadOnly)]
     ReadOnly,
 }
 
-impl fmt::Display for PersistError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PersistError::Full { cause } => write!(f, "storage is full, free some: {cause}"),
-            PersistError::Poisoned {
-                retry_after_ms,
-                cause,
-                ..
-            } => {
-                write!(
-                    f,
-                    "storage failed, next try in {retry_after_ms} ms: {cause}"
-                )
-            }
-            PersistError::ReadOnly => DiskError::ReadOnly.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for PersistError {}
-
 /// Why nothing could be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The place is damaged; [`maintain`](crate::Store::maintain) salvages what is left of the
     /// slice, after which the same read answers with what survived.
+    #[error("stored bytes are damaged: {0}")]
     Damaged(String),
     /// The disk failed for now.
+    #[error("cannot read: {0}")]
     Disk(DiskError),
     /// Entries before this index are no longer kept.
+    #[error("entry is no longer kept, first index: {first_index}")]
     Compacted {
         /// The first index that is.
         first_index: u64,
     },
 }
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReadError::Damaged(what) => write!(f, "stored bytes are damaged: {what}"),
-            ReadError::Disk(cause) => write!(f, "cannot read: {cause}"),
-            ReadError::Compacted { first_index } => {
-                write!(f, "entry is no longer kept, first index: {first_index}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}
 
 impl From<DiskError> for ReadError {
     fn from(cause: DiskError) -> ReadError {

@@ -4,7 +4,8 @@ use std::fmt;
 use std::io;
 
 /// Something on this machine that is needed cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {what}: {error}")]
 pub struct OpenError {
     /// The thing: a socket address or a path.
     pub what: String,
@@ -18,11 +19,3 @@ impl OpenError {
         move |error| OpenError { what, error }
     }
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot use {}: {}", self.what, self.error)
-    }
-}
-
-impl std::error::Error for OpenError {}

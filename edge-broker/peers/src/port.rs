@@ -6,7 +6,6 @@
 //! ```
 //! quinn asks the system whether it cuts large packets itself (GSO), and does without if not.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -331,30 +330,21 @@ impl From<ConnectionError> for AskError {
 }
 
 /// The reason why there is no answer from another machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// The address cannot be used; says what is wrong with it.
+    #[error("the address cannot be used: {0}")]
     Address(String),
     /// Nobody answered there, or the connection was lost. Asking again may help.
+    #[error("no answer: {0}")]
     Silent(String),
     /// A machine with another key is there. This is its key.
+    #[error("another machine is there, its key is {0}")]
     OtherKey(Key),
     /// It answered that it does not want to; in its words.
+    #[error("it refuses: {0}")]
     Refused(String),
 }
-
-impl fmt::Display for AskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            AskError::Address(why) => write!(f, "the address cannot be used: {why}"),
-            AskError::Silent(why) => write!(f, "no answer: {why}"),
-            AskError::OtherKey(key) => write!(f, "another machine is there, its key is {key}"),
-            AskError::Refused(why) => write!(f, "it refuses: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for AskError {}
 
 #[cfg(test)]
 mod tests {

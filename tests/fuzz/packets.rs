@@ -6,7 +6,7 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports)]
-#[path = "../../src/codec/mod.rs"]
+#[path = "../../bridge/src/codec/mod.rs"]
 mod codec;
 
 use bytes::BytesMut;
@@ -51,6 +51,8 @@ fn deliver(mut publish: Publish) {
             retain: publish.retain,
             dup: publish.dup,
             subscription_ids: &[],
+            alias: None,
+            expiry_s: None,
         };
         let mut written = BytesMut::new();
         codec::encode_publish(version, &publish, how, &mut written);

@@ -4,7 +4,7 @@
 //! the walk that only large requests get.
 #![no_main]
 
-#[path = "../../src/protocol/messages/tests/any_request.rs"]
+#[path = "../../edge-broker/kafka-wire/src/protocol/messages/tests/any_request.rs"]
 mod any_request;
 
 use kafka_wire::protocol::{EachRequest, Request, RequestHeader};

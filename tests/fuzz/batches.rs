@@ -1,7 +1,7 @@
 //! One batch of a producer, in any codec: refused, or readable for every consumer.
 #![no_main]
 
-#[path = "../../src/validate/tests/any_batch.rs"]
+#[path = "../../edge-broker/kafka-wire/src/validate/tests/any_batch.rs"]
 mod any_batch;
 
 use kafka_wire::{BATCH_HEADER_BYTES, BatchRules, RecordBatch};
