@@ -1,9 +1,9 @@
 //! The pure core of one gateway's part of a site: appends, offsets, consensus, apply.
 //!
 //! ```text
-//!   handle_append ─▶ pending ─▶ parcels ─form_frames─▶ raft log ─▶ Persist ─▶ handle_persisted
+//!   handle_append ─▶ pending ─▶ proposals ─form_frames─▶ raft log ─▶ Persist ─▶ handle_persisted
 //!   handle_topic  ─▶ controls ─────────┘  (offsets)       │                          │
-//!   handle_message ─▶ parcels of others ┘                 │◀─────────────────────────┘
+//!   handle_message ─▶ proposals of others ┘                 │◀─────────────────────────┘
 //!                                                         └─▶ committed ─▶ apply ─▶ Spent
 //! ```
 //! Inputs are `handle_*` calls, results wait in [`SiteCore::poll_output`]. No clock (`now` is an
@@ -20,14 +20,19 @@ mod calling;
 mod checkpoints;
 mod clock;
 mod compacted;
+pub(crate) mod compacted_keys;
+pub(crate) mod compaction;
 mod controls;
 mod coordinating;
+pub mod coordinator;
+pub(crate) mod copy;
 mod copying;
 mod damage;
 mod disk;
 mod drops;
 mod electing;
 mod fences;
+pub(crate) mod fetch_session;
 mod figures;
 mod forming;
 mod gathering;
@@ -50,10 +55,14 @@ mod reached;
 mod referee;
 mod refusing;
 mod repeats;
+pub mod retention;
 mod room;
 mod settling;
 mod spooling;
 mod topic;
+pub mod wear;
+mod window;
+mod wire;
 mod words;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -89,13 +98,11 @@ use self::spooling::Spooling;
 pub use self::words::{
     CoreConfig, Fetch, Lack, Message, Output, PeerMessage, PersistJob, SiteOp, SiteOp as TopicOp,
 };
-use crate::append::Now;
-use crate::control::Control;
-use crate::state::{ApplyError, State, Writer, Written};
-use crate::status::Alarm;
-use crate::topics::{TopicConfig, TopicTable};
-use crate::wear::WearBudget;
-use crate::window::Window;
+use crate::core::wear::WearBudget;
+use crate::core::window::Window;
+use crate::model::{
+    Alarm, ApplyError, Control, Now, State, TopicConfig, TopicTable, Writer, Written,
+};
 
 /// Frames are at most this large, except one larger batch alone.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
@@ -155,7 +162,7 @@ pub struct SiteCore<T> {
     altered: BTreeMap<TopicId, (u32, TopicConfig)>,
     notes: Notes,
     /// Drops at this gateway that the log cannot mark, because the site is below level 7.
-    unmarked_drops: crate::ledger::Recent,
+    unmarked_drops: crate::model::ledger::Recent,
     /// How far central has partitions, where the applied state does not say so yet.
     reported: BTreeMap<TopicPartition, i64>,
     /// By index and term: a leader that was deposed and elected again may have two at one index.
@@ -185,7 +192,7 @@ pub struct SiteCore<T> {
     ids: topic::Ids,
     elections: Elections,
     touched: Vec<TopicPartition>,
-    /// Index and parcel of this gateway's frames among the outputs.
+    /// Index and proposal of this gateway's frames among the outputs.
     own_parcels: Vec<(u64, u64)>,
     out: VecDeque<Output<T>>,
 }
@@ -199,7 +206,7 @@ impl<T> SiteCore<T> {
         self.out.pop_front()
     }
 
-    /// The parcel in the frame that was just polled, if it is of this gateway; else 0.
+    /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
     pub(crate) fn own_parcel_of(&self, index: u64) -> u64 {
         let at = self.own_parcels.binary_search_by_key(&index, |one| one.0);
         at.map_or(0, |at| self.own_parcels[at].1)

@@ -6,90 +6,62 @@
 //!    └────── tickets, marks ◀───────┘    └───────────── durable ◀────────────────┘
 //! ```
 //!
-//! [`SiteCore`] decides and is pure: inputs are calls, outputs are polled, time is an argument.
-//! [`Site`] is the thin shell around it: two threads and a handle that every door clones.
+//! The package has three layers, and each uses only those before it:
+//!
+//! 1. `model` has the stored formats and the replicated state.
+//! 2. [`core`] has [`SiteCore`], which decides and is pure: inputs are calls, outputs are polled,
+//!    and time is an argument.
+//! 3. `shell` has the two threads around the core, and [`Site`], the handle that every door clones.
+//!
 //! Bytes on disk are left to `edge-log`, formats of records to `kafka-wire`.
 
-mod age;
-mod append;
-mod bell;
-mod clock;
-mod committed;
-mod compacted;
-mod compaction;
-mod config;
-pub mod control;
-pub mod coordinator;
-pub mod copy;
 pub mod core;
-mod damage;
-mod error;
-mod fetch_session;
-mod frames;
-pub mod heap;
-mod holes;
-mod inbox;
-mod items;
-mod ledger;
-mod link;
-mod memory;
-pub mod parcel;
-mod recent;
-pub mod referee;
-pub mod retention;
-mod run;
-mod shared;
-mod site;
-pub mod spool;
-pub mod state;
-mod status;
-mod storage;
-mod ticket;
-mod topics;
-mod walk;
-mod watchers;
-pub mod wear;
-mod window;
-mod wire;
+mod model;
+mod shell;
 
-pub use crate::core::SiteCore;
-pub use age::Moment;
-pub use append::{
-    AckLevel, AppendRequest, Appended, Change, CommittedFrame, Now, RefusedRecord, TryAppendError,
-};
-pub use clock::{ClockTrust, Mend, Mends, mended_ms};
-pub use committed::Committed;
-pub use compacted::{COMPACTED_PERCENT_MAX, CompactedFill};
-pub use config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings, WhenFull};
-pub use control::Level;
-pub use damage::{Reading, next_readable, read_up_to_damage};
+pub use crate::core::{SiteCore, coordinator, retention, wear};
+pub use model::{control, heap, proposal as parcel, referee, state};
+pub use shell::{copy, spool};
+
+pub use crate::core::compacted_keys::CompactedFill;
+pub use crate::core::fetch_session::{FetchSession, Wanted};
 pub use edge_log::{Durations, StoreConfig, TopicId, TopicPartition};
-pub use error::{FrameReadError, OpenError, ReadError, Refused, TopicError};
-pub use fetch_session::{FetchSession, Wanted};
-pub use frames::FrameReader;
-pub use holes::LostOffsets;
-pub use items::Items;
 pub use kafka_wire::{
     BatchError, Compression, Header, Record, RecordBatch, RecordParts, RecordView, record_bytes,
 };
-pub use ledger::{LossCause, LossEntry};
-pub use link::{LinkMonth, LinkUse};
-pub use memory::{
+pub use model::age::Moment;
+pub use model::append::{
+    AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError,
+};
+pub use model::clock::{ClockTrust, Mend, Mends, mended_ms};
+pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
+pub use model::config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings};
+pub use model::control::Level;
+pub use model::error::{
+    COMPACTED_PERCENT_MAX, FrameReadError, OpenError, ReadError, Refused, TopicError,
+};
+pub use model::items::Items;
+pub use model::ledger::{LossCause, LossEntry};
+pub use model::link_usage::{LinkMonth, LinkUse};
+pub use model::memory::{
     Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
 };
-pub use site::{
-    CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site, SpoolWatch, SpooledParcel,
-};
-pub use state::{Aborted, Member, Members, Role};
-pub use status::{
+pub use model::read_committed::Committed;
+pub use model::state::holes::LostOffsets;
+pub use model::state::{Aborted, Member, Members, Role};
+pub use model::status::{
     Alarm, Lead, Marks, MemberStatus, OpenReport, QueueStatus, SiteStatus, SpoolEnd, StorageStatus,
     SyncStatus, TopicStatus, WearStatus, node_id,
 };
-pub use ticket::Ticket;
-pub use topics::{
+pub use model::topics::{
     CleanupPolicy, FORWARD_DEFAULT, LETTERS, MESSAGE_BYTES, Priority, RETAINED, TOPIC_SETTINGS,
-    Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, check_partitions,
-    check_topic_name, is_internal,
+    Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, WhenFull,
+    check_partitions, check_topic_name, is_internal,
 };
-pub use walk::{LogPosition, Unpacked};
-pub use watchers::PartitionWatch;
+pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
+pub use shell::frame_reader::FrameReader;
+pub use shell::site::{
+    CommitWatch, Goal, LeadWatch, MembersWatch, SessionsWatch, Site, SpoolWatch, SpooledParcel,
+};
+pub use shell::ticket::Ticket;
+pub use shell::watchers::PartitionWatch;

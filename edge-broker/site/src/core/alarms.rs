@@ -1,8 +1,7 @@
 //! Alarms of a site of several gateways: messages that are on one disk only, and why.
 
 use super::{AWAY_MS, SiteCore};
-use crate::append::Now;
-use crate::status::node_id;
+use crate::model::{Now, node_id};
 
 /// `docs/replication.md` has the same list.
 const SPOOLING: &str = "this gateway cannot reach the site's log, so it serves its own clients \

@@ -9,11 +9,10 @@ use edge_log::{TopicId, TopicPartition};
 use super::intake::{Next, Sender};
 use super::room::NO_ROOM;
 use super::{FRAME_BYTES_MAX, Output, SiteCore, Waiting};
-use crate::append::{AckLevel, AppendRequest, Appended, Now, RefusedRecord};
-use crate::compacted::COMPACTED_PERCENT_MAX;
-use crate::config::WhenFull;
-use crate::error::Refused;
-use crate::topics::Topic;
+use crate::model::{
+    AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Now, Refused, RefusedRecord, Topic,
+    WhenFull,
+};
 
 /// The refusal of a record that compacted topics have no room for.
 const NO_SHARE: Refused = Refused::Full {
@@ -67,7 +66,7 @@ impl<T> SiteCore<T> {
         self.out.extend(spent);
     }
 
-    /// When the next frame is due, or the next parcel for another gateway that leads. `None` =
+    /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
     /// nothing waits, or what waits cannot go now.
     pub(super) fn commit_at_ms(&mut self, now: Now) -> Option<u64> {
         if self.halted.is_some() || !self.has_room_in_flight() || self.waits_for_spool() {

@@ -15,9 +15,7 @@ use edge_log::TopicId;
 
 use super::words::PeerMessage;
 use super::{Output, SiteCore, SiteOp};
-use crate::append::Now;
-use crate::error::{Refused, TopicError};
-use crate::topics::Topic;
+use crate::model::{Now, Refused, Topic, TopicError};
 
 /// An answer that is missing for so long got lost.
 const AGAIN_MS: u64 = 1000;

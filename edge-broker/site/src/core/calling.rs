@@ -13,9 +13,8 @@ use std::collections::BTreeMap;
 
 use super::coordinating::{CALLS_MAX, Caller, UNAVAILABLE};
 use super::{Output, PeerMessage, SiteCore};
-use crate::append::Now;
-use crate::control::Level;
-use crate::coordinator::{Call, Outcome};
+use crate::core::coordinator::{Call, Outcome};
+use crate::model::{Level, Now};
 
 /// The leader is asked so often whether it still has a call.
 const PROBE_MS: u64 = 1000;

@@ -3,7 +3,7 @@
 use edge_log::{Checkpoint, PersistError};
 
 use super::{Output, SiteCore};
-use crate::append::Now;
+use crate::model::Now;
 
 /// The newest checkpoint, and the log since then.
 #[derive(Default)]

@@ -1,9 +1,7 @@
 //! Says in the log how this gateway's clock stands: once in each boot, and when it leapt.
 
 use super::SiteCore;
-use crate::append::Now;
-use crate::clock::{ClockTrust, Mends, Stretch};
-use crate::control::Control;
+use crate::model::{ClockTrust, Control, Mends, Now, Stretch};
 
 /// This core's knowledge of its clock.
 #[derive(Default)]

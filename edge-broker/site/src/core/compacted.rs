@@ -12,8 +12,8 @@ use edge_log::TopicPartition;
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, key_and_value};
 
 use super::SiteCore;
-use crate::append::{AppendRequest, Now};
-use crate::compacted::{COMPACTED_PERCENT_MAX, CompactedFill, Keys, ReadKeys, Sampler};
+use crate::core::compacted_keys::{CompactedFill, Keys, ReadKeys, Sampler};
+use crate::model::{AppendRequest, COMPACTED_PERCENT_MAX, Now};
 
 /// The shortest time from the beginning of a round to that of the next.
 const ROUND_MS: u64 = 25;

@@ -3,7 +3,7 @@
 use edge_log::TopicId;
 
 use super::asking::Asker;
-use crate::control::Control;
+use crate::model::Control;
 
 /// A control entry that is not in a frame yet.
 pub(super) struct PendingControl<T> {

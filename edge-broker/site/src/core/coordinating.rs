@@ -3,8 +3,8 @@
 //! ```text
 //! call ─▶ coordinator ─▶ decided ─▶ frame 812 ─▶ applied ─▶ replies that were made since frame 807
 //! ```
-//! Decisions are proposed before any parcel that comes later. So a batch of a transaction is judged
-//! by the coordinator as the log will show it, and never lands behind the marker of its
+//! Decisions are proposed before any proposal that comes later. So a batch of a transaction is
+//! judged by the coordinator as the log will show it, and never lands behind the marker of its
 //! transaction. `calling` is the other end, at the gateway of the client.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,11 +14,8 @@ use kafka_wire::protocol::ErrorCode;
 use kafka_wire::{BatchHeader, RecordBatch};
 
 use super::{FRAME_BYTES_MAX, Output, PeerMessage, SiteCore};
-use crate::append::Now;
-use crate::control::{Control, Level};
-use crate::coordinator::{Call, Coordinator, Decided, Outcome};
-use crate::error::Refused;
-use crate::state::Aborted;
+use crate::core::coordinator::{Call, Coordinator, Decided, Outcome};
+use crate::model::{Aborted, Control, Level, Now, Refused};
 
 /// Nobody knows what became of the call: the client asks again.
 pub(super) const UNAVAILABLE: Outcome = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -264,7 +261,7 @@ impl<T> SiteCore<T> {
         let exists = |tp: TopicPartition| {
             self.state.partition(tp).is_some() && !self.deleting.contains(&tp.topic)
         };
-        let batch = |&(tp, producer, commits): &(_, crate::state::ProducerEpoch, _)| {
+        let batch = |&(tp, producer, commits): &(_, crate::model::state::ProducerEpoch, _)| {
             let marker = RecordBatch::marker(producer.id, producer.epoch, commits, now.wall_ms);
             (tp, marker)
         };

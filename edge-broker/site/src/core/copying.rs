@@ -9,7 +9,7 @@
 //! here: with the next start another one takes its place.
 
 use super::{AWAY_MS, Lack, Output, SiteCore};
-use crate::append::Now;
+use crate::model::Now;
 
 /// A gateway that lacks what the leader has no more, and gets nothing for so long, is cut off.
 const CUT_OFF_MS: u64 = 5000;

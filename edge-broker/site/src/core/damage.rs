@@ -6,9 +6,8 @@
 use edge_log::{LostRange, Maintained, Recovery, TopicPartition};
 
 use super::{AWAY_MS, Lack, Output, SiteCore};
-use crate::append::Now;
-use crate::control::Control;
-use crate::holes::{self, Span};
+use crate::model::state::holes::{self, Span};
+use crate::model::{Control, Now};
 
 const QUARANTINED_FIX: &str = "see what was lost in status; copy quarantine/ away for a look, then \
                                delete it; check the card";

@@ -6,12 +6,10 @@ use edge_log::{CompactTo, TopicPartition, Usage};
 
 use super::hellos::Room;
 use super::{AWAY_MS, Output, PendingControl, SiteCore, room};
-use crate::age::Moment;
-use crate::append::Now;
-use crate::compaction;
-use crate::control::Control;
-use crate::ledger::LossCause;
-use crate::retention::{Plan, Situation, plan};
+use crate::core::compaction;
+use crate::core::retention::{Plan, Situation, plan};
+use crate::model::age::Moment;
+use crate::model::{Control, LossCause, Now};
 
 pub(super) const STORE_FULL_FIX: &str = "lower retention, let central catch up, or raise \
                                          storage.bytes_max while the filesystem has room";

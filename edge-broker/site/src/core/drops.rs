@@ -3,9 +3,7 @@
 use edge_log::TopicPartition;
 
 use super::SiteCore;
-use crate::append::Now;
-use crate::control::{Control, Level};
-use crate::ledger::LossCause;
+use crate::model::{Control, Level, LossCause, Now};
 
 const ALARM: &str = "messages.dropped";
 

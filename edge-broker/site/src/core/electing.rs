@@ -13,8 +13,8 @@ use raft::{RawNode, StateRole};
 
 use super::opening::ELECTION_TICKS;
 use super::{Message, SiteCore};
-use crate::append::Now;
-use crate::window::Window;
+use crate::core::window::Window;
+use crate::model::Now;
 
 /// One raft tick; elections take 10 to 20 of them.
 const TICK_MS: u64 = 100;

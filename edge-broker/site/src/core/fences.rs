@@ -12,13 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::SiteCore;
-use crate::append::AppendRequest;
-use crate::control::Control;
-
-use crate::error::Refused;
-use crate::parcel::Why;
-use crate::state::{ClientChange, Clients};
-use crate::topics::RETAINED;
+use crate::model::{AppendRequest, ClientChange, Clients, Control, RETAINED, Refused, Why};
 
 /// The sessions that frames in flight have changed, each with the index of the last such frame.
 #[derive(Default)]

@@ -6,10 +6,7 @@ use std::sync::Arc;
 use edge_log::{TopicPartition, Usage};
 
 use super::SiteCore;
-use crate::append::Now;
-use crate::state::{PartitionState, State};
-use crate::status::{Alarm, Lead, Marks};
-use crate::topics::TopicTable;
+use crate::model::{Alarm, Lead, Marks, Now, PartitionState, State, TopicTable};
 
 /// Counters for status.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,7 +1,7 @@
 //! Forming frames: which requests go into one, and which offsets their records get.
 //!
 //! ```text
-//! requests ─▶ parcel ─▶ frame        the leader's own, and those that others hand in
+//! requests ─▶ proposal ─▶ frame        the leader's own, and those that others hand in
 //! ```
 //! Offsets are given here, before raft has the frame, from speculative ends that only the leader
 //! keeps. Records of one partition share a batch.
@@ -22,11 +22,8 @@ use super::intake::{Next, Own};
 use super::refusing::Left;
 use super::repeats::Rows;
 use super::{FRAME_BYTES_MAX, Inflight, SiteCore};
-use crate::append::{AckLevel, AppendRequest, Now};
-use crate::control::Control;
-use crate::items::Item;
-use crate::parcel::{LeftOut, Parcel, Why};
-use crate::state::Writer;
+use crate::model::items::Item;
+use crate::model::{AckLevel, AppendRequest, Control, LeftOut, Now, Proposal, Why, Writer};
 
 /// The outcome of a proposal.
 enum Proposed {
@@ -39,7 +36,7 @@ enum Proposed {
 }
 
 impl<T> SiteCore<T> {
-    /// Forms frames as long as one is due, or parcels for the gateway that does.
+    /// Forms frames as long as one is due, or proposals for the gateway that does.
     pub(super) fn form_frames(&mut self, now: Now) {
         while self.commit_at_ms(now).is_some_and(|at| at <= now.mono_ms) {
             if !self.leads {
@@ -50,7 +47,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// A frame for each parcel that waits: they share one sync. False if there is none now.
+    /// A frame for each proposal that waits: they share one sync. False if there is none now.
     fn propose_waiting(&mut self, now: Now) -> bool {
         let mut proposed = self.coordinating.since_ms.is_some();
         if proposed && !self.propose_decided(now) {
@@ -78,13 +75,13 @@ impl<T> SiteCore<T> {
         proposed
     }
 
-    /// The next parcel of this gateway: a new one, or one that an earlier leader lost.
+    /// The next proposal of this gateway: a new one, or one that an earlier leader lost.
     fn propose_own(&mut self, now: Now) -> bool {
         if self.is_next_unbound() {
             return self.propose_controls(now);
         }
         let parcel = match self.intake.next() {
-            Next::Parcel(_, own) => own.parcel.clone(),
+            Next::Proposal(_, own) => own.parcel.clone(),
             Next::Spooled(after) => {
                 self.read_spool(after);
                 return false;
@@ -107,13 +104,13 @@ impl<T> SiteCore<T> {
         true
     }
 
-    /// Control entries go without a parcel while that waits for the topic which they create.
+    /// Control entries go without a proposal while that waits for the topic which they create.
     fn propose_controls(&mut self, now: Now) -> bool {
         let nothing = self.empty_parcel(0, now.mono_ms);
         matches!(self.propose(now, &nothing), Proposed::Frame)
     }
 
-    fn propose_handed(&mut self, now: Now, parcel: Parcel) -> bool {
+    fn propose_handed(&mut self, now: Now, parcel: Proposal) -> bool {
         let taken = matches!(self.propose(now, &parcel), Proposed::Frame);
         if !taken {
             self.handed.take_back(now.mono_ms, parcel);
@@ -121,9 +118,9 @@ impl<T> SiteCore<T> {
         taken
     }
 
-    /// A parcel of this gateway without anything in it.
-    pub(super) fn empty_parcel(&self, number: u64, mono_ms: u64) -> Parcel {
-        Parcel {
+    /// A proposal of this gateway without anything in it.
+    pub(super) fn empty_parcel(&self, number: u64, mono_ms: u64) -> Proposal {
+        Proposal {
             store_id: self.store_id,
             boot_id: self.config.boot_id,
             boot_ms: mono_ms,
@@ -164,8 +161,8 @@ impl<T> SiteCore<T> {
         });
     }
 
-    /// Gives offsets to what a parcel holds, and hands the frame to raft.
-    fn propose(&mut self, now: Now, parcel: &Parcel) -> Proposed {
+    /// Gives offsets to what a proposal holds, and hands the frame to raft.
+    fn propose(&mut self, now: Now, parcel: &Proposal) -> Proposed {
         let mut left_out = Vec::new();
         let forming = self.form(|core, forming| left_out = core.fill(forming, parcel));
         let is_own = parcel.store_id == self.store_id;
@@ -236,8 +233,8 @@ impl<T> SiteCore<T> {
         Some(at)
     }
 
-    /// The leader's own words about the frame of a parcel.
-    fn about(&self, now: Now, parcel: &Parcel, left_out: Vec<LeftOut>) -> Vec<Control> {
+    /// The leader's own words about the frame of a proposal.
+    fn about(&self, now: Now, parcel: &Proposal, left_out: Vec<LeftOut>) -> Vec<Control> {
         let at = self.moment(now);
         let handed_in = (at != parcel.cut_at()).then_some(Control::HandedIn { at });
         let resumed = self.resumes.then(|| Control::Resumed {
@@ -247,8 +244,8 @@ impl<T> SiteCore<T> {
         [handed_in, resumed, parts].into_iter().flatten().collect()
     }
 
-    /// Puts a parcel's records into batches, but for some.
-    fn fill(&self, forming: &mut Forming, parcel: &Parcel) -> Vec<LeftOut> {
+    /// Puts a proposal's records into batches, but for some.
+    fn fill(&self, forming: &mut Forming, parcel: &Proposal) -> Vec<LeftOut> {
         let mut left_out = Vec::new();
         self.follow_notes(parcel.store_id, &parcel.notes, &mut forming.fences);
         for (number, request) in (0..).zip(&parcel.requests) {
@@ -315,7 +312,7 @@ impl<T> SiteCore<T> {
     pub(super) fn encode<'c>(
         &mut self,
         now: Now,
-        parcel: &Parcel,
+        parcel: &Proposal,
         entries: impl Iterator<Item = &'c Control>,
         batches: &[(TopicPartition, RecordBatch)],
     ) -> bytes::Bytes {

@@ -1,4 +1,4 @@
-//! Parcels that other gateways handed in, at the leader.
+//! Proposals that other gateways handed in, at the leader.
 //!
 //! ```text
 //! gateway B   18, behind 17   ─▶ taken: 17 is in the log
@@ -6,31 +6,31 @@
 //!             18, behind 17   ─▶ known: not written again
 //! ```
 //! A leader that takes something has applied all of the log, so it knows what is there. Taken in
-//! order and without a gap, each parcel is written once, whatever links and elections do.
+//! order and without a gap, each proposal is written once, whatever links and elections do.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::parcel::Parcel;
+use crate::model::Proposal;
 
-/// The limit for parcels that come before a new leader is ready for them.
+/// The limit for proposals that come before a new leader is ready for them.
 const EARLY_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct Handed {
-    /// The last parcel taken of each gateway in this term.
+    /// The last proposal taken of each gateway in this term.
     last: BTreeMap<u64, u64>,
-    queue: VecDeque<(Parcel, usize)>,
+    queue: VecDeque<(Proposal, usize)>,
     bytes: usize,
     since_ms: Option<u64>,
-    /// The gateway, the number of the parcel before, and the parcel.
+    /// The gateway, the number of the proposal before, and the proposal.
     early: Vec<(u64, u64, Bytes)>,
     early_bytes: usize,
 }
 
 impl Handed {
-    /// Keeps a parcel until this leader has applied its first entry. Followers with faster disks
+    /// Keeps a proposal until this leader has applied its first entry. Followers with faster disks
     /// apply it sooner, and would hand in again only after a second.
     pub(super) fn keep_early(&mut self, gateway: u64, after: u64, parcel: Bytes) {
         if self.early_bytes < EARLY_BYTES_MAX {
@@ -44,20 +44,20 @@ impl Handed {
         std::mem::take(&mut self.early)
     }
 
-    /// The last parcel that is here or in the log; `seen` is the first that the log has not.
+    /// The last proposal that is here or in the log; `seen` is the first that the log has not.
     pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
         let taken = self.last.get(&gateway).copied().unwrap_or(0);
         taken.max(seen.saturating_sub(1))
     }
 
-    pub(super) fn push(&mut self, now_ms: u64, parcel: Parcel, bytes: usize) {
+    pub(super) fn push(&mut self, now_ms: u64, parcel: Proposal, bytes: usize) {
         self.last.insert(parcel.store_id, parcel.number);
         self.bytes += bytes;
         self.since_ms.get_or_insert(now_ms);
         self.queue.push_back((parcel, bytes));
     }
 
-    pub(super) fn pop(&mut self) -> Option<Parcel> {
+    pub(super) fn pop(&mut self) -> Option<Proposal> {
         let (parcel, bytes) = self.queue.pop_front()?;
         self.bytes -= bytes;
         if self.queue.is_empty() {
@@ -67,7 +67,7 @@ impl Handed {
     }
 
     /// Raft did not take its frame: it stays the first.
-    pub(super) fn take_back(&mut self, now_ms: u64, parcel: Parcel) {
+    pub(super) fn take_back(&mut self, now_ms: u64, parcel: Proposal) {
         self.since_ms.get_or_insert(now_ms);
         self.queue.push_front((parcel, 0));
     }

@@ -1,7 +1,7 @@
-//! Handing parcels in: from the gateway that took the requests to the leader.
+//! Handing proposals in: from the gateway that took the requests to the leader.
 //!
-//! Nothing here has to arrive. The gateway says which parcel comes before each, so the leader knows
-//! a gap; and the gateway hands in again what the leader does not say to have.
+//! Nothing here has to arrive. The gateway says which proposal comes before each, so the leader
+//! knows a gap; and the gateway hands in again what the leader does not say to have.
 
 use bytes::Bytes;
 use edge_log::FrameHeader;
@@ -9,10 +9,9 @@ use edge_log::FrameHeader;
 use super::intake::Next;
 use super::words::PeerMessage;
 use super::{Output, SiteCore};
-use crate::append::Now;
-use crate::parcel::Parcel;
+use crate::model::{Now, Proposal};
 
-/// A parcel that the leader does not have by then got lost.
+/// A proposal that the leader does not have by then got lost.
 const AGAIN_MS: u64 = 1000;
 
 impl<T> SiteCore<T> {
@@ -40,7 +39,7 @@ impl<T> SiteCore<T> {
         }
         while self.intake.has_next() && self.intake.may_send() && !self.is_next_unbound() {
             let (after, own) = match self.intake.next() {
-                Next::Parcel(after, own) => (after, own),
+                Next::Proposal(after, own) => (after, own),
                 Next::Spooled(after) => return self.read_spool(after),
                 Next::Nothing => return,
             };
@@ -51,7 +50,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// At the leader: takes a parcel that follows the last one of its gateway.
+    /// At the leader: takes a proposal that follows the last one of its gateway.
     pub(super) fn handle_hand_in(&mut self, now: Now, from: u64, after: u64, data: Bytes) {
         let header = FrameHeader::decode(&data);
         let number = match header {
@@ -68,7 +67,7 @@ impl<T> SiteCore<T> {
         let known = self.handed.known(from, seen);
         if after <= known && number > known {
             let bytes = data.len();
-            match Parcel::decode(data) {
+            match Proposal::decode(data) {
                 Ok(parcel) => self.handed.push(now.mono_ms, parcel, bytes),
                 Err(error) => return self.cannot_read(now, from, &error),
             }
@@ -79,7 +78,7 @@ impl<T> SiteCore<T> {
         self.out.push_back(Output::Send(from, taken));
     }
 
-    /// At a new leader: takes the parcels that came before it was ready.
+    /// At a new leader: takes the proposals that came before it was ready.
     pub(super) fn take_early_parcels(&mut self, now: Now) {
         if self.leads {
             for (from, after, data) in self.handed.take_early() {
@@ -88,7 +87,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// At the gateway: the leader has all parcels up to this one.
+    /// At the gateway: the leader has all proposals up to this one.
     pub(super) fn handle_taken(&mut self, now: Now, from: u64, term: u64, number: u64) {
         if self.leader() == Some((from, term)) && self.intake.note_taken(number) {
             self.handed_in_at_ms = now.mono_ms;

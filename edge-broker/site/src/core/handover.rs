@@ -17,8 +17,7 @@ use std::collections::BTreeMap;
 use raft::StateRole;
 
 use super::{AWAY_MS, Output, PeerMessage, PendingControl, SiteCore};
-use crate::append::Now;
-use crate::control::{Control, Level};
+use crate::model::{Control, Level, Now};
 
 /// The notice is repeated this often, because it may get lost.
 const REPEAT_MS: u64 = 100;

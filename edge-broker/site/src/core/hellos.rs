@@ -10,9 +10,7 @@ use edge_log::{TopicPartition, Usage};
 use serde::{Deserialize, Serialize};
 
 use super::{Output, PeerMessage, SiteCore};
-use crate::append::Now;
-use crate::control::Level;
-use crate::state::{ApplyError, Member, Reached};
+use crate::model::{ApplyError, Level, Member, Now, Reached};
 
 const HELLO_MS: u64 = 250;
 

@@ -1,29 +1,28 @@
-//! The queue of this gateway: parcels that it took in and does not see in the log yet.
+//! The queue of this gateway: proposals that it took in and does not see in the log yet.
 //!
 //! ```text
 //! seen    17      18      19      20      21      22      23
 //!  …16    taken   taken   sent    on disk only    not yet sent
 //! ```
 //! A new leader gets all of them again, from the first: it knows which it has. So nobody who
-//! handed something in hears of elections. Parcels that wait for long go to the spool, and leave
+//! handed something in hears of elections. Proposals that wait for long go to the spool, and leave
 //! the memory until it is their turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::append::RefusedRecord;
-use crate::parcel::{LeftOut, Parcel};
+use crate::model::{LeftOut, Proposal, RefusedRecord};
 
 /// Bytes that the leader got, and that are not in the log yet.
 const SENT_BYTES_MAX: usize = 4 << 20;
 
-/// A smaller parcel counts as so much: at most 256 are under way.
+/// A smaller proposal counts as so much: at most 256 are under way.
 const PARCEL_BYTES_MIN: usize = 16 << 10;
 
-/// A parcel of this gateway, and who waits for it.
+/// A proposal of this gateway, and who waits for it.
 pub(super) struct Own<T> {
-    pub(super) parcel: Arc<Parcel>,
-    /// One for each request of the parcel; none for a parcel that was read from the spool.
+    pub(super) parcel: Arc<Proposal>,
+    /// One for each request of the proposal; none for a proposal that was read from the spool.
     pub(super) senders: Vec<Sender<T>>,
     pub(super) bytes: usize,
     /// The last append in it.
@@ -51,7 +50,7 @@ impl<T> Sender<T> {
     }
 }
 
-/// Parcels by their numbers, and how far they got.
+/// Proposals by their numbers, and how far they got.
 pub(super) struct Intake<T> {
     parcels: BTreeMap<u64, Own<T>>,
     next_number: u64,
@@ -70,16 +69,16 @@ pub(super) struct Intake<T> {
 
 /// The next thing for the leader.
 pub(super) enum Next<'a, T> {
-    /// This parcel. It comes right behind the one of this number.
-    Parcel(u64, &'a Own<T>),
+    /// This proposal. It comes right behind the one of this number.
+    Proposal(u64, &'a Own<T>),
     /// One that is only in the spool, behind the one of this number.
     Spooled(u64),
     Nothing,
 }
 
 impl<T> Intake<T> {
-    /// Numbers begin behind all that this store ever gave. `spool` holds the first and last parcel
-    /// that an earlier process left.
+    /// Numbers begin behind all that this store ever gave. `spool` holds the first and last
+    /// proposal that an earlier process left.
     pub(super) fn new(next_number: u64, seen: u64, spool: Option<(u64, u64)>) -> Self {
         let spool = spool.map(|(first, last)| match last {
             u64::MAX => (first, next_number.saturating_sub(1)),
@@ -100,7 +99,7 @@ impl<T> Intake<T> {
         }
     }
 
-    /// A number for the next parcel.
+    /// A number for the next proposal.
     pub(super) fn number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number - 1
@@ -110,7 +109,7 @@ impl<T> Intake<T> {
         self.parcels.insert(own.parcel.number, own);
     }
 
-    /// Whether the log has this parcel.
+    /// Whether the log has this proposal.
     pub(super) fn is_seen(&self, number: u64) -> bool {
         number <= self.seen
     }
@@ -120,7 +119,7 @@ impl<T> Intake<T> {
         self.parcels.is_empty() && self.away.is_none()
     }
 
-    /// The first parcel that the leader has not got.
+    /// The first proposal that the leader has not got.
     pub(super) fn next(&self) -> Next<'_, T> {
         let next = self.parcels.range(self.sent + 1..).next();
         let number = next.map_or(u64::MAX, |(number, _)| *number);
@@ -128,7 +127,7 @@ impl<T> Intake<T> {
             (Some((first, last)), _) if first < number && last > self.sent => {
                 Next::Spooled(self.sent)
             }
-            (_, Some((_, own))) => Next::Parcel(self.sent, own),
+            (_, Some((_, own))) => Next::Proposal(self.sent, own),
             (_, None) => Next::Nothing,
         }
     }
@@ -137,7 +136,7 @@ impl<T> Intake<T> {
         !matches!(self.next(), Next::Nothing)
     }
 
-    /// Whether the spool has parcels that the leader has not got.
+    /// Whether the spool has proposals that the leader has not got.
     pub(super) fn has_next_in_spool(&self) -> bool {
         self.sent < self.spooled && self.has_next()
     }
@@ -199,7 +198,7 @@ impl<T> Intake<T> {
         self.sent = self.taken;
     }
 
-    /// The next parcel that is in the log now, which goes up to this number.
+    /// The next proposal that is in the log now, which goes up to this number.
     pub(super) fn settled(&mut self, number: u64) -> Option<Own<T>> {
         self.seen = number.max(self.seen);
         (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
@@ -208,7 +207,7 @@ impl<T> Intake<T> {
         (*first.key() <= number).then(|| first.remove())
     }
 
-    /// The next parcel, if it needs no frame and everything before this index is applied.
+    /// The next proposal, if it needs no frame and everything before this index is applied.
     pub(super) fn settled_without_frame(&mut self, applied: u64) -> Option<(Own<T>, Vec<LeftOut>)> {
         let first = self.parcels.first_entry()?;
         let (index, _) = first.get().no_frame.as_ref()?;
@@ -224,7 +223,7 @@ impl<T> Intake<T> {
         self.spooled
     }
 
-    /// Parcels that are not in the spool, in order.
+    /// Proposals that are not in the spool, in order.
     pub(super) fn unspooled(&self) -> impl Iterator<Item = &Own<T>> {
         self.parcels.range(self.spooled + 1..).map(|(_, own)| own)
     }
@@ -243,7 +242,7 @@ impl<T> Intake<T> {
         self.evict(from, |_| false)
     }
 
-    /// Takes the parcels from this number on out of memory that are in the spool, that the leader
+    /// Takes the proposals from this number on out of memory that are in the spool, that the leader
     /// has not got, and whose senders have their answers or are gone.
     #[must_use]
     pub(super) fn evict(&mut self, from: u64, is_gone: impl Fn(&T) -> bool) -> Vec<Own<T>> {
@@ -264,7 +263,7 @@ impl<T> Intake<T> {
         gone
     }
 
-    /// Parcels from the spool, behind the one of this number; none = there are no more.
+    /// Proposals from the spool, behind the one of this number; none = there are no more.
     pub(super) fn note_read(&mut self, after: u64, parcels: Vec<Own<T>>) {
         let Some((first, last)) = self.away.filter(|(first, _)| after < *first) else {
             return;

@@ -5,10 +5,7 @@ use raft::StateRole;
 use super::fences::Fences;
 use super::handed::Handed;
 use super::{Lack, Output, SiteCore};
-use crate::append::Now;
-use crate::control::{Control, Level, UnknownControl};
-use crate::error::Refused;
-use crate::state::ApplyError;
+use crate::model::{ApplyError, Control, Level, Now, Refused, UnknownControl};
 
 impl<T> SiteCore<T> {
     /// Rule 1: appends are taken only once an entry of the leader's own term is applied.

@@ -15,10 +15,7 @@ use raft::eraftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2};
 
 use super::topic::Planned;
 use super::{AWAY_MS, Output, PendingControl, SiteCore};
-use crate::append::Now;
-use crate::control::{Control, Level};
-use crate::error::{Refused, TopicError};
-use crate::state::{Applied, Member, Role, State};
+use crate::model::{Applied, Control, Level, Member, Now, Refused, Role, State, TopicError};
 
 /// Gateways of a site.
 const MEMBERS_MAX: usize = 5;

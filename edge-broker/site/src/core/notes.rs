@@ -7,10 +7,7 @@
 use edge_log::{TopicId, TopicPartition};
 
 use super::SiteCore;
-use crate::append::Now;
-use crate::control::Control;
-use crate::ledger::LossCause;
-use crate::link::LinkUse;
+use crate::model::{Control, LinkUse, LossCause, Now};
 
 /// Notes that are in no frame yet.
 #[derive(Default)]

@@ -30,12 +30,9 @@ use super::pending::Pending;
 use super::persist::Persisting;
 use super::spooling::Spooling;
 use super::{CoreConfig, Counters, FRAME_BYTES_MAX, Output, SiteCore, clock, topic};
-use crate::append::Now;
-use crate::control::Level;
-use crate::holes;
-use crate::state::{ApplyError, State};
-use crate::wear::WearBudget;
-use crate::window::{Window, to_raft};
+use crate::core::wear::WearBudget;
+use crate::core::window::{Window, to_raft};
+use crate::model::{ApplyError, Level, Now, State, holes};
 
 /// Elections start after this many ticks without a leader, at random up to twice as many.
 pub(super) const ELECTION_TICKS: usize = 10;
@@ -261,7 +258,7 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// Each boot has numbers of its own: parcels of earlier ones may still be under way.
+    /// Each boot has numbers of its own: proposals of earlier ones may still be under way.
     fn begin_intake(&mut self, boot_count: u64) {
         let seen = self.state.intake.get(&self.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));

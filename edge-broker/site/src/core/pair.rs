@@ -24,10 +24,8 @@ use raft::StateRole;
 use super::members::change;
 use super::referee::NoReferee;
 use super::{PendingControl, SiteCore};
-use crate::append::Now;
-use crate::control::Control;
-use crate::referee::{Line, Question, Wish};
-use crate::state::Role;
+use crate::model::referee::{Line, Question, Wish};
+use crate::model::{Control, Now, Role};
 
 /// A leader that does not hear the other gateway for so long asks for the line.
 const LEADER_PATIENCE_MS: u64 = 1000;

@@ -3,10 +3,8 @@
 use raft::eraftpb::{self, MessageType};
 
 use super::{FRAME_BYTES_MAX, Message, Output, PeerMessage, SiteCore};
-use crate::append::Now;
-use crate::state::ApplyError;
-use crate::status::node_id;
-use crate::window::to_raft;
+use crate::core::window::to_raft;
+use crate::model::{ApplyError, Now, node_id};
 
 /// Pieces that wait: one for each of the other gateways.
 const FETCHES_MAX: usize = 4;

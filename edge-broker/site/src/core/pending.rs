@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::intake::Sender;
-use crate::append::AppendRequest;
+use crate::model::AppendRequest;
 
 /// An append that is not in a frame yet.
 pub(super) struct Waiting<T> {

@@ -9,8 +9,7 @@ use edge_log::{Entry, HardState, PersistError};
 
 use super::disk::FILESYSTEM_FULL_FIX;
 use super::{Message, Output, PersistJob, SiteCore};
-use crate::append::Now;
-use crate::error::Refused;
+use crate::model::{Now, Refused};
 
 const FAILING_FIX: &str = "check the card and its power supply; replace the card if it goes on";
 

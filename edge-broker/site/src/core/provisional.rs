@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! door      wants "line-7"     ─▶ a topic that only this gateway knows
-//! parcel    its records, and a note with its name and settings          ─▶ spool
-//! a leader  creates "line-7"   ─▶ the parcel is bound to that topic     ─▶ log
+//! proposal    its records, and a note with its name and settings          ─▶ spool
+//! a leader  creates "line-7"   ─▶ the proposal is bound to that topic     ─▶ log
 //! ```
-//! No leader ever sees a provisional topic: a parcel is bound before it is submitted, and those
+//! No leader ever sees a provisional topic: a proposal is bound before it is submitted, and those
 //! behind it wait, so the order stays. Where the leader refuses a topic, its records go to
 //! [`FALLBACK`], as they would have at the door.
 
@@ -16,10 +16,7 @@ use edge_log::TopicId;
 
 use super::intake::Next;
 use super::{SiteCore, SiteOp};
-use crate::append::Now;
-use crate::error::{Refused, TopicError};
-use crate::parcel::{FALLBACK, Parcel, Settings};
-use crate::topics::Topic;
+use crate::model::{FALLBACK, Now, Proposal, Refused, Settings, Topic, TopicError};
 
 /// A topic that could not be asked for is asked for again after this time.
 const RETRY_MS: u64 = 1000;
@@ -29,7 +26,7 @@ const RETRY_MS: u64 = 1000;
 pub(super) struct Provisional {
     /// They stay until the process ends, because a door may still have one.
     topics: BTreeMap<TopicId, (Arc<Topic>, Settings)>,
-    /// A parcel in memory may have records of one.
+    /// A proposal in memory may have records of one.
     pub(super) may_be_unbound: bool,
     /// Real topics that were asked for, each with the time at which to ask again.
     asked: BTreeMap<String, u64>,
@@ -43,8 +40,8 @@ impl Provisional {
         self.topics.get(&id).map(|(topic, _)| topic)
     }
 
-    /// Adds notes about the provisional topics that a new parcel has records of.
-    pub(super) fn describe(&mut self, parcel: &mut Parcel) {
+    /// Adds notes about the provisional topics that a new proposal has records of.
+    pub(super) fn describe(&mut self, parcel: &mut Proposal) {
         if self.topics.is_empty() {
             return;
         }
@@ -96,13 +93,13 @@ impl<T> SiteCore<T> {
         std::mem::take(&mut self.provisional.untold)
     }
 
-    /// Whether the next parcel for the leader has to wait for a topic.
+    /// Whether the next proposal for the leader has to wait for a topic.
     pub(super) fn is_next_unbound(&self) -> bool {
         self.provisional.may_be_unbound
-            && matches!(self.intake.next(), Next::Parcel(_, own) if own.parcel.is_unbound())
+            && matches!(self.intake.next(), Next::Proposal(_, own) if own.parcel.is_unbound())
     }
 
-    /// Binds the parcels whose topics exist by now, and asks for the topics of the others.
+    /// Binds the proposals whose topics exist by now, and asks for the topics of the others.
     pub(super) fn bind_topics(&mut self, now: Now) {
         if self.intake.is_empty() {
             self.provisional.refused.clear();
@@ -122,7 +119,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Returns the topics that keep parcels unbound.
+    /// Returns the topics that keep proposals unbound.
     fn bind_parcels(&mut self) -> BTreeMap<String, Settings> {
         let (table, refused) = (&self.table, &self.provisional.refused);
         let mut missing = BTreeMap::new();

@@ -14,9 +14,9 @@ use raft::eraftpb::{self, MessageType};
 
 use super::persist::Flying;
 use super::{LAZY_MS, Message, Output, PersistJob, SiteCore, topic};
-use crate::append::{CommittedFrame, Now};
-use crate::state::Applied;
-use crate::window::to_log;
+use crate::core::window::to_log;
+use crate::model::committed_frame::CommittedFrame;
+use crate::model::{Applied, Now};
 
 impl<T> SiteCore<T> {
     /// Hands one frame to raft: its index and term, or `None` if raft did not take it.

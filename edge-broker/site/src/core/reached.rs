@@ -10,9 +10,7 @@
 //! an image of the same hour beside gateways that were all away.
 
 use super::SiteCore;
-use crate::append::Now;
-use crate::control::{Control, Level};
-use crate::state::{ApplyError, Reached};
+use crate::model::{ApplyError, Control, Level, Now, Reached};
 
 /// The log gets to know so often how far all gateways are.
 const NOTE_MS: u64 = 3_600_000;

@@ -7,9 +7,8 @@
 //! alone, and tells the other one, whose own route to the referee may still work.
 
 use super::{Output, PeerMessage, SiteCore};
-use crate::append::Now;
-use crate::control::Level;
-use crate::referee::{Line, Question, Wish};
+use crate::model::referee::{Line, Question, Wish};
+use crate::model::{Level, Now};
 
 /// Questions are at least so far apart.
 const PAUSE_MS: u64 = 200;

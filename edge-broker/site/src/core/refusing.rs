@@ -13,11 +13,9 @@ use super::fences::Fences;
 use super::repeats::Rows;
 use super::room::NO_ROOM;
 use super::{Output, SiteCore};
-use crate::append::{AckLevel, AppendRequest, Now, RefusedRecord};
-use crate::control::Control;
-use crate::error::{FREE_BYTES_MIN, Refused};
-use crate::ledger::LossCause;
-use crate::parcel::Why;
+use crate::model::{
+    AckLevel, AppendRequest, Control, FREE_BYTES_MIN, LossCause, Now, Refused, RefusedRecord, Why,
+};
 
 /// Records by topic; neighbours mostly are of one.
 #[derive(Default)]
@@ -220,7 +218,7 @@ impl<T> SiteCore<T> {
         self.handle_note(now, note);
     }
 
-    /// Refuses what waits but is in no parcel yet. With a ticket, the sender is told. Without one
+    /// Refuses what waits but is in no proposal yet. With a ticket, the sender is told. Without one
     /// it has its answer already (level `memory`), so the loss goes into the ledger.
     pub(super) fn refuse_pending(&mut self, now: Now, refused: &Refused) {
         while let Some(waiting) = self.pending.pop() {

@@ -16,11 +16,7 @@ use kafka_wire::BatchHeader;
 
 use super::SiteCore;
 use super::refusing::Left;
-use crate::append::AppendRequest;
-use crate::control::{Control, Level};
-use crate::error::Refused;
-use crate::parcel::Why;
-use crate::state::{Writer, Written};
+use crate::model::{AppendRequest, Control, Level, Refused, Why, Writer, Written};
 
 /// Rows of the table of writers that are newer than the state's.
 pub(super) type Rows = BTreeMap<Writer, Written>;

@@ -10,9 +10,8 @@
 use std::borrow::Cow;
 
 use super::{Disk, Output, SiteCore};
-use crate::append::Now;
-use crate::error::Refused;
-use crate::retention::Plan;
+use crate::core::retention::Plan;
+use crate::model::{Now, Refused};
 
 /// Room that retention makes is waited for so long.
 const WAIT_MS_MAX: u64 = 5000;

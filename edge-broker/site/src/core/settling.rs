@@ -1,7 +1,7 @@
 //! The outcome of each request, read from the frame that brought its records.
 //!
 //! ```text
-//! parcel   request 0: two records in mqtt[0] │ request 1: one in mqtt[0], a repeat
+//! proposal   request 0: two records in mqtt[0] │ request 1: one in mqtt[0], a repeat
 //! frame    mqtt[0] from 1200: 3 records      │ left out: request 1, record 1, at 1100
 //! tickets  0: 1200, 1201                     │ 1: 1202, 1100
 //! ```
@@ -16,13 +16,12 @@ use kafka_wire::RecordBatch;
 use super::intake::{Own, Sender};
 use super::refusing::{Counts, cause_of_loss};
 use super::{Output, SiteCore};
-use crate::append::{AckLevel, AppendRequest, Appended, Now, RefusedRecord};
-use crate::error::Refused;
-use crate::parcel::{LeftOut, Why};
-use crate::state::Applied;
+use crate::model::{
+    AckLevel, AppendRequest, Appended, Applied, LeftOut, Now, Refused, RefusedRecord, Why,
+};
 
 impl<T> SiteCore<T> {
-    /// Spends the tickets of the parcel that is in the log now; gives back the number of the last
+    /// Spends the tickets of the proposal that is in the log now; gives back the number of the last
     /// append that is settled so, or 0.
     pub(super) fn settle_intake(&mut self, now: Now, applied: &Applied) -> u64 {
         let mut last_append = self.settle_without_frame(now);
@@ -43,7 +42,7 @@ impl<T> SiteCore<T> {
         self.settle_without_frame(now).max(last_append)
     }
 
-    /// The same for parcels that needed no frame.
+    /// The same for proposals that needed no frame.
     pub(super) fn settle_without_frame(&mut self, now: Now) -> u64 {
         let mut last_append = 0;
         let applied = self.state.applied_index;
@@ -67,7 +66,7 @@ impl<T> SiteCore<T> {
         };
         self.release(&own);
         let mut offsets = Offsets::of(batches);
-        // A parcel that was read from the spool has no senders.
+        // A proposal that was read from the spool has no senders.
         let senders = own.senders.into_iter().chain(repeat_with(Sender::answered));
         let requests = own.parcel.requests.iter().zip(senders);
         for (number, (request, sender)) in (0..).zip(requests) {

@@ -1,4 +1,4 @@
-//! The spool: parcels that the log does not take go to this gateway's own disk.
+//! The spool: proposals that the log does not take go to this gateway's own disk.
 //!
 //! ```text
 //! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` are spent
@@ -13,12 +13,7 @@ use edge_log::{PersistError, ReadError};
 
 use super::intake::Own;
 use super::{AWAY_MS, Output, SiteCore};
-use crate::append::{AckLevel, Appended, Now};
-use crate::control::Control;
-use crate::ledger::LossCause;
-use crate::parcel::Parcel;
-use crate::state::ApplyError;
-use crate::status::SpoolEnd;
+use crate::model::{AckLevel, Appended, ApplyError, Control, LossCause, Now, Proposal, SpoolEnd};
 
 /// A spool that takes nothing is tried again after so long.
 const RETRY_MS: u64 = 1000;
@@ -67,18 +62,18 @@ impl<T> SiteCore<T> {
 
     /// When that is.
     pub(super) fn spool_at_ms(&self) -> Option<u64> {
-        // A gateway alone needs it only while older parcels of the spool go first.
+        // A gateway alone needs it only while older proposals of the spool go first.
         let is_needed = !self.is_alone() || self.intake.has_next_in_spool();
         if !is_needed || self.halted.is_some() || self.raw.is_none() || self.spooling.writes {
             return None;
         }
-        // Nobody waits for a parcel of notes, except a gateway that is about to stop.
+        // Nobody waits for a proposal of notes, except a gateway that is about to stop.
         let is_awaited = |own: &&Own<T>| !own.senders.is_empty() || self.has_handed_over();
         let oldest = self.intake.unspooled().find(is_awaited);
         let relaxed_ms = self.config.site.commit_interval_ms_relaxed;
         let relaxed_ms = if self.stopping { 0 } else { relaxed_ms };
         let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
-        // Behind a parcel that is under way, requests are in no parcel yet.
+        // Behind a proposal that is under way, requests are in no proposal yet.
         let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
         let waiting = waiting.filter(|_| !self.disk.no_room());
         let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
@@ -136,7 +131,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// The outcome of [`Output::Spool`]: the last parcel that is there.
+    /// The outcome of [`Output::Spool`]: the last proposal that is there.
     pub fn handle_spooled(&mut self, now: Now, outcome: Result<u64, PersistError>) {
         self.spooling.writes = false;
         match outcome {
@@ -171,14 +166,14 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Asks for the parcels behind one.
+    /// Asks for the proposals behind one.
     pub(super) fn read_spool(&mut self, after: u64) {
         if !std::mem::replace(&mut self.spooling.reads, true) {
             self.out.push_back(Output::ReadSpool(after));
         }
     }
 
-    /// Parcels for [`Output::ReadSpool`], in order; none = there are no more. After an error they
+    /// Proposals for [`Output::ReadSpool`], in order; none = there are no more. After an error they
     /// are asked for again.
     pub fn handle_spool_read(&mut self, now: Now, after: u64, read: Result<Vec<Bytes>, ReadError>) {
         let read = read.map_err(|error| error.to_string());
@@ -197,7 +192,7 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
-    /// The disk lost parcels of the spool. Nobody knows how many records each had: one counts.
+    /// The disk lost proposals of the spool. Nobody knows how many records each had: one counts.
     pub fn handle_spool_lost(&mut self, now: Now, count: u64) {
         let (cause, topic) = (LossCause::DiskLoss, None);
         self.handle_note(
@@ -253,11 +248,11 @@ impl<T> SiteCore<T> {
     }
 }
 
-/// A parcel as the spool has it: all its senders have their answers.
+/// A proposal as the spool has it: all its senders have their answers.
 fn from_spool<T>(now: Now, data: Bytes) -> Result<Own<T>, ApplyError> {
     Ok(Own {
         bytes: data.len(),
-        parcel: Parcel::decode(data)?.into(),
+        parcel: Proposal::decode(data)?.into(),
         senders: Vec::new(),
         last_append: 0,
         since_ms: now.mono_ms,

@@ -9,12 +9,10 @@ use edge_log::{
 use kafka_wire::Record;
 
 use super::*;
-use crate::append::{AckLevel, AppendRequest, Appended};
-use crate::config::SiteConfig;
-use crate::control::Control;
-use crate::error::{Refused, TopicError};
-use crate::ledger::LossCause;
-use crate::topics::{Topic, TopicConfig};
+use crate::model::{
+    AckLevel, AppendRequest, Appended, Control, LossCause, Refused, SiteConfig, Topic, TopicConfig,
+    TopicError,
+};
 
 mod calls;
 mod drops;
@@ -517,7 +515,7 @@ fn a_store_that_lost_something_jumps_before_it_takes_anything() {
     driver.settle();
     assert_eq!(
         driver.outcomes(),
-        [(1, Ok(vec![crate::state::INCARNATION_JUMP]))]
+        [(1, Ok(vec![crate::model::state::INCARNATION_JUMP]))]
     );
     let ledger = driver.core.state().ledger.entries();
     assert_eq!((ledger[0].cause, ledger[0].count), (LossCause::DiskLoss, 5));

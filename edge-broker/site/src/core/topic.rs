@@ -7,13 +7,9 @@ use edge_log::{TopicId, TopicPartition};
 
 use super::asking::Asker;
 use super::{PendingControl, SiteCore, SiteOp};
-use crate::control::{Control, Level};
-use crate::error::{Refused, TopicError};
-use crate::ledger::LossCause;
-use crate::state::{Applied, State};
-use crate::topics::{
-    CleanupPolicy, LETTERS, Topic, TopicConfig, TopicTable, check_partitions, check_topic_name,
-    is_internal, names_collide,
+use crate::model::{
+    Applied, CleanupPolicy, Control, LETTERS, Level, LossCause, Refused, State, Topic, TopicConfig,
+    TopicError, TopicTable, check_partitions, check_topic_name, is_internal, names_collide,
 };
 
 /// The table that doors see.

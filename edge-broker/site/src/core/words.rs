@@ -9,14 +9,13 @@ pub use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
 use super::Hello;
-use crate::append::{Appended, CommittedFrame};
-use crate::config::SiteConfig;
-use crate::coordinator::{Call, Outcome};
-use crate::error::{Refused, TopicError};
-use crate::referee::Question;
-use crate::state::{Member, SessionMove};
-use crate::topics::{Topic, TopicTable};
-pub use crate::window::Fetch;
+use crate::core::coordinator::{Call, Outcome};
+pub use crate::core::window::Fetch;
+use crate::model::committed_frame::CommittedFrame;
+use crate::model::referee::Question;
+use crate::model::{
+    Appended, Member, Refused, SessionMove, SiteConfig, Topic, TopicError, TopicTable,
+};
 
 /// Settings of a core.
 #[derive(Clone, Debug)]
@@ -27,7 +26,7 @@ pub struct CoreConfig {
     pub boot_id: u64,
     /// For topic ids, and nothing else: random for every core, or ids come a second time.
     pub seed: u128,
-    /// First and last parcel that an earlier process left in the spool.
+    /// First and last proposal that an earlier process left in the spool.
     pub spool: Option<(u64, u64)>,
     /// Raft's voters of a new site; empty = this gateway alone.
     pub voters: Vec<u64>,
@@ -57,12 +56,12 @@ pub enum PeerMessage {
     Raft(Message),
     /// Requests that a gateway took, for the leader.
     HandIn {
-        /// Number of the parcel before it: the leader takes it only behind that one.
+        /// Number of the proposal before it: the leader takes it only behind that one.
         after: u64,
-        /// The parcel, as a frame.
+        /// The proposal, as a frame.
         parcel: Bytes,
     },
-    /// The leader has all parcels of the gateway up to a number.
+    /// The leader has all proposals of the gateway up to a number.
     Taken {
         /// The leader's term.
         term: u64,
@@ -270,15 +269,15 @@ pub enum Output<T> {
     AskReferee(Option<Question>),
     /// Sessions of these MQTT clients moved, and this gateway had them or has them now.
     Sessions(Vec<(String, SessionMove)>),
-    /// Put these parcels into the spool, and sync it.
+    /// Put these proposals into the spool, and sync it.
     ///
     /// Answered by [`handle_spooled`](super::SiteCore::handle_spooled).
     Spool(Vec<Bytes>),
-    /// Read parcels from the spool, from behind the one of this number.
+    /// Read proposals from the spool, from behind the one of this number.
     ///
     /// Answered by [`handle_spool_read`](super::SiteCore::handle_spool_read).
     ReadSpool(u64),
-    /// The log has all parcels up to this one: the spool needs them no more.
+    /// The log has all proposals up to this one: the spool needs them no more.
     ForgetSpool(u64),
     /// Save it; answered by [`handle_checkpoint_saved`](super::SiteCore::handle_checkpoint_saved).
     SaveCheckpoint(Checkpoint),

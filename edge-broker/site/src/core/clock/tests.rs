@@ -6,9 +6,8 @@ use std::sync::Arc;
 use edge_log::{Checkpoint, Durable, Entry, HardState, Recovery};
 use kafka_wire::{Record, RecordBatch};
 
-use crate::append::{AckLevel, AppendRequest, Now};
-use crate::clock::{ClockTrust, mended_ms};
 use crate::core::{CoreConfig, Output, SiteCore, SiteOp};
+use crate::model::{AckLevel, AppendRequest, ClockTrust, Now, mended_ms};
 use crate::{SiteConfig, TopicPartition};
 
 /// 2026-11-21, about.

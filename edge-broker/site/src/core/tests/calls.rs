@@ -1,7 +1,7 @@
 //! Calls of other gateways for the coordinator, over a link that repeats and delays.
 
 use super::*;
-use crate::coordinator::Call;
+use crate::core::coordinator::Call;
 
 const OTHER: u64 = 8;
 

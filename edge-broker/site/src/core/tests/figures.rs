@@ -3,7 +3,7 @@
 use edge_log::{PartitionSpan, SliceInfo};
 
 use super::*;
-use crate::topics::LETTERS;
+use crate::model::LETTERS;
 
 /// It was the newest record of the oldest slice, by a stamp of a clock that was wrong.
 #[test]

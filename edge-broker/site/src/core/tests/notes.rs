@@ -1,7 +1,7 @@
 //! Notes that have a method of their own.
 
 use super::*;
-use crate::link::LinkUse;
+use crate::model::LinkUse;
 
 #[test]
 fn bytes_on_the_link_and_shed_records_reach_the_state() {

@@ -4,8 +4,7 @@ use edge_log::{Frame, Item};
 use kafka_wire::{BatchBuilder, Compression};
 
 use super::*;
-use crate::append::Change;
-use crate::control::Level;
+use crate::model::{Change, Level};
 
 impl Driver {
     fn hand_in(&mut self, ticket: u32, request: AppendRequest) {

@@ -1,0 +1,67 @@
+//! Which partitions are compacted, and up to where.
+//!
+//! Pure: the state in, what the store is told out. The store does the rest (`edge_log`), below
+//! raft's window only. `_retained` is compacted like any other topic.
+
+use std::collections::BTreeMap;
+
+use edge_log::{CompactTo, TopicPartition};
+
+use crate::model::{CLOCK_SET_MS, State, TopicConfig};
+
+/// Up to where the store may compact each partition, at a time that all gateways have reached.
+///
+/// A record that central is to have stays until it has it, and so does all from an open transaction
+/// on. The last record of a partition stays anyway: below the end there is always something to
+/// read.
+pub fn plan(state: &State, now_ms: i64, forwarding: bool) -> BTreeMap<TopicPartition, CompactTo> {
+    let mut to = BTreeMap::new();
+    for (&id, topic) in &state.topics {
+        if !topic.config.cleanup_policy.compacts() {
+            continue;
+        }
+        for (partition, marks) in (0..).zip(&topic.partitions) {
+            let forwarded = match forwarding && topic.config.forward {
+                true => marks.forwarded,
+                false => marks.end,
+            };
+            let tp = TopicPartition {
+                topic: id,
+                partition,
+            };
+            let below = forwarded.min(marks.end - 1);
+            to.insert(tp, limits(state, tp, &topic.config, below, now_ms));
+        }
+    }
+    to
+}
+
+fn limits(
+    state: &State,
+    tp: TopicPartition,
+    config: &TopicConfig,
+    below: i64,
+    now_ms: i64,
+) -> CompactTo {
+    // By a clock that was never set nothing is old.
+    let ago = |ms: i64| match now_ms < CLOCK_SET_MS {
+        true => i64::MIN,
+        false => now_ms.saturating_sub(ms),
+    };
+    let stable_end = state.stable_end(tp);
+    let aborted = state.transactions.aborted(tp).iter();
+    let aborted = aborted.map(|one| ((one.producer_id, one.first_offset), one.marker_offset));
+    CompactTo {
+        below: below.min(stable_end).max(0),
+        delete_before_ms: ago(config.delete_retention_ms()),
+        young_after_ms: match config.min_compaction_lag_ms() {
+            0 => i64::MAX,
+            lag_ms => ago(lag_ms),
+        },
+        stable_end,
+        aborted: aborted.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,248 @@
+//! Groups whose partitions the coordinator assigns: Kafka's consumer protocol (KIP-848).
+//!
+//! ```text
+//! a member comes, goes or wants other topics ─▶ new epoch, a target for each    `assignor`
+//! heartbeat of a member ─▶ it gives up, confirms, takes what is free            `member`
+//! ```
+//! Nobody waits for all the others, and a partition is never with two members. Every step is in the
+//! log before its member hears of it, so a new leader goes on in the middle of a rebalance. Only
+//! the deadlines of members are not: each has its whole time again then.
+//!
+//! A group has members of one protocol at a time. An empty one changes over with its offsets.
+
+mod assignor;
+mod member;
+mod rebalance;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_wire::protocol::ErrorCode;
+
+use super::{Beat, Coordinator, ENTRY_BYTES, GroupPhase, MEMBERS_MAX, Share, Who};
+use crate::model::{Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange};
+
+/// The epochs by which a heartbeat says that its member joins, and that it leaves for good.
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+
+/// With so much memory in changes that are in no frame yet, members have to ask again. A heartbeat
+/// of thirty bytes can move all partitions of its group.
+const UNWRITTEN_BYTES_MAX: usize = 2 << 20;
+
+/// A group that is not there yet.
+static NOBODY: Consumers = Consumers {
+    epoch: 0,
+    members: BTreeMap::new(),
+    targets: BTreeMap::new(),
+};
+
+/// When each member is out, by group and member id.
+pub(super) type Deadlines = BTreeMap<(String, String), Deadline>;
+
+/// When a member is out.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deadline {
+    silent_ms: u64,
+    /// While it has partitions to give up.
+    revoking_ms: Option<u64>,
+}
+
+impl Deadline {
+    fn of(member: &Consumer, now_ms: u64) -> Deadline {
+        let revoking_ms = now_ms + u64::from(member.rebalance_ms);
+        Deadline {
+            silent_ms: now_ms + u64::from(member.session_ms),
+            revoking_ms: (!member.revoking.is_empty()).then_some(revoking_ms),
+        }
+    }
+}
+
+/// The deadlines with which a leader begins.
+pub(super) fn deadlines(decided: &Coordinated, now_ms: u64) -> Deadlines {
+    let all = decided.groups.iter().flat_map(|(id, group)| {
+        let members = group.consumers.members.iter();
+        members.map(move |(name, one)| ((id.clone(), name.clone()), Deadline::of(one, now_ms)))
+    });
+    all.collect()
+}
+
+impl Consumers {
+    /// How far the members are with their targets.
+    pub fn phase(&self) -> GroupPhase {
+        match self.members.keys().all(|id| self.is_settled(id)) {
+            _ if self.members.is_empty() => GroupPhase::Empty,
+            true => GroupPhase::Stable,
+            false => GroupPhase::Reconciling,
+        }
+    }
+}
+
+impl Coordinator {
+    /// The members of this protocol in a group, if any.
+    pub(super) fn consumers(&self, id: &str) -> &Consumers {
+        let group = self.decided.groups.get(id);
+        group.map_or(&NOBODY, |group| &group.consumers)
+    }
+
+    /// The same, if the group has such members or had them last.
+    pub(super) fn as_consumers(&self, id: &str) -> Option<&Consumers> {
+        Some(self.consumers(id)).filter(|group| group.epoch > 0 && !self.has_classic_members(id))
+    }
+
+    /// Whether a group has such members now.
+    pub(super) fn has_consumers(&self, id: &str) -> bool {
+        !self.consumers(id).members.is_empty()
+    }
+
+    fn has_classic_members(&self, id: &str) -> bool {
+        let group = self.live.get(id);
+        group.is_some_and(|group| group.phase() != GroupPhase::Empty)
+    }
+
+    /// A heartbeat: its member joins, leaves, or makes its next step.
+    pub(super) fn beat(&mut self, id: &str, beat: &Beat) -> Result<Share, ErrorCode> {
+        if self.has_classic_members(id) {
+            return Err(ErrorCode::GROUP_ID_NOT_FOUND);
+        }
+        if self.unwritten_bytes > UNWRITTEN_BYTES_MAX {
+            let key = (id.to_owned(), beat.who.member.clone());
+            if let Some(deadline) = self.deadlines.get_mut(&key) {
+                deadline.silent_ms = self.now_ms + u64::from(beat.session_ms);
+            }
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
+        match beat.who.generation {
+            LEAVES | Consumer::AWAY => return self.depart(id, &beat.who),
+            JOINS => self.enter(id, beat)?,
+            _ => {
+                let (group, name) = (self.consumers(id), beat.who.member.as_str());
+                let before = group.sender(beat)?;
+                let member = before.clone().told(beat);
+                if member != *before {
+                    self.grow(id, group.replacing(Some(name), name, member), false)?;
+                }
+            }
+        }
+        self.step(id, beat)
+    }
+
+    /// A member that joins has no partitions, whatever it had. It keeps its target, and so does a
+    /// static one that is back under another id.
+    fn enter(&mut self, id: &str, beat: &Beat) -> Result<(), ErrorCode> {
+        let (group, Who { member: name, .. }) = (self.consumers(id), &beat.who);
+        let instance = beat.who.instance.clone();
+        let holder = instance.as_deref().and_then(|one| group.member_of(one));
+        let own = group.members.contains_key(name).then_some(name);
+        let is_away = |holder: &String| group.members[holder].epoch == Consumer::AWAY;
+        if holder.is_some_and(|holder| holder != name && (own.is_some() || !is_away(holder))) {
+            return Err(ErrorCode::UNRELEASED_INSTANCE_ID);
+        }
+        let old = holder.or(own).map(String::as_str);
+        if old.is_none() && group.members.len() >= MEMBERS_MAX {
+            return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
+        }
+        let member = Consumer {
+            instance,
+            ..Consumer::default()
+        };
+        let change = group.replacing(old, name, member.told(beat));
+        self.grow(id, change, old.is_none())
+    }
+
+    /// Takes the member one step on, and says what it may read.
+    fn step(&mut self, id: &str, beat: &Beat) -> Result<Share, ErrorCode> {
+        let (group, name, owned) = (self.consumers(id), &beat.who.member, beat.owned.as_ref());
+        let member = group.stepped(name, owned);
+        let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        let (before, assigned) = (&group.members[name], member.assigned());
+        // A client that may have missed an answer says everything again.
+        let asks = beat.rebalance_ms.is_some() && owned.is_some();
+        let is_news = assigned != before.assigned() || beat.who.generation != before.epoch;
+        let assigned = (asks || is_news || beat.who.generation == JOINS).then_some(assigned);
+        let (epoch, mut deadline) = (member.epoch, Deadline::of(&member, self.now_ms));
+        let key = (id.to_owned(), name.clone());
+        if !member.revoking.is_empty() && member.revoking == before.revoking {
+            deadline.revoking_ms = self.deadlines.get(&key).and_then(|it| it.revoking_ms);
+        }
+        if member != *before {
+            self.change(id, group.replacing(Some(name), name, member));
+        }
+        self.deadlines.insert(key, deadline);
+        let is_settled = self.consumers(id).is_settled(name);
+        Ok(Share {
+            epoch,
+            assigned,
+            is_settled,
+        })
+    }
+
+    /// A member leaves. The target of a static one that will be back waits for it.
+    fn depart(&mut self, id: &str, who: &Who) -> Result<Share, ErrorCode> {
+        let (group, name) = (self.consumers(id), who.member.as_str());
+        let mut member = group.named(who)?.clone();
+        if who.generation == Consumer::AWAY && member.instance.is_some() {
+            (member.epoch, member.held, member.revoking) = (Consumer::AWAY, [].into(), [].into());
+            let deadline = Deadline::of(&member, self.now_ms);
+            self.change(id, group.replacing(Some(name), name, member));
+            self.deadlines.insert((id.into(), name.into()), deadline);
+        } else {
+            self.change(id, group.without([name.to_owned()].into()));
+        }
+        Ok(Share {
+            epoch: who.generation,
+            assigned: None,
+            is_settled: true,
+        })
+    }
+
+    /// A tool takes members out. It names a static one by its instance alone.
+    pub(super) fn expel(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
+        let (group, mut gone) = (self.consumers(id), BTreeSet::new());
+        let find = |who: &Who| {
+            let instance = who.instance.as_deref().filter(|_| who.member.is_empty());
+            let found = match instance.and_then(|one| group.member_of(one)) {
+                Some(name) => Ok(name),
+                None => group.named(who).map(|_| &who.member),
+            };
+            gone.extend(found.ok().cloned());
+            found.err().unwrap_or_default()
+        };
+        let codes = members.iter().map(find).collect();
+        if !gone.is_empty() {
+            self.change(id, group.without(gone));
+        }
+        codes
+    }
+
+    /// Members go that are silent, or that do not give up their partitions.
+    pub(super) fn expire_consumers(&mut self) {
+        let now_ms = self.now_ms;
+        let is_out = |_: &_, at: &mut Deadline| {
+            now_ms >= at.silent_ms || at.revoking_ms.is_some_and(|at| now_ms >= at)
+        };
+        let mut out = BTreeMap::<String, BTreeSet<String>>::new();
+        for ((id, name), _) in self.deadlines.extract_if(.., is_out) {
+            out.entry(id).or_default().insert(name);
+        }
+        for (id, gone) in out {
+            self.change(&id, self.consumers(&id).without(gone));
+        }
+    }
+
+    fn grow(&mut self, id: &str, change: ConsumersChange, is_new: bool) -> Result<(), ErrorCode> {
+        let is_known = self.decided.groups.contains_key(id);
+        let entry = if is_known { 0 } else { ENTRY_BYTES + id.len() };
+        self.take_room(entry + self.consumers(id).growth(&change), is_new)?;
+        self.change(id, change);
+        Ok(())
+    }
+
+    fn change(&mut self, id: &str, change: ConsumersChange) {
+        for (name, _) in change.members.iter().filter(|(_, now)| now.is_none()) {
+            self.deadlines.remove(&(id.to_owned(), name.clone()));
+        }
+        self.unwritten_bytes += change.bytes();
+        let change = GroupChange::Consumers(change);
+        self.decide(Decision::Group(id.to_owned(), change));
+    }
+}

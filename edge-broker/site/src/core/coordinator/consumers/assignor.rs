@@ -1,0 +1,132 @@
+//! Which member is to have which partition: the assignors `uniform` and `range`. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use edge_log::{TopicId, TopicPartition};
+
+use crate::model::{Assignor, Consumer, Partitions};
+
+/// Balancing goes over all topics so often at most. Equal subscriptions need two or three rounds.
+const ROUNDS_MAX: usize = 8;
+
+/// A member with its id and its target so far.
+pub(super) type Member<'g> = (&'g str, &'g Consumer, &'g Partitions);
+
+/// A topic with the places of its subscribers among the members.
+struct Shared {
+    id: TopicId,
+    partitions: u32,
+    subscribers: Vec<usize>,
+}
+
+/// The new target of each member, in their order. Each partition is in exactly one.
+pub(super) fn assign(members: &[Member<'_>]) -> Vec<Partitions> {
+    let topics = topics_of(members);
+    match Assignor::chosen_by(members.iter().map(|(_, member, _)| *member)) {
+        Assignor::Uniform => uniform(members, &topics),
+        Assignor::Range => range(members, &topics),
+    }
+}
+
+/// A topic has as many partitions as any member has seen: they only grow.
+fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, Shared> {
+    let mut topics = BTreeMap::new();
+    for (at, (_, member, _)) in members.iter().enumerate() {
+        for (&id, &partitions) in &member.topics {
+            let topic = topics.entry(id).or_insert(Shared {
+                id,
+                partitions,
+                subscribers: Vec::new(),
+            });
+            topic.partitions = topic.partitions.max(partitions);
+            topic.subscribers.push(at);
+        }
+    }
+    topics
+}
+
+/// Static members are ordered by their instances, which stay the same when they restart.
+fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
+    let mut targets = vec![Partitions::new(); members.len()];
+    for topic in topics.values() {
+        let mut order = topic.subscribers.clone();
+        order.sort_by_key(|at| members[*at].1.instance.as_deref().unwrap_or(members[*at].0));
+        let mut left = 0..topic.partitions;
+        for (done, at) in order.iter().enumerate() {
+            let count = left.len().div_ceil(order.len() - done);
+            targets[*at].extend(left.by_ref().take(count).map(|index| topic.at(index)));
+        }
+    }
+    targets
+}
+
+/// Each keeps what it can. The rest goes to those that have least, then those with most give away.
+fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
+    let kept = |(_, member, target): &Member<'_>| {
+        let exists = |tp: &TopicPartition| tp.partition < topics[&tp.topic].partitions;
+        let stays = |tp: &TopicPartition| member.topics.contains_key(&tp.topic) && exists(tp);
+        target.iter().copied().filter(stays).collect()
+    };
+    let mut targets: Vec<Partitions> = members.iter().map(kept).collect();
+    let taken: Partitions = targets.iter().flatten().copied().collect();
+    for topic in topics.values() {
+        let mut loads = Loads::of(topic, &mut targets);
+        let all = (0..topic.partitions).map(|index| topic.at(index));
+        all.filter(|tp| !taken.contains(tp))
+            .for_each(|tp| loads.give(tp));
+    }
+    for _ in 0..ROUNDS_MAX {
+        let balance = |topic| Loads::of(topic, &mut targets).balance(topic);
+        if topics.values().map(balance).sum::<usize>() == 0 {
+            break;
+        }
+    }
+    targets
+}
+
+impl Shared {
+    fn at(&self, partition: u32) -> TopicPartition {
+        let topic = self.id;
+        TopicPartition { topic, partition }
+    }
+}
+
+/// The subscribers of one topic, ordered by how many partitions of all topics they have.
+struct Loads<'t> {
+    order: BTreeSet<(usize, usize)>,
+    targets: &'t mut [Partitions],
+}
+
+impl<'t> Loads<'t> {
+    fn of(topic: &Shared, targets: &'t mut [Partitions]) -> Loads<'t> {
+        let order = topic.subscribers.iter().map(|at| (targets[*at].len(), *at));
+        let order = order.collect();
+        Loads { order, targets }
+    }
+
+    /// Gives a partition to the one that has least.
+    fn give(&mut self, tp: TopicPartition) {
+        if let Some((load, at)) = self.order.pop_first() {
+            self.targets[at].insert(tp);
+            self.order.insert((load + 1, at));
+        }
+    }
+
+    /// Moves partitions while somebody has two more than another. Returns how many it moved.
+    fn balance(&mut self, topic: &Shared) -> usize {
+        let mut moved = 0;
+        while let Some((load, at)) = self.order.pop_last()
+            && self.order.first().is_some_and(|least| least.0 + 1 < load)
+        {
+            // One that has nothing of this topic is out of the order for good.
+            let mut own = self.targets[at].range(topic.at(0)..=topic.at(u32::MAX));
+            if let Some(&tp) = own.next_back() {
+                self.targets[at].remove(&tp);
+                self.give(tp);
+                self.order.insert((load - 1, at));
+                moved += 1;
+            }
+        }
+        moved
+    }
+}

@@ -1,0 +1,106 @@
+//! One member and its heartbeat: whether it is who it says, and its next step to its target. Pure.
+
+use edge_log::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+use crate::core::coordinator::{Beat, Who};
+use crate::model::{Consumer, Consumers, Offsets, Partitions};
+
+impl Consumers {
+    /// The member that sends a heartbeat. It may be one epoch behind, if it has missed no more than
+    /// an answer.
+    pub(super) fn sender(&self, beat: &Beat) -> Result<&Consumer, ErrorCode> {
+        let (member, epoch) = (self.named(&beat.who)?, beat.who.generation);
+        let has_no_more = |owned: &Partitions| owned.is_subset(&member.assigned());
+        let has_missed = epoch == member.previous_epoch && member.epoch != Consumer::AWAY;
+        match epoch == member.epoch || has_missed && beat.owned.as_ref().is_some_and(has_no_more) {
+            true => Ok(member),
+            false => Err(ErrorCode::FENCED_MEMBER_EPOCH),
+        }
+    }
+
+    /// The member with this id, unless another one has its instance now.
+    pub(super) fn named(&self, who: &Who) -> Result<&Consumer, ErrorCode> {
+        let holder = who.instance.as_deref().and_then(|one| self.member_of(one));
+        if holder.is_some_and(|id| *id != who.member) {
+            return Err(ErrorCode::FENCED_INSTANCE_ID);
+        }
+        let member = self.members.get(&who.member);
+        member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
+    }
+
+    /// Whether a member may commit these offsets. An older epoch will do for partitions that it has
+    /// had ever since (KIP-1251): a rebalance then aborts no transaction that it does not concern.
+    pub(in crate::core::coordinator) fn check_commit(
+        &self,
+        who: &Who,
+        offsets: &Offsets,
+    ) -> Result<(), ErrorCode> {
+        let (member, epoch) = (self.named(who)?, who.generation);
+        let has_kept = |tp| member.held.get(tp).is_some_and(|since| *since <= epoch);
+        match epoch == member.epoch || epoch < member.epoch && offsets.keys().all(has_kept) {
+            true => Ok(()),
+            false => Err(ErrorCode::STALE_MEMBER_EPOCH),
+        }
+    }
+
+    /// The member after its next step. It first gives up what is not in its target. Only then does
+    /// it get the epoch of the group, and those partitions that nobody holds any more.
+    pub(super) fn stepped(&self, id: &str, owned: Option<&Partitions>) -> Option<Consumer> {
+        let (mut member, target) = (self.members.get(id)?.clone(), self.target(id));
+        if !member.gives_up(target, owned) {
+            return Some(member);
+        }
+        if member.epoch != self.epoch {
+            (member.previous_epoch, member.epoch) = (member.epoch, self.epoch);
+        }
+        let is_new = |tp: &&TopicPartition| !member.held.contains_key(tp);
+        let mut free: Partitions = target.iter().filter(is_new).copied().collect();
+        if !free.is_empty() {
+            let others = self.members.iter().filter(|(other, _)| *other != id);
+            let held = others.flat_map(|(_, other)| other.held.keys());
+            held.for_each(|tp| _ = free.remove(tp));
+        }
+        let gained = free.into_iter().map(|tp| (tp, self.epoch));
+        member.held.extend(gained);
+        Some(member)
+    }
+}
+
+impl Consumer {
+    /// Takes over the words of a heartbeat. Topics that were looked up for another subscription
+    /// than its own are left out: that gateway was behind.
+    pub(super) fn told(mut self, beat: &Beat) -> Consumer {
+        let (names, pattern) = (beat.names.as_ref(), beat.pattern.as_ref());
+        self.subscription = self.subscription.with(names, pattern);
+        if self.subscription == beat.found.0 {
+            self.topics.clone_from(&beat.found.1);
+        }
+        Consumer {
+            client_id: beat.client_id.clone(),
+            host: beat.host.clone(),
+            session_ms: beat.session_ms,
+            rebalance_ms: beat.rebalance_ms.unwrap_or(self.rebalance_ms),
+            assignor: beat.assignor.or(self.assignor),
+            ..self
+        }
+    }
+
+    /// True once it holds nothing outside of its target. `owned` is what its client says it has.
+    fn gives_up(&mut self, target: &Partitions, owned: Option<&Partitions>) -> bool {
+        loop {
+            if self.revoking.is_empty() {
+                let held = self.held.keys().copied();
+                self.revoking = held.filter(|tp| !target.contains(tp)).collect();
+            }
+            if self.revoking.is_empty() {
+                return true;
+            }
+            if owned.is_none_or(|owned| !owned.is_disjoint(&self.revoking)) {
+                return false;
+            }
+            let gone = std::mem::take(&mut self.revoking);
+            self.held.retain(|tp, _| !gone.contains(tp));
+        }
+    }
+}

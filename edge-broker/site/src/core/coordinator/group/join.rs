@@ -1,0 +1,213 @@
+//! The way into a group: who may join, when a join begins a rebalance, and when all are there.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use kafka_wire::protocol::ErrorCode;
+
+use super::Group;
+use crate::core::coordinator::subscription::{CONSUMER, topics};
+use crate::core::coordinator::{GroupPhase, Join, Joined, MEMBERS_MAX, Reply};
+use crate::model::GroupMember;
+
+/// Session timeouts that a member may ask for, as in Kafka.
+const SESSION_MS: RangeInclusive<u32> = 6_000..=1_800_000;
+
+/// Protocols of one member. Clients have two or three.
+const PROTOCOLS_MAX: usize = 16;
+
+impl Group {
+    /// A client wants to be in the next generation. Without an error it gets a reply, perhaps
+    /// later.
+    pub(in crate::core::coordinator) fn join(
+        &mut self,
+        now_ms: u64,
+        call: u64,
+        join: Join,
+    ) -> Result<(), ErrorCode> {
+        let instance = join.member.instance.as_deref();
+        let before = instance.and_then(|one| self.member_of(one)).cloned();
+        self.check_join(&join, before.as_deref().unwrap_or(&join.member_id))?;
+        let is_invited = before.is_none() && self.invited.remove(&join.member_id).is_some();
+        match (join.member_id.is_empty(), before) {
+            (true, Some(before)) => self.replace(now_ms, call, &before, join),
+            (true, None) if join.comes_again && instance.is_none() => {
+                self.invite(now_ms, call, join);
+            }
+            (true, None) => self.enter(now_ms, call, join.fresh_id.clone(), join),
+            (false, _) if is_invited => self.enter(now_ms, call, join.member_id.clone(), join),
+            (false, _) => {
+                self.check_member(&join.member_id, instance)?;
+                self.rejoin(now_ms, call, join);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a client fits to the members, but for the one that it is so far.
+    fn check_join(&self, join: &Join, is_now: &str) -> Result<(), ErrorCode> {
+        if !SESSION_MS.contains(&join.member.session_ms) {
+            return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
+        }
+        let members = self.generation.members.iter();
+        let others = members.filter(|(id, _)| *id != is_now);
+        let is_spoken = |name: &str| others.clone().all(|(_, one)| one.metadata(name).is_some());
+        let protocols = &join.member.protocols;
+        let count = others.clone().count();
+        let is_alike = count == 0 || join.protocol_type == self.generation.protocol_type;
+        if join.protocol_type.is_empty()
+            || !is_alike
+            || protocols.len() > PROTOCOLS_MAX
+            || !protocols.iter().any(|(name, _)| is_spoken(name))
+        {
+            return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+        }
+        match count < MEMBERS_MAX {
+            true => Ok(()),
+            false => Err(ErrorCode::GROUP_MAX_SIZE_REACHED),
+        }
+    }
+
+    /// Gives an id and no more: a client that never hears it leaves no member behind.
+    fn invite(&mut self, now_ms: u64, call: u64, join: Join) {
+        let until_ms = now_ms + u64::from(join.member.session_ms);
+        self.invited.insert(join.fresh_id.clone(), until_ms);
+        let joined = Joined {
+            member_id: join.fresh_id,
+            ..Joined::default()
+        };
+        self.replies.push((call, Ok(Reply::Joined(joined))));
+    }
+
+    /// The member is in the next generation.
+    fn enter(&mut self, now_ms: u64, call: u64, id: String, join: Join) {
+        self.generation.protocol_type = join.protocol_type;
+        self.generation.members.insert(id.clone(), join.member);
+        self.heard_ms.insert(id.clone(), now_ms);
+        if self.phase != GroupPhase::Preparing {
+            self.rebalance(now_ms);
+        }
+        self.wait(id, call);
+        self.complete_join(now_ms);
+    }
+
+    /// A member that says nothing new only missed its reply. The leader of a stable group joins to
+    /// have the work divided anew, as when a topic got more partitions.
+    fn rejoin(&mut self, now_ms: u64, call: u64, join: Join) {
+        let id = join.member_id.clone();
+        let known = self.generation.members.get(&id);
+        let is_same = known.is_some_and(|known| known.protocols == join.member.protocols);
+        let stands = match self.phase {
+            GroupPhase::Completing => is_same,
+            GroupPhase::Stable => is_same && id != self.generation.leader,
+            _ => false,
+        };
+        if !stands {
+            return self.enter(now_ms, call, id, join);
+        }
+        let joined = self.joined(&id);
+        self.heard_ms.insert(id, now_ms);
+        self.replies.push((call, Ok(Reply::Joined(joined))));
+    }
+
+    /// A static member is back after a restart: it fences its former self and has its share,
+    /// without a rebalance (KIP-345).
+    fn replace(&mut self, now_ms: u64, call: u64, before: &str, mut join: Join) {
+        let id = join.fresh_id.clone();
+        let share = self.share_of(before, &join);
+        self.remove(before, ErrorCode::FENCED_INSTANCE_ID);
+        let led = self.generation.leader == before;
+        if led {
+            self.generation.leader.clone_from(&id);
+        }
+        let Some(share) = share else {
+            return self.enter(now_ms, call, id, join);
+        };
+        join.member.assignment = share;
+        self.generation.members.insert(id.clone(), join.member);
+        let mut joined = self.joined(&id);
+        joined.skips = led && join.can_skip;
+        if led && !join.can_skip {
+            // An older client would assign if it knew that it leads.
+            (joined.leader, joined.members) = (before.to_owned(), Vec::new());
+        }
+        self.heard_ms.insert(id, now_ms);
+        self.is_new = true;
+        self.replies.push((call, Ok(Reply::Joined(joined))));
+    }
+
+    /// The assignment of a member, if it still suits the client that takes its place.
+    fn share_of(&self, before: &str, join: &Join) -> Option<Bytes> {
+        let generation = &self.generation;
+        let (known, protocol) = (generation.members.get(before)?, &generation.protocol);
+        let same_topics = generation.protocol_type != CONSUMER
+            || topics(known, protocol) == topics(&join.member, protocol);
+        let suits = self.phase == GroupPhase::Stable
+            && join.protocol_type == generation.protocol_type
+            && join.member.metadata(protocol).is_some()
+            && same_topics;
+        suits.then(|| known.assignment.clone())
+    }
+
+    /// Makes the next generation, if all members wait for it, or some do and the time is up.
+    pub(super) fn complete_join(&mut self, now_ms: u64) {
+        let is_late = now_ms >= self.until_ms && !self.waiting.is_empty();
+        let missing = self.generation.members.iter();
+        let mut missing = missing.filter(|(id, _)| !self.waiting.contains_key(*id));
+        if !missing.all(|(_, member)| is_late && member.instance.is_some()) {
+            return;
+        }
+        self.generation.number = self.generation.number.checked_add(1).unwrap_or(1);
+        self.generation.protocol = self.chosen_protocol();
+        if !self.waiting.contains_key(&self.generation.leader) {
+            self.generation.leader = self.waiting.keys().next().cloned().unwrap_or_default();
+        }
+        if self.generation.members.is_empty() {
+            (self.phase, self.is_new) = (GroupPhase::Empty, true);
+            return;
+        }
+        let members = self.generation.members.values_mut();
+        members.for_each(|member| member.assignment = Bytes::new());
+        self.begin(GroupPhase::Completing, now_ms);
+        for (id, call) in std::mem::take(&mut self.waiting) {
+            let joined = self.joined(&id);
+            self.replies.push((call, Ok(Reply::Joined(joined))));
+            self.heard_ms.insert(id, now_ms);
+        }
+    }
+
+    /// Each member votes for its favourite among the protocols that all speak.
+    fn chosen_protocol(&self) -> String {
+        let members = self.generation.members.values();
+        let names = |member| GroupMember::protocol_names(member);
+        let is_spoken = |name: &&str| members.clone().all(|one| one.metadata(name).is_some());
+        let first = members.clone().take(1).flat_map(names);
+        let spoken: Vec<&str> = first.filter(is_spoken).collect();
+        let favourite = |member| names(member).find(|name| spoken.contains(name));
+        let favourites: Vec<&str> = members.clone().filter_map(favourite).collect();
+        let votes = |name: &&&str| favourites.iter().filter(|one| one == name).count();
+        let chosen = spoken.iter().rev().max_by_key(votes);
+        chosen.map_or_else(String::new, |name| (*name).to_owned())
+    }
+
+    /// The generation as a member is told it.
+    fn joined(&self, id: &str) -> Joined {
+        let generation = &self.generation;
+        let members = generation.members.iter().map(|(id, member)| {
+            let metadata = member.metadata(&generation.protocol).cloned();
+            let instance = member.instance.clone();
+            (id.clone(), instance, metadata.unwrap_or_default())
+        });
+        Joined {
+            member_id: id.to_owned(),
+            generation: Some(generation.number),
+            protocol: generation.protocol.clone(),
+            leader: generation.leader.clone(),
+            skips: false,
+            members: match id == generation.leader {
+                true => members.collect(),
+                false => Vec::new(),
+            },
+        }
+    }
+}

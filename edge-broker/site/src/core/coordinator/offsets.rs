@@ -1,0 +1,90 @@
+//! Offsets of groups: who may commit them, and what a reader of them is told.
+
+use edge_log::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+use super::subscription::{CONSUMER, topics};
+use super::{Coordinator, Fetched, GroupPhase, Who};
+use crate::model::{Committed, Decision, GroupChange, GroupMember, Offsets};
+
+impl Coordinator {
+    /// Commits offsets: of a member of this generation, or of anybody while there are no members.
+    pub(super) fn commit(
+        &mut self,
+        id: &str,
+        who: &Who,
+        mut offsets: Offsets,
+    ) -> Result<(), ErrorCode> {
+        let now_ms = self.now_ms;
+        if self.has_consumers(id) {
+            self.consumers(id).check_commit(who, &offsets)?;
+        } else if who.generation >= 0 || self.group(id)?.phase() != GroupPhase::Empty {
+            let group = self.joined(id)?;
+            group.hear(now_ms, who)?;
+            if group.phase() == GroupPhase::Completing {
+                return Err(ErrorCode::REBALANCE_IN_PROGRESS);
+            }
+        }
+        // An idle consumer commits the same every five seconds. That must not wear a card out.
+        let known = self.decided.groups.get(id).map(|group| &group.offsets);
+        offsets.retain(|tp, new| known.and_then(|known| known.get(tp)) != Some(new));
+        self.take_room(self.growth(id, &offsets), false)?;
+        if !offsets.is_empty() {
+            let change = GroupChange::Committed(offsets);
+            self.decide(Decision::Group(id.to_owned(), change));
+        }
+        Ok(())
+    }
+
+    /// Memory that offsets take beyond those that they replace.
+    pub(super) fn growth(&self, id: &str, offsets: &Offsets) -> usize {
+        let known = self.decided.groups.get(id).map(|group| &group.offsets);
+        let before = |tp| known.and_then(|known| known.get(tp));
+        let more = offsets.iter().map(|(tp, new)| {
+            let before = before(tp).map_or(0, Committed::bytes);
+            new.bytes().saturating_sub(before)
+        });
+        more.sum()
+    }
+
+    pub(super) fn fetch(&self, id: &str) -> Fetched {
+        let known = self.decided.groups.get(id);
+        let transactions = self.decided.transactions.values();
+        let pending = transactions.filter_map(|transaction| transaction.groups.get(id));
+        Fetched {
+            offsets: known.map(|group| group.offsets.clone()).unwrap_or_default(),
+            unstable: pending.flat_map(Offsets::keys).copied().collect(),
+        }
+    }
+
+    /// Deletes offsets, but none of a topic that a member subscribes to.
+    pub(super) fn forget(
+        &mut self,
+        id: &str,
+        partitions: Vec<(TopicPartition, String)>,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let (phase, generation) = self.look_at(id)?;
+        if phase != GroupPhase::Empty && generation.protocol_type != CONSUMER {
+            return Err(ErrorCode::NON_EMPTY_GROUP);
+        }
+        let read = |member| topics(member, GroupMember::protocol_names(member).next()?);
+        let subscribed: Vec<_> = generation.members.values().map(read).collect();
+        let (mut codes, mut gone) = (Vec::new(), Vec::new());
+        for (tp, name) in partitions {
+            let mut subscribed = subscribed.iter().map(Option::as_ref);
+            let mut consumers = self.consumers(id).members.values();
+            if subscribed.any(|topics| topics.is_none_or(|all| all.contains(name.as_bytes())))
+                || consumers.any(|member| member.topics.contains_key(&tp.topic))
+            {
+                codes.push(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
+            } else {
+                codes.push(ErrorCode::NONE);
+                gone.push(tp);
+            }
+        }
+        if !gone.is_empty() {
+            self.decide(Decision::Group(id.to_owned(), GroupChange::Forgotten(gone)));
+        }
+        Ok(codes)
+    }
+}

@@ -1,0 +1,150 @@
+//! The memory that groups and transactional ids share, and how much of it one user may take.
+//!
+//! A user gets something new only while it then holds no more than is still free. So a user alone
+//! gets half, the next one half of the rest, and nobody can take the room of those who need little.
+//! Existing groups may grow a little further, so that they still rebalance and commit.
+
+use std::collections::BTreeMap;
+
+use kafka_wire::protocol::ErrorCode;
+
+use super::Coordinator;
+use super::group::Group;
+use crate::model::heap::{block_bytes, tree_bytes};
+use crate::model::{Decision, Owner, row_bytes};
+
+/// The least and the most memory for all of them, unless the whole budget is smaller.
+const SHARED_BYTES_MIN: usize = 32 << 20;
+const SHARED_BYTES_MAX: usize = 64 << 20;
+
+/// All that is decided is in memory twice: in the state, and in the coordinator.
+const COPIES: usize = 2;
+
+/// The memory in use: as last counted, and all that may have been added since.
+#[derive(Debug)]
+pub(super) struct Quota {
+    bytes: usize,
+    by_owner: BTreeMap<Owner, usize>,
+    bytes_max: usize,
+    /// The memory that the gateway's budget has left for anything new.
+    budget_bytes: usize,
+    /// The user whose call is being carried out.
+    pub caller: Owner,
+    /// The user who is charged for that call.
+    pub payer: Owner,
+    /// Every gateway of the site can read decisions about owners.
+    pub writes_owners: bool,
+}
+
+impl Default for Quota {
+    fn default() -> Quota {
+        Quota {
+            bytes: 0,
+            by_owner: BTreeMap::new(),
+            bytes_max: SHARED_BYTES_MIN,
+            budget_bytes: usize::MAX,
+            caller: Owner::default(),
+            payer: Owner::default(),
+            writes_owners: false,
+        }
+    }
+}
+
+impl Quota {
+    /// Whether a user may take so much more, by the size of one copy.
+    pub fn check(&self, owner: Owner, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
+        let bytes = COPIES * bytes;
+        let own = self.by_owner.get(&owner).unwrap_or(&0) + bytes;
+        let free = self.bytes_max.saturating_sub(self.bytes + bytes);
+        let fits = match is_new {
+            true => own <= free && bytes <= self.budget_bytes,
+            false => own <= free + free / 2,
+        };
+        match fits || bytes == 0 {
+            true => Ok(()),
+            false => Err(ErrorCode::POLICY_VIOLATION),
+        }
+    }
+
+    fn add(&mut self, owner: Owner, bytes: usize) {
+        self.bytes += bytes;
+        *self.by_owner.entry(owner).or_default() += bytes;
+    }
+}
+
+impl Coordinator {
+    /// The memory of all groups and transactional ids, here and in the state.
+    pub fn bytes(&self) -> usize {
+        self.quota.bytes
+    }
+
+    /// Takes the size of the gateway's budget for what clients keep, and what is left of it. A
+    /// quarter of it is for groups and transactional ids.
+    pub(crate) fn handle_budget(&mut self, (bytes_max, left): (usize, usize), writes_owners: bool) {
+        let quarter = (bytes_max / 4).clamp(SHARED_BYTES_MIN, SHARED_BYTES_MAX);
+        self.quota.bytes_max = quarter.min(bytes_max);
+        (self.quota.budget_bytes, self.quota.writes_owners) = (left, writes_owners);
+    }
+
+    /// Takes memory for something that is new, or for more of something that is there.
+    pub(super) fn take_room(&mut self, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
+        let payer = self.quota.payer;
+        self.quota.check(payer, bytes, is_new)?;
+        self.quota.add(payer, COPIES * bytes);
+        self.is_counted &= bytes == 0;
+        Ok(())
+    }
+
+    /// The user with a name who is charged for a group.
+    pub(super) fn group_owner(&self, id: &str) -> Option<Owner> {
+        let stored = self.decided.owners.groups.get(id).copied();
+        let owner = stored.or_else(|| self.live.get(id).map(|group| group.owner));
+        owner.filter(|owner| *owner != Owner::default())
+    }
+
+    /// The decision that gives the subject of another one its owner, if it has none yet.
+    pub(super) fn owner_of(&self, about: &Decision) -> Option<Decision> {
+        let (decided, caller) = (&self.decided, self.quota.caller);
+        let (id, owner, decision): (_, _, fn(String, Owner) -> Decision) = match about {
+            Decision::Group(id, _)
+                if decided.groups.contains_key(id) && !decided.owners.groups.contains_key(id) =>
+            {
+                (
+                    id,
+                    self.group_owner(id).unwrap_or(caller),
+                    Decision::GroupOwner,
+                )
+            }
+            Decision::Transaction(id, _)
+                if decided.transactions.contains_key(id)
+                    && !decided.owners.transactions.contains_key(id) =>
+            {
+                (id, caller, Decision::TransactionOwner)
+            }
+            _ => return None,
+        };
+        (owner != Owner::default()).then(|| decision(id.clone(), owner))
+    }
+
+    /// Counts the memory anew.
+    pub(super) fn count_bytes(&mut self) {
+        let mut quota = std::mem::take(&mut self.quota);
+        (quota.bytes, quota.by_owner) = (0, BTreeMap::new());
+        for (owner, bytes) in self.decided.charges() {
+            quota.add(owner, COPIES * bytes);
+        }
+        for (id, group) in &self.live {
+            let stored = self.decided.groups.get(id).map(|group| &group.generation);
+            let bytes = row_bytes::<Group>(id) + group.heap_bytes(stored);
+            quota.add(self.group_owner(id).unwrap_or_default(), bytes);
+        }
+        let count = self.deadlines.len();
+        let row =
+            tree_bytes::<((String, String), super::consumers::Deadline)>(count) / count.max(1);
+        for (id, member) in self.deadlines.keys() {
+            let bytes = row + block_bytes(id.len()) + block_bytes(member.len());
+            quota.add(self.group_owner(id).unwrap_or_default(), bytes);
+        }
+        self.quota = quota;
+    }
+}

@@ -1,0 +1,247 @@
+//! Transactions: which producer has an id, what its transaction holds, and how that ends.
+//!
+//! Kafka's first version of transactions: a producer names each partition before it writes to it.
+
+use edge_log::TopicPartition;
+use kafka_wire::protocol::ErrorCode;
+
+use super::{
+    Coordinator, Decided, ENTRY_BYTES, ID_BYTES_MAX, IDLE_MS_MAX, Outcome, Reply, TransactionCall,
+    Who,
+};
+use crate::model::{
+    Committed, Decision, Offsets, ProducerEpoch, Transaction, TransactionChange, TransactionPhase,
+    Transactions,
+};
+
+/// The longest timeout that a producer may ask for, as in Kafka.
+pub const TIMEOUT_MS_MAX: i32 = 900_000;
+
+/// Memory of a partition in a transaction, about.
+const PARTITION_BYTES: usize = 48;
+
+/// The most aborted transactions in the log: readers have to know them all. They go with their
+/// records. A topic takes no transactions once it has three times as many as are left for others.
+const ABORTED_MAX: usize = 200_000;
+
+impl Coordinator {
+    pub(super) fn call_transaction(&mut self, id: &str, call: TransactionCall) -> Outcome {
+        if id.is_empty() || id.len() > ID_BYTES_MAX {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let owner = self.decided.owners.transactions.get(id);
+        self.quota.payer = owner.copied().unwrap_or(self.quota.caller);
+        let done = match call {
+            TransactionCall::Init {
+                timeout_ms,
+                was,
+                fresh_id,
+            } => {
+                return self
+                    .init(id, timeout_ms, was, fresh_id)
+                    .map(Reply::Producer);
+            }
+            TransactionCall::AddPartitions(producer, all) => self.add(id, producer, all, None),
+            TransactionCall::AddGroup(producer, group) => {
+                self.add(id, producer, Vec::new(), Some(group))
+            }
+            TransactionCall::Commit(producer, group, who, offsets) => {
+                self.stage(id, producer, (group, offsets), &who)
+            }
+            TransactionCall::End(producer, commits) => self.end(id, producer, commits),
+        };
+        done.map(Reply::Done)
+    }
+
+    /// Gives the id to a producer. The one before is fenced, and its transaction aborted.
+    fn init(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        was: Option<ProducerEpoch>,
+        fresh_id: i64,
+    ) -> Result<ProducerEpoch, ErrorCode> {
+        if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
+            return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
+        }
+        let known = self.decided.transactions.get(id);
+        let producer = match known {
+            // Its reply got lost, or its transaction timed out (KIP-360, KIP-588).
+            Some(known) if was.is_some() && was == known.previous => return Ok(known.producer),
+            Some(known) if was.is_some_and(|was| was != known.producer) => {
+                return Err(ErrorCode::PRODUCER_FENCED);
+            }
+            // The last epoch is kept for a timeout.
+            Some(known) if known.producer.epoch < i16::MAX - 1 => raised(known.producer),
+            _ => ProducerEpoch {
+                id: fresh_id,
+                epoch: 0,
+            },
+        };
+        if known.is_none() {
+            self.take_room(ENTRY_BYTES + 2 * id.len(), true)?;
+        }
+        self.replace(id, producer, was, timeout_ms.unsigned_abs());
+        Ok(producer)
+    }
+
+    /// Another producer has the id, or another epoch of it.
+    fn replace(
+        &mut self,
+        id: &str,
+        producer: ProducerEpoch,
+        previous: Option<ProducerEpoch>,
+        timeout_ms: u32,
+    ) {
+        self.finish(id, false);
+        let change = TransactionChange::ImportJob {
+            producer,
+            previous,
+            timeout_ms,
+        };
+        self.decide(Decision::Transaction(id.to_owned(), change));
+    }
+
+    /// The transaction of an id, if this producer has it.
+    fn own(&self, id: &str, producer: ProducerEpoch) -> Result<&Transaction, ErrorCode> {
+        match self.decided.transactions.get(id) {
+            Some(known) if known.producer == producer => Ok(known),
+            Some(known) if known.previous == Some(producer) => {
+                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+            }
+            Some(known) if known.producer.id == producer.id => Err(ErrorCode::PRODUCER_FENCED),
+            _ => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
+        }
+    }
+
+    fn add(
+        &mut self,
+        id: &str,
+        producer: ProducerEpoch,
+        mut partitions: Vec<TopicPartition>,
+        group: Option<String>,
+    ) -> Result<(), ErrorCode> {
+        let known = self.own(id, producer)?;
+        partitions.retain(|tp| !known.writes_to(*tp));
+        let (left, by_topic) = (ABORTED_MAX.saturating_sub(self.aborted.0), &self.aborted.1);
+        let is_full = |tp: &TopicPartition| *by_topic.get(&tp.topic).unwrap_or(&0) >= 3 * left;
+        if partitions.iter().any(is_full) {
+            return Err(ErrorCode::POLICY_VIOLATION);
+        }
+        let group = group.filter(|group| !known.groups.contains_key(group));
+        let group_bytes = group.as_ref().map_or(0, |id| ENTRY_BYTES + id.len());
+        let bytes = partitions.len() * PARTITION_BYTES + group_bytes;
+        self.take_room(bytes, false)?;
+        if bytes > 0 {
+            let change = TransactionChange::Added(partitions, group.map(|id| (id, Offsets::new())));
+            self.decide(Decision::Transaction(id.to_owned(), change));
+        }
+        Ok(())
+    }
+
+    /// Offsets of a group that count once the transaction commits. A consumer that lost its
+    /// partitions is fenced here (KIP-447).
+    fn stage(
+        &mut self,
+        id: &str,
+        producer: ProducerEpoch,
+        (group, offsets): (String, Offsets),
+        who: &Who,
+    ) -> Result<(), ErrorCode> {
+        if !self.own(id, producer)?.groups.contains_key(&group) {
+            return Err(ErrorCode::INVALID_TXN_STATE);
+        }
+        if who.generation >= 0 || !who.member.is_empty() {
+            self.check_stager(&group, who, &offsets)?;
+        }
+        let bytes = offsets.values().map(Committed::bytes).sum();
+        // They are the group's once the transaction commits.
+        if let Some(owner) = self.group_owner(&group) {
+            self.quota
+                .check(owner, self.growth(&group, &offsets), false)?;
+        }
+        self.take_room(bytes, false)?;
+        let change = TransactionChange::Added(Vec::new(), Some((group, offsets)));
+        self.decide(Decision::Transaction(id.to_owned(), change));
+        Ok(())
+    }
+
+    /// Producers know no code for the epoch of a member: they hear that of a generation.
+    fn check_stager(&mut self, id: &str, who: &Who, offsets: &Offsets) -> Result<(), ErrorCode> {
+        let now_ms = self.now_ms;
+        if !self.has_consumers(id) {
+            return self.joined(id)?.hear(now_ms, who);
+        }
+        match self.consumers(id).check_commit(who, offsets) {
+            Err(ErrorCode::STALE_MEMBER_EPOCH) => Err(ErrorCode::ILLEGAL_GENERATION),
+            checked => checked,
+        }
+    }
+
+    fn end(&mut self, id: &str, producer: ProducerEpoch, commits: bool) -> Result<(), ErrorCode> {
+        match (self.own(id, producer)?.phase, commits) {
+            (TransactionPhase::Ongoing, _) => self.finish(id, commits),
+            // Its reply got lost.
+            (TransactionPhase::Committed, true) | (TransactionPhase::Aborted, false) => {}
+            _ => return Err(ErrorCode::INVALID_TXN_STATE),
+        }
+        Ok(())
+    }
+
+    /// Ends the transaction of an id, if one is ongoing: a marker goes to each of its partitions.
+    fn finish(&mut self, id: &str, commits: bool) {
+        let known = self.decided.transactions.get(id);
+        let Some(known) = known.filter(|known| known.phase == TransactionPhase::Ongoing) else {
+            return;
+        };
+        let markers = known.partitions.iter();
+        let markers = markers.map(|tp| (*tp, known.producer, commits)).collect();
+        let change = TransactionChange::Ended { commits };
+        self.decide_with(Decision::Transaction(id.to_owned(), change), markers);
+    }
+
+    pub(super) fn expire_transactions(&mut self) {
+        let is_over = |(_, known): &(&String, &Transaction)| match known.phase {
+            TransactionPhase::Ongoing => self.now_ms >= known.at_ms + u64::from(known.timeout_ms),
+            _ => self.now_ms >= known.at_ms + IDLE_MS_MAX,
+        };
+        let over = self.decided.transactions.iter().filter(is_over);
+        let over: Vec<_> = over.map(|(id, one)| (id.clone(), one.clone())).collect();
+        for (id, known) in over {
+            match known.phase {
+                // The producer must not go on as if its transaction still had the first records.
+                TransactionPhase::Ongoing if known.producer.epoch < i16::MAX => {
+                    let producer = raised(known.producer);
+                    self.replace(&id, producer, Some(known.producer), known.timeout_ms);
+                }
+                _ => {
+                    self.finish(&id, false);
+                    self.decide(Decision::Transaction(id, TransactionChange::Forgotten));
+                }
+            }
+        }
+    }
+
+    /// Aborts transactions that are open in a partition and that no id knows: a disk lost their
+    /// beginning. Readers would wait for them for ever.
+    pub(super) fn abort_orphans(&mut self, partitions: &Transactions) {
+        let is_orphan = |&(tp, id): &(TopicPartition, i64)| {
+            let known = self.decided.transaction_of(id);
+            !known.is_some_and(|known| known.writes_to(tp))
+        };
+        let orphans = partitions.open().filter(is_orphan);
+        let markers = orphans.map(|(tp, id)| (tp, ProducerEpoch { id, epoch: 0 }, false));
+        let markers: Vec<_> = markers.collect();
+        if !markers.is_empty() {
+            let decision = None;
+            self.out.decided.push(Decided { decision, markers });
+        }
+    }
+}
+
+fn raised(producer: ProducerEpoch) -> ProducerEpoch {
+    ProducerEpoch {
+        epoch: producer.epoch + 1,
+        ..producer
+    }
+}

@@ -1,0 +1,38 @@
+//! The first layer: stored formats, the replicated state, and the plain values that the other
+//! layers exchange. It knows nothing of the core or of threads.
+//!
+//! ```text
+//! level, topics, ledger, clients, members, …  ◀─ control ◀─ state, append ◀─ proposal
+//! ```
+//! An arrow points to the modules that are imported. The other layers take the common names from
+//! here.
+
+pub mod age;
+pub mod append;
+pub mod clients;
+pub mod clock;
+pub mod committed_frame;
+pub mod config;
+pub mod control;
+pub mod coordinated;
+pub mod error;
+pub mod heap;
+pub mod items;
+pub mod ledger;
+pub mod level;
+pub mod link_usage;
+pub mod members;
+pub mod memory;
+pub mod omission;
+pub mod proposal;
+pub mod read_committed;
+pub mod referee;
+pub mod sessions;
+pub mod state;
+pub mod status;
+pub mod topics;
+
+pub(crate) use self::{
+    append::*, clock::*, config::*, control::*, error::*, ledger::*, link_usage::*, proposal::*,
+    state::*, status::*, topics::*,
+};

@@ -1,0 +1,547 @@
+//! Sessions of MQTT clients: what a client finds here when it comes back, also after a power cut.
+//!
+//! ```text
+//! press-7   subscriptions   dev/press-7/set at QoS 2, since frame 812
+//!           unreleased      17, 18      it sent messages with these packet ids at QoS 2
+//!           delivered       (frame 1201, mqtt[0], 77)        it has this message, at QoS 2
+//!           unfinished      4711        it may lack the PUBREL of a message with this packet id
+//!           place           frame 812                        what is in older frames is delivered
+//! looked at: all frames before 1204
+//! ```
+//! A place in the log is kept, never a message. Most clients have nothing waiting: they have no
+//! place of their own and share the mark, so that a start reads the log from there on only.
+//!
+//! In a site of several gateways each session belongs to one of them: see `moves` and `epochs`.
+
+mod epochs;
+mod moves;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use self::epochs::Epochs;
+pub use self::epochs::{Epoch, SessionStart};
+pub(crate) use self::moves::News;
+pub use self::moves::SessionMove;
+use crate::model::committed_frame::LogPosition;
+use crate::model::heap::{block_bytes, tree_bytes};
+use crate::model::level::Level;
+
+/// A client that may be away.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientSession {
+    /// Seconds that it is kept without a connection; `u32::MAX` = for ever.
+    pub expiry_s: u32,
+    /// By filter.
+    pub subscriptions: BTreeMap<String, Subscribed>,
+    /// Packet ids of messages that came from it at QoS 2 and that it has not released.
+    pub unreleased: BTreeSet<u16>,
+    /// Messages at QoS 2 that it has, as long as they could be taken for new ones.
+    pub delivered: BTreeSet<LogPosition>,
+    /// Packet ids of messages that it has at QoS 2, and perhaps not their PUBREL.
+    pub unfinished: BTreeSet<u16>,
+    /// All messages before this frame are delivered; none = it shares the mark of the others.
+    pub place: Option<u64>,
+    /// The frame since which it is away; none = it was connected last.
+    pub away_since: Option<u64>,
+    /// Store id of the gateway that has the session; 0 = none has it, or its site has one gateway.
+    #[serde(skip)]
+    pub gateway: u64,
+}
+
+/// A subscription.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscribed {
+    /// As in SUBSCRIBE (MQTT 5 §3.8.3.1), without retain handling.
+    pub options: u8,
+    /// Its identifier, if the client gave one.
+    pub id: Option<u32>,
+    /// Messages of frames behind this one are for it; a change says 0, and it is the frame of that.
+    pub since: u64,
+    /// The retained messages that were there are not all delivered yet.
+    pub wants_retained: Option<RetainedBy>,
+}
+
+/// Retained messages that were there when a client subscribed: later ones came live.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetainedBy {
+    /// The frame with the subscription; a change says 0.
+    pub frame: u64,
+    /// The end of [`RETAINED`](crate::RETAINED) behind that frame.
+    pub offset: i64,
+}
+
+/// A change of one session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientChange {
+    /// The client is connected, and its session is kept so many seconds without it.
+    Kept(u32),
+    /// It subscribes, in place of an earlier subscription with this filter.
+    Subscribed(String, Subscribed),
+    /// It has all retained messages of a subscription.
+    HasRetained(String),
+    /// It does not want this filter any more.
+    Unsubscribed(String),
+    /// A message of this packet id came from it at QoS 2.
+    Received(u16),
+    /// It released that packet id.
+    Released(u16),
+    /// It has this message at QoS 2, which came with this packet id.
+    Delivered(LogPosition, u16),
+    /// Its connection is over.
+    Left,
+    /// The session is over.
+    Ended,
+    /// It has forgotten this packet id, under which it had a message at QoS 2.
+    Finished(u16),
+    /// The client is at the gateway that says so: the one that has the session hands it over.
+    Wanted {
+        /// The client wants a new session: the old one ends then.
+        ends: bool,
+    },
+    /// The gateway that has the session gives it away.
+    HandedOver {
+        /// To this gateway; 0 = to whoever wants it.
+        to: u64,
+        /// The client has everything before this frame.
+        place: u64,
+    },
+    /// The gateway that says so takes a session whose client is away.
+    Adopted {
+        /// From this gateway, and from no other.
+        from: u64,
+    },
+    /// The session belongs to this user from now on, in the words of the door.
+    Owner(String),
+    /// A connection at the gateway that says so takes the session, unless another one has done so
+    /// since.
+    Claimed {
+        /// The last frame that the gateway had applied when its client connected.
+        seen: u64,
+        /// Seconds that the session is kept without the connection.
+        expiry_s: u32,
+        /// The session that the gateway expects to find.
+        start: SessionStart,
+    },
+    /// Like [`Wanted`](ClientChange::Wanted), unless another connection has claimed the session
+    /// since.
+    Requested {
+        /// The last frame that the gateway had applied when its client connected.
+        seen: u64,
+        /// The client wants a new session.
+        ends: bool,
+    },
+    /// Changes nothing. Its record is left out if the session has gone to another gateway.
+    Fence {
+        /// The record is stored all the same while the client is connected nowhere.
+        unless_away: bool,
+    },
+    /// Changes nothing. The changes behind it are void if the session was claimed since.
+    Unclaimed {
+        /// The last frame that the gateway had applied when it decided about them.
+        seen: u64,
+    },
+}
+
+impl ClientChange {
+    /// The level that a reader of the change needs.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
+            ClientChange::Claimed { .. } | ClientChange::Requested { .. } => Level::SEVENTH,
+            ClientChange::Unclaimed { .. } => Level::SEVENTH,
+            change if change.moves() => Level::FOURTH,
+            _ => Level::THIRD,
+        }
+    }
+
+    /// Whether it is about gateways: what stands behind it in its entry depends on it.
+    pub(crate) fn moves(&self) -> bool {
+        use ClientChange::{Adopted, Claimed, HandedOver, Requested, Wanted};
+        matches!(
+            self,
+            Wanted { .. } | HandedOver { .. } | Adopted { .. } | Claimed { .. } | Requested { .. }
+        )
+    }
+
+    /// Adds it to earlier ones of its client. However often that comes and goes while the log takes
+    /// no writes, a few entries are enough.
+    pub(crate) fn add_to(&self, changes: &mut Vec<ClientChange>) {
+        use ClientChange::{Ended, Kept, Left, Owner};
+        match self {
+            Kept(_) => {
+                while changes
+                    .pop_if(|last| matches!(last, Kept(_) | Left))
+                    .is_some()
+                {}
+            }
+            Owner(_) => {
+                changes.retain(|change| !matches!(change, Owner(_)));
+                if let [.., Kept(_), Kept(_)] = changes[..] {
+                    changes.swap_remove(changes.len() - 2);
+                }
+            }
+            Left if changes.last() == Some(self) => return,
+            Ended => {
+                // The first word says whose session it is.
+                changes.retain(|change| matches!(change, Kept(_)));
+                changes.truncate(1);
+            }
+            _ => {}
+        }
+        changes.push(self.clone());
+    }
+}
+
+/// Part of the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredClients")]
+pub struct Clients {
+    by_id: BTreeMap<String, ClientSession>,
+    /// Sessions without a place of their own have everything before this frame…
+    looked_to: u64,
+    /// …but for those of gateways that have a mark of their own.
+    #[serde(skip)]
+    marks: BTreeMap<u64, u64>,
+    /// The user of each session, where it is known.
+    #[serde(skip)]
+    owners: BTreeMap<String, String>,
+    /// Kept in a site from level 7 on.
+    #[serde(skip)]
+    pub(super) epochs: Epochs,
+    /// Memory that the sessions, their ids and their owners point to.
+    #[serde(skip)]
+    session_bytes: usize,
+}
+
+/// The stored fields of [`Clients`], in their order.
+#[derive(Deserialize)]
+struct StoredClients {
+    by_id: BTreeMap<String, ClientSession>,
+    looked_to: u64,
+}
+
+impl From<StoredClients> for Clients {
+    fn from(StoredClients { by_id, looked_to }: StoredClients) -> Clients {
+        let sessions = by_id.iter();
+        let bytes = sessions.map(|(client, one)| block_bytes(client.len()) + one.held_bytes());
+        Clients {
+            session_bytes: bytes.sum(),
+            by_id,
+            looked_to,
+            marks: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            epochs: Epochs::default(),
+        }
+    }
+}
+
+impl ClientSession {
+    /// The memory that the session points to.
+    pub fn held_bytes(&self) -> usize {
+        let filters = self.subscriptions.keys();
+        self.node_bytes()
+            + filters
+                .map(|filter| block_bytes(filter.len()))
+                .sum::<usize>()
+    }
+
+    /// The same without the texts of its filters.
+    fn node_bytes(&self) -> usize {
+        tree_bytes::<(String, Subscribed)>(self.subscriptions.len())
+            + tree_bytes::<u16>(self.unreleased.len())
+            + tree_bytes::<LogPosition>(self.delivered.len())
+            + tree_bytes::<u16>(self.unfinished.len())
+    }
+
+    /// Makes a change, and adds its effect on memory to `bytes`.
+    fn change(&mut self, change: ClientChange, index: u64, bytes: &mut usize) {
+        *bytes -= self.node_bytes();
+        match &change {
+            ClientChange::Subscribed(filter, _) if !self.subscriptions.contains_key(filter) => {
+                *bytes += block_bytes(filter.len());
+            }
+            ClientChange::Unsubscribed(filter) if self.subscriptions.contains_key(filter) => {
+                *bytes -= block_bytes(filter.len());
+            }
+            _ => {}
+        }
+        self.apply(change, index);
+        *bytes += self.node_bytes();
+    }
+
+    fn apply(&mut self, change: ClientChange, index: u64) {
+        match change {
+            ClientChange::Kept(expiry_s) => (self.expiry_s, self.away_since) = (expiry_s, None),
+            ClientChange::Subscribed(filter, subscribed) => {
+                let since = self
+                    .subscriptions
+                    .get(&filter)
+                    .map_or(index, |old| old.since);
+                let subscribed = Subscribed {
+                    since,
+                    ..subscribed
+                };
+                self.subscriptions.insert(filter, subscribed);
+            }
+            ClientChange::HasRetained(filter) => {
+                if let Some(subscribed) = self.subscriptions.get_mut(&filter) {
+                    subscribed.wants_retained = None;
+                }
+            }
+            ClientChange::Unsubscribed(filter) => drop(self.subscriptions.remove(&filter)),
+            ClientChange::Received(pkid) => drop(self.unreleased.insert(pkid)),
+            ClientChange::Released(pkid) => drop(self.unreleased.remove(&pkid)),
+            ClientChange::Delivered(place, pkid) => {
+                self.delivered.insert(place);
+                self.unfinished.insert(pkid);
+            }
+            ClientChange::Finished(pkid) => drop(self.unfinished.remove(&pkid)),
+            ClientChange::Left => self.away_since = Some(index),
+            // The caller takes it out, or moves it.
+            _ => {}
+        }
+    }
+
+    /// Forgets delivered messages that nobody will look at again. Retained ones have no frame.
+    fn forget_delivered(&mut self, looked_to: u64, bytes: &mut usize) {
+        if self.delivered.is_empty() {
+            return;
+        }
+        let first = self.place.unwrap_or(looked_to);
+        let mut subscriptions = self.subscriptions.values();
+        let wants_retained = subscriptions.any(|one| one.wants_retained.is_some());
+        let is_needed = |place: &LogPosition| match place.frame {
+            0 => wants_retained,
+            frame => frame >= first,
+        };
+        *bytes -= self.node_bytes();
+        self.delivered.retain(is_needed);
+        *bytes += self.node_bytes();
+    }
+}
+
+impl Clients {
+    /// The memory that all sessions take, also those of other gateways.
+    pub fn held_bytes(&self) -> usize {
+        tree_bytes::<(String, ClientSession)>(self.by_id.len())
+            + tree_bytes::<(String, String)>(self.owners.len())
+            + self.epochs.held_bytes()
+            + self.session_bytes
+    }
+
+    /// One session.
+    pub fn get(&self, client: &str) -> Option<&ClientSession> {
+        self.by_id.get(client)
+    }
+
+    /// The user of a session. It is not known for one that was last used below level 7.
+    pub fn owner_of(&self, client: &str) -> Option<&str> {
+        self.owners.get(client).map(String::as_str)
+    }
+
+    /// The owners of all sessions, for the stored form.
+    pub(crate) fn owners(&self) -> &BTreeMap<String, String> {
+        &self.owners
+    }
+
+    /// Takes them back.
+    pub(crate) fn set_owners(&mut self, owners: BTreeMap<String, String>) {
+        for (client, owner) in owners {
+            self.set_owner(&client, Some(owner));
+        }
+    }
+
+    /// Sets or forgets the owner of a session. One that does not exist gets none.
+    fn set_owner(&mut self, client: &str, owner: Option<String>) {
+        let bytes = |owner: &String| block_bytes(client.len()) + block_bytes(owner.len());
+        self.session_bytes -= self.owners.remove(client).as_ref().map_or(0, bytes);
+        if let Some(owner) = owner.filter(|_| self.by_id.contains_key(client)) {
+            self.session_bytes += bytes(&owner);
+            self.owners.insert(client.to_owned(), owner);
+        }
+    }
+
+    /// Sessions of a gateway without a place of their own have everything before this frame.
+    pub fn mark_of(&self, gateway: u64) -> u64 {
+        let mark = self.marks.get(&gateway).copied();
+        mark.unwrap_or(self.looked_to)
+    }
+
+    /// All sessions by the id of their client.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &ClientSession)> {
+        let all = self.by_id.iter();
+        all.map(|(client, session)| (client.as_str(), session))
+    }
+
+    /// The sessions whose ids come behind this one, in their order; all of them without an id.
+    pub fn behind(&self, client: Option<&str>) -> impl Iterator<Item = (&str, &ClientSession)> {
+        let from = client.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.by_id.range::<str, _>((from, Bound::Unbounded));
+        rest.map(|(client, session)| (client.as_str(), session))
+    }
+
+    /// Changes a session with the frame at this index, in order. The first change begins it.
+    pub fn change(&mut self, client: &str, changes: Vec<ClientChange>, index: u64) {
+        for change in changes {
+            if let ClientChange::Owner(owner) = change {
+                self.set_owner(client, Some(owner));
+                continue;
+            }
+            if change == ClientChange::Ended {
+                self.set_owner(client, None);
+                if let Some(ended) = self.by_id.remove(client) {
+                    self.session_bytes -= block_bytes(client.len()) + ended.held_bytes();
+                }
+                continue;
+            }
+            let session = match self.by_id.get_mut(client) {
+                Some(session) => session,
+                None => {
+                    self.session_bytes += block_bytes(client.len());
+                    self.by_id.entry(client.to_owned()).or_default()
+                }
+            };
+            session.change(change, index, &mut self.session_bytes);
+        }
+    }
+
+    /// The end of the retained messages behind the frame at this index, in which a client
+    /// subscribed.
+    pub fn note_retained(&mut self, client: &str, frame: u64, offset: i64) {
+        let session = self.by_id.get_mut(client);
+        let subscriptions = session
+            .into_iter()
+            .flat_map(|s| s.subscriptions.values_mut());
+        let wanting = subscriptions.filter_map(|one| one.wants_retained.as_mut());
+        for asked in wanting.filter(|asked| asked.frame == 0) {
+            *asked = RetainedBy { frame, offset };
+        }
+    }
+
+    /// All sessions of a gateway have what is before this frame, but for those with a place of
+    /// their own; here are the places that changed.
+    pub fn looked(&mut self, gateway: u64, to: u64, places: Vec<(String, Option<u64>)>) {
+        let before = self.mark_of(gateway);
+        let mark = match gateway {
+            0 => &mut self.looked_to,
+            _ => self.marks.entry(gateway).or_default(),
+        };
+        *mark = to.max(before);
+        let mark = *mark;
+        for (client, place) in places {
+            let session = self.by_id.get_mut(&client);
+            if let Some(session) = session.filter(|session| session.gateway == gateway) {
+                session.place = place;
+            }
+        }
+        let sessions = self.by_id.values_mut();
+        let sessions = sessions.filter(|session| session.gateway == gateway);
+        sessions.for_each(|session| session.forget_delivered(mark, &mut self.session_bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn at(frame: u64, offset: i64) -> LogPosition {
+        LogPosition {
+            offset,
+            ..LogPosition::start_of(frame)
+        }
+    }
+
+    #[test]
+    fn a_message_that_was_delivered_is_remembered_until_all_before_it_are() {
+        let mut clients = Clients::default();
+        let delivered = [at(7, 1), at(9, 2)].map(|place| ClientChange::Delivered(place, 1));
+        clients.change("a", delivered.into(), 9);
+        clients.looked(0, 8, vec![("a".into(), Some(7))]);
+        assert_eq!(clients.get("a").unwrap().delivered.len(), 2);
+        clients.looked(0, 8, vec![("a".into(), None)]);
+        let left = &clients.get("a").unwrap().delivered;
+        assert_eq!(left.iter().copied().collect::<Vec<_>>(), [at(9, 2)]);
+    }
+
+    #[test]
+    fn a_subscription_made_again_keeps_its_beginning() {
+        let mut clients = Clients::default();
+        let subscribed = || ClientChange::Subscribed("a/#".into(), Subscribed::default());
+        clients.change("a", vec![ClientChange::Kept(60), subscribed()], 5);
+        clients.change("a", vec![subscribed()], 8);
+        assert_eq!(clients.get("a").unwrap().subscriptions["a/#"].since, 5);
+        clients.change("a", vec![ClientChange::Left], 9);
+        assert_eq!(clients.get("a").unwrap().away_since, Some(9));
+        clients.change("a", vec![ClientChange::Ended], 10);
+        assert_eq!(clients, Clients::default());
+    }
+
+    /// A card that takes no writes for days had them all in memory.
+    #[test]
+    fn a_client_that_comes_and_goes_is_noted_once() {
+        let mut changes = vec![ClientChange::Received(7)];
+        for _ in 0..1000 {
+            ClientChange::Kept(60).add_to(&mut changes);
+            ClientChange::Left.add_to(&mut changes);
+        }
+        let [kept, left] = [ClientChange::Kept(60), ClientChange::Left];
+        assert_eq!(changes, [ClientChange::Received(7), kept, left]);
+    }
+
+    #[test]
+    fn an_owner_is_noted_once_and_ends_with_its_session() {
+        let owner = |name: &str| ClientChange::Owner(name.into());
+        let mut changes = Vec::new();
+        for name in ["a", "b", "c"] {
+            let visit = [ClientChange::Kept(60), owner(name), ClientChange::Left];
+            visit.iter().for_each(|change| change.add_to(&mut changes));
+        }
+        assert_eq!(
+            changes,
+            [ClientChange::Kept(60), owner("c"), ClientChange::Left]
+        );
+        let mut clients = Clients::default();
+        clients.change("hmi", changes, 1);
+        assert_eq!(clients.owner_of("hmi"), Some("c"));
+        clients.change("hmi", vec![ClientChange::Ended, owner("d")], 2);
+        assert_eq!(clients, Clients::default());
+    }
+
+    /// Later ones come live: without the end nobody could tell them apart after a start.
+    #[test]
+    fn a_subscription_knows_which_retained_messages_were_there() {
+        let subscribed = |wants_retained| Subscribed {
+            wants_retained,
+            ..Subscribed::default()
+        };
+        let asked = Some(RetainedBy::default());
+        let mut clients = Clients::default();
+        for (filter, frame, offset) in [("a", 5, 17), ("b", 8, 21)] {
+            let change = ClientChange::Subscribed(filter.into(), subscribed(asked));
+            clients.change("hmi", vec![change], frame);
+            clients.note_retained("hmi", frame, offset);
+        }
+        let subscriptions = &clients.get("hmi").unwrap().subscriptions;
+        let ends = subscriptions
+            .values()
+            .map(|one| one.wants_retained.unwrap());
+        let ends: Vec<_> = ends.map(|end| (end.frame, end.offset)).collect();
+        assert_eq!(ends, [(5, 17), (8, 21)]);
+    }
+
+    #[test]
+    fn a_session_can_end_and_begin_in_one_frame() {
+        let mut clients = Clients::default();
+        let before = ClientChange::Subscribed("old".into(), Subscribed::default());
+        clients.change("a", vec![before], 1);
+        let anew = vec![ClientChange::Ended, ClientChange::Kept(5)];
+        clients.change("a", anew, 2);
+        let session = clients.get("a").unwrap();
+        assert_eq!((session.expiry_s, session.subscriptions.len()), (5, 0));
+    }
+}

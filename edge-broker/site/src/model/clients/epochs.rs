@@ -1,0 +1,303 @@
+//! Epochs: the log decides which connection of a client is the current one.
+//!
+//! ```text
+//! frame 812   B: Claimed, seen 811    press-7 is connected to B, which is then cut off
+//!       940   A: Claimed, seen 939    it has connected to A, and a new epoch begins
+//!       990   B: a will, from B's spool                  left out: the session is at A
+//!       991   B: Claimed, seen 820, from B's spool       refused: B did not know of frame 940
+//! ```
+//! A claim names the last frame that its gateway had applied, and fails if another gateway has
+//! claimed the session behind that frame. The proposals of one gateway keep their order, so the
+//! gateway that has the session identifies the epoch, and records need no number of their own.
+//!
+//! The leader runs these rules on a copy that includes its frames in flight (`core::fences`).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::moves::News;
+use super::{ClientChange, ClientSession, Clients, SessionMove, StoredClients};
+use crate::model::heap::tree_bytes;
+
+/// Sessions that moved and ended are remembered up to this number. Then the older half goes.
+const ENDED_MAX: usize = 2048;
+
+/// The session that a connection expects to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SessionStart {
+    /// It continues a session. The claim fails if there is none.
+    Resume,
+    /// It would continue one, but its gateway knows none. The claim fails if one is kept.
+    New,
+    /// It replaces whatever is there.
+    Clean,
+}
+
+/// The frames in which a session last changed hands. All are 0 below level 7.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Epoch {
+    /// The last claim or adoption.
+    pub claimed: u64,
+    /// Since this frame only the gateway that has the session has changed it. A copy that this
+    /// gateway took earlier is out of date.
+    pub since: u64,
+    /// The last change of any kind, except that of its place.
+    pub changed: u64,
+    /// Store id of the gateway that waits for the session; 0 = none does.
+    pub requested_by: u64,
+    /// It was at another gateway before, which may still send a will.
+    has_moved: bool,
+}
+
+/// The gateway at which a session ended after it had moved, and its last epoch.
+type Ended = (u64, Epoch);
+
+/// The epochs of all sessions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Epochs {
+    by_id: BTreeMap<String, Epoch>,
+    ended: BTreeMap<String, Ended>,
+    /// The memory of the ids in both maps, as a 64-bit gateway counts it.
+    id_bytes: u64,
+}
+
+fn id_bytes(client: &str) -> u64 {
+    (client.len() as u64 + 8).next_multiple_of(16).max(32)
+}
+
+impl Epochs {
+    pub(super) fn held_bytes(&self) -> usize {
+        tree_bytes::<(String, Epoch)>(self.by_id.len())
+            + tree_bytes::<(String, Ended)>(self.ended.len())
+            + self.id_bytes as usize
+    }
+
+    fn get(&self, client: &str) -> Option<Epoch> {
+        let ended = || self.ended.get(client).map(|(_, epoch)| epoch);
+        self.by_id.get(client).or_else(ended).copied()
+    }
+
+    /// Stores the epoch of a session that exists.
+    fn set(&mut self, client: &str, epoch: Epoch) {
+        if let Some(known) = self.by_id.get_mut(client) {
+            return *known = epoch;
+        }
+        if self.ended.remove(client).is_none() {
+            self.id_bytes += id_bytes(client);
+        }
+        self.by_id.insert(client.to_owned(), epoch);
+    }
+
+    /// A session has ended at this gateway.
+    fn end(&mut self, client: &str, gateway: u64, index: u64) {
+        let Some((client, mut epoch)) = self.by_id.remove_entry(client) else {
+            return;
+        };
+        if !epoch.has_moved {
+            return self.id_bytes -= id_bytes(&client);
+        }
+        epoch.changed = index;
+        self.ended.insert(client, (gateway, epoch));
+        if self.ended.len() > ENDED_MAX {
+            self.forget_older_half();
+        }
+    }
+
+    fn forget_older_half(&mut self) {
+        let mut all: Vec<_> = std::mem::take(&mut self.ended).into_iter().collect();
+        all.sort_by_key(|(_, (_, epoch))| epoch.changed);
+        self.ended = all.split_off(ENDED_MAX / 2).into_iter().collect();
+        self.id_bytes -= all.iter().map(|(client, _)| id_bytes(client)).sum::<u64>();
+    }
+}
+
+impl Clients {
+    /// The epoch of a client's session, or of one that has ended after a move.
+    pub fn epoch_of(&self, client: &str) -> Epoch {
+        self.epochs.get(client).unwrap_or_default()
+    }
+
+    /// Whether the session exists and this gateway may change it.
+    pub(crate) fn is_held_by(&self, by: u64, client: &str) -> bool {
+        let session = self.by_id.get(client);
+        session.is_some_and(|session| [0, by].contains(&session.gateway))
+    }
+
+    /// Whether a record with a [`ClientChange::Fence`] of this gateway is stored.
+    pub(crate) fn passes_fence(&self, by: u64, client: &str, unless_away: bool) -> bool {
+        let Some(session) = self.by_id.get(client) else {
+            let ended = self.epochs.ended.get(client);
+            return unless_away || ended.is_none_or(|(gateway, _)| *gateway == by);
+        };
+        self.is_held_by(by, client) || unless_away && session.away_since.is_some()
+    }
+
+    /// Whether a change that depends on the state takes effect. Those behind it share its fate.
+    pub(crate) fn admits(&self, by: u64, client: &str, change: &ClientChange) -> bool {
+        let session = self.by_id.get(client);
+        let is_current = |seen: u64| {
+            let ended = || self.epochs.ended.get(client).map(|(gateway, _)| *gateway);
+            let gateway = session.map(|session| session.gateway).or_else(ended);
+            gateway == Some(by) || self.epoch_of(client).claimed <= seen
+        };
+        match *change {
+            ClientChange::Claimed { seen, start, .. } => {
+                let is_expected = match start {
+                    SessionStart::Resume => session.is_some(),
+                    SessionStart::New => session.is_none_or(|session| session.expiry_s == 0),
+                    SessionStart::Clean => true,
+                };
+                is_expected && is_current(seen)
+            }
+            ClientChange::Requested { seen, .. } => is_current(seen),
+            ClientChange::Unclaimed { seen } => self.epoch_of(client).claimed <= seen,
+            ClientChange::Adopted { from } => session.is_some_and(|one| one.gateway == from),
+            _ => true,
+        }
+    }
+
+    /// Like [`Clients::change_by`], in a site that keeps epochs.
+    pub(crate) fn change_in_epoch(
+        &mut self,
+        by: u64,
+        client: &str,
+        changes: Vec<ClientChange>,
+        index: u64,
+    ) -> Vec<News> {
+        let mut news = Vec::new();
+        for change in changes {
+            if !self.admits(by, client, &change) {
+                break;
+            }
+            news.extend(match change {
+                ClientChange::Claimed {
+                    expiry_s, start, ..
+                } => self.claim(by, client, (expiry_s, start), index),
+                ClientChange::Fence { .. } | ClientChange::Unclaimed { .. } => Vec::new(),
+                change if self.is_merged(by, client, &change) => self.merge(client, change, index),
+                change => self.step(by, client, change, index),
+            });
+        }
+        news
+    }
+
+    fn claim(
+        &mut self,
+        by: u64,
+        client: &str,
+        (expiry_s, start): (u32, SessionStart),
+        index: u64,
+    ) -> Vec<News> {
+        let news = self.step(by, client, ClientChange::Kept(expiry_s), index);
+        if start != SessionStart::Resume {
+            let anew = vec![ClientChange::Ended, ClientChange::Kept(expiry_s)];
+            self.change_by(by, client, anew, index);
+            let since = index;
+            let epoch = self.epoch_of(client);
+            self.epochs.set(client, Epoch { since, ..epoch });
+        }
+        news
+    }
+
+    /// A gateway that was cut off has acknowledged this change, and has lost the session since.
+    fn is_merged(&self, by: u64, client: &str, change: &ClientChange) -> bool {
+        let Some(session) = self.by_id.get(client) else {
+            return false;
+        };
+        let is_news = match change {
+            ClientChange::Subscribed(filter, _) => !session.subscriptions.contains_key(filter),
+            // A client that is connected elsewhere may have subscribed again.
+            ClientChange::Unsubscribed(_) => session.away_since.is_some(),
+            _ => false,
+        };
+        is_news && session.expiry_s > 0 && !self.is_held_by(by, client)
+    }
+
+    /// The gateway that has the session is told to load it again, from its present place.
+    fn merge(&mut self, client: &str, change: ClientChange, index: u64) -> Vec<News> {
+        self.change(client, vec![change], index);
+        let gateway = self.by_id.get(client).map_or(0, |session| session.gateway);
+        let mark = self.mark_of(gateway);
+        if let Some(session) = self.by_id.get_mut(client) {
+            session.place.get_or_insert(mark);
+        }
+        let mut epoch = self.epoch_of(client);
+        (epoch.since, epoch.changed) = (index, index);
+        self.epochs.set(client, epoch);
+        vec![News {
+            gateway,
+            client: client.to_owned(),
+            what: SessionMove::Taken,
+        }]
+    }
+
+    /// Makes a change by the rules of `moves`, and brings the epoch up to date.
+    fn step(&mut self, by: u64, client: &str, change: ClientChange, index: u64) -> Vec<News> {
+        let before = self.by_id.get(client).map(|session| session.gateway);
+        let mut epoch = self.epoch_of(client);
+        match change {
+            ClientChange::Kept(_) | ClientChange::Adopted { .. } => {
+                (epoch.claimed, epoch.requested_by) = (index, 0);
+            }
+            ClientChange::Requested { .. } | ClientChange::Wanted { .. } => epoch.requested_by = by,
+            _ => {}
+        }
+        let change = self.without_step_back(client, change);
+        let news = self.change_by(by, client, vec![change], index);
+        let Some(gateway) = self.by_id.get(client).map(|session| session.gateway) else {
+            self.epochs.end(client, by, index);
+            return news;
+        };
+        match before {
+            Some(before) if before == gateway => {}
+            Some(_) => (epoch.since, epoch.requested_by, epoch.has_moved) = (index, 0, true),
+            None => epoch.since = 0,
+        }
+        epoch.changed = index;
+        self.epochs.set(client, epoch);
+        news
+    }
+
+    /// The change as `moves` knows it. A handover never sets the place back, because the session
+    /// has forgotten which earlier messages its client has at QoS 2.
+    fn without_step_back(&self, client: &str, change: ClientChange) -> ClientChange {
+        match (change, self.by_id.get(client)) {
+            (ClientChange::Requested { ends, .. }, _) => ClientChange::Wanted { ends },
+            (ClientChange::HandedOver { to, place }, Some(session)) if to != 0 => {
+                let noted = session.place.unwrap_or(self.mark_of(session.gateway));
+                let place = place.max(noted);
+                ClientChange::HandedOver { to, place }
+            }
+            (change, _) => change,
+        }
+    }
+
+    /// As much of one client as the leader needs to decide about its records.
+    pub(crate) fn excerpt(&self, client: &str) -> Clients {
+        let session = self.by_id.get(client).map(|session| ClientSession {
+            expiry_s: session.expiry_s,
+            unreleased: session.unreleased.clone(),
+            away_since: session.away_since,
+            gateway: session.gateway,
+            ..ClientSession::default()
+        });
+        let by_id = session.map(|session| (client.to_owned(), session));
+        let mut excerpt = Clients::from(StoredClients {
+            by_id: by_id.into_iter().collect(),
+            looked_to: 0,
+        });
+        if let Some(epoch) = self.epochs.get(client) {
+            excerpt.epochs.set(client, epoch);
+        }
+        if let Some((gateway, epoch)) = self.epochs.ended.get(client) {
+            excerpt.epochs.end(client, *gateway, epoch.changed);
+        }
+        excerpt
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! The walk over committed frames, record by record: the same one for live delivery and for a
+//! subscriber that fell behind.
+//!
+//! ```text
+//! frame 7   mqtt[0] 40 41 42 │ alarms[0] 7       from (7, mqtt[0], 41) on:  41  42  7
+//! ```
+//! The caller says which partitions it wants. Only their batches are unpacked, each of them once.
+//!
+//! `tail` does not walk over frames: it reads one partition after the other (`Site::read`). It
+//! shares only [`Unpacked`], the records of one batch.
+//!
+//! Markers of transactions have no records here. The records of a transaction come at their place,
+//! whether it is committed later or not.
+
+use edge_log::{TopicId, TopicPartition};
+use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView, RecordsBytes};
+use serde::{Deserialize, Serialize};
+
+/// A frame as it was committed: the batches of all partitions in log order.
+#[derive(Clone, Debug)]
+pub struct CommittedFrame {
+    /// Raft index; frames without batches are left out, so indexes grow with gaps.
+    pub index: u64,
+    /// Raft term.
+    pub term: u64,
+    /// Store id of the gateway that took the records in.
+    pub gateway: u64,
+    /// Site time at proposal; never goes back.
+    pub site_time_ms: i64,
+    /// The last append in it, as [`Ticket::number`](crate::Ticket::number) counts: those before
+    /// it are in this frame or an earlier one, or were refused. 0 = not known, of a frame that was
+    /// read from disk.
+    pub last_append: u64,
+    /// Batches with their final offsets.
+    pub batches: Vec<(TopicPartition, RecordBatch)>,
+}
+
+/// The place of a record in the log of the site.
+///
+/// It is valid as long as the record is there, also when the files around it are rewritten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// Index of the frame that committed it.
+    pub frame: u64,
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its offset there.
+    pub offset: i64,
+}
+
+impl LogPosition {
+    /// The place before all records of a frame.
+    pub fn start_of(frame: u64) -> LogPosition {
+        let partition = TopicPartition {
+            topic: TopicId::nil(),
+            partition: 0,
+        };
+        LogPosition {
+            frame,
+            partition,
+            offset: 0,
+        }
+    }
+}
+
+impl CommittedFrame {
+    /// Batches of the wanted partitions from a position on, in the order of their positions, each
+    /// with the first place of it that is wanted.
+    pub fn batches_from(
+        &self,
+        from: LogPosition,
+        mut wants: impl FnMut(TopicPartition) -> bool,
+    ) -> Vec<(LogPosition, &RecordBatch)> {
+        let place = |partition, offset| LogPosition {
+            frame: self.index,
+            partition,
+            offset,
+        };
+        let batches = self.batches.iter();
+        let wanted = batches.filter(|(tp, _)| place(*tp, i64::MAX) >= from && wants(*tp));
+        let first = wanted.map(|(tp, batch)| (place(*tp, 0).max(from), batch));
+        let mut first: Vec<_> = first.collect();
+        // The batches of one partition are in the order of their offsets already.
+        first.sort_by_key(|(place, _)| place.partition);
+        first
+    }
+}
+
+/// The records of a batch from an offset on, unpacked once.
+pub struct Unpacked<'b> {
+    batch: &'b RecordBatch,
+    from_offset: i64,
+    records: Option<Result<RecordsBytes, BatchError>>,
+}
+
+impl<'b> Unpacked<'b> {
+    /// Unpacks a batch, if it has a record from this offset on and is no marker.
+    pub fn new(batch: &'b RecordBatch, from_offset: i64) -> Unpacked<'b> {
+        let is_wanted = batch.next_offset() > from_offset && !batch.header().is_control();
+        Unpacked {
+            batch,
+            from_offset,
+            records: is_wanted.then(|| batch.decompress(DECOMPRESSED_BYTES_MAX)),
+        }
+    }
+
+    /// The records, each with its offset. If the batch cannot be read, or not to its end, the last
+    /// item is an error with the offset of the first record that is missing.
+    pub fn records(&self) -> impl Iterator<Item = (i64, Result<RecordView<'_>, BatchError>)> {
+        let (views, unreadable) = match &self.records {
+            Some(Ok(records)) => (Some(records.views()), None),
+            Some(Err(error)) => (None, Some(Err(error.clone()))),
+            None => (None, None),
+        };
+        let from_offset = self.from_offset;
+        let mut next = self.batch.base_offset().max(from_offset);
+        let records = views.into_iter().flatten().chain(unreadable);
+        records.filter_map(move |record| match record {
+            Ok(record) => {
+                next = next.max(record.offset + 1);
+                (record.offset >= from_offset).then_some((record.offset, Ok(record)))
+            }
+            Err(error) => Some((next, Err(error))),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

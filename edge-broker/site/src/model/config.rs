@@ -1,0 +1,279 @@
+//! Settings of a site: `[storage]`, `[topics]` and `[memory]` of the file, and the numbers
+//! that follow from them.
+//!
+//! The tables are the one place for these settings. Reading files and deciding what "auto" is are
+//! the program's business.
+
+use std::path::PathBuf;
+
+use edge_log::StoreConfig;
+use kafka_wire::Compression;
+
+use crate::model::clock::ClockTrust;
+use crate::model::level::Level;
+use crate::model::memory::{MemoryShares, MemoryShortage};
+use crate::model::topics::{CleanupPolicy, MESSAGE_BYTES, PARTITIONS_MAX, TopicConfig, WhenFull};
+
+const KIB: i64 = 1 << 10;
+const MIB: i64 = 1 << 20;
+const TIB: i64 = 1 << 40;
+const DAY_MS: i64 = 86_400_000;
+
+settings::settings! {
+    /// `[storage]`; `None` where the file says "auto", which the program decides by the disk.
+    pub struct StorageSettings {
+        dir: PathBuf = "auto".into(), Text,
+            "folder of all data; auto = $STATE_DIRECTORY (systemd sets it), /var/lib/edge-broker \
+             for root, else ~/.local/state/edge-broker";
+        #[serde(with = "settings::size")]
+        bytes_max: Option<u64> = None, BytesAuto(4 * MIB, 64 * TIB),
+            "most that the log may take; auto = 25 % of the filesystem, at most 8GiB";
+        #[serde(with = "settings::size")]
+        free_bytes_min: Option<u64> = None, BytesAuto(0, TIB),
+            "always left free for other programs; auto = 5 % of the filesystem, at most 512MiB";
+        #[serde(with = "settings::text")]
+        when_full: WhenFull = WhenFull::DropOldest, Choice(WhenFull::NAMES),
+            "drop-oldest = delete the oldest messages and count them | refuse = take no new ones; \
+             a route may choose for its topic";
+        compacted_percent_max: u64 = 25, Int(1, 40),
+            "share of bytes_max for compacted topics and retained messages; beyond it their new \
+             keys are refused";
+        #[serde(with = "settings::number")]
+        wear_gb_per_day: Option<f64> = None, NumberAuto(0.0, 100_000.0),
+            "bytes that may be written to the disk in a day, to spare a card: writes wait up to \
+             commit_interval_ms_max once it is used up; 0 = no limit; auto = 20 on SD cards and \
+             eMMC, else 0";
+        commit_interval_ms_max: u64 = 50, Int(0, 60_000),
+            "the longest that a message waits to be written with others";
+        commit_interval_ms_relaxed: u64 = 1000, Int(0, 60_000),
+            "the same while only QoS 0 messages wait";
+        #[serde(with = "settings::size")]
+        commit_bytes_max: usize = 128 << 10, Bytes(KIB, MIB),
+            "as soon as this much waits, it is written";
+        #[serde(with = "settings::text")]
+        compression: Compression = Compression::Lz4, Choice(&["none", "lz4", "zstd"]),
+            "of messages on disk: none | lz4 | zstd";
+        #[serde(with = "settings::size")]
+        queue_bytes_max: usize = 16 << 20, Bytes(2 * MIB, 1024 * MIB),
+            "received and not yet on disk; when it is full, clients wait";
+        #[serde(with = "settings::size")]
+        slice_bytes: u64 = StoreConfig::default().slice_bytes, Bytes(MIB, 64 * MIB),
+            "the log is cut into slices of this size: 1MiB to 64MiB";
+        slices_open_max: usize = StoreConfig::default().slices_open_max, Int(2, 64),
+            "older slices whose files stay open for readers";
+        #[serde(with = "settings::size")]
+        cache_bytes: u64 = StoreConfig::default().cache_bytes, Bytes(MIB, 64 * MIB),
+            "memory of the storage engine (sled) for the newest slice";
+        #[serde(with = "settings::size")]
+        raft_window_bytes: u64 = StoreConfig::default().raft_window_bytes,
+            Bytes(16 * MIB, 4096 * MIB),
+            "newest part of the log, kept unchanged for other gateways of the site; never \
+             compacted";
+        #[serde(with = "settings::size")]
+        raft_memory_bytes_max: usize = 8 << 20, Bytes(2 * MIB, 256 * MIB),
+            "newest part of the log that is also held in memory";
+    }
+}
+
+settings::settings! {
+    /// `[topics]`.
+    pub struct TopicsSettings {
+        partitions: u32 = 1, Int(1, PARTITIONS_MAX as i64),
+            "unless topic create says another number";
+        auto_create: bool = true, Bool,
+            "the first message of a route creates its topic";
+        count_max: usize = 1000, Int(1, 100_000),
+            "most topics there can be";
+        retention_ms "retention.ms": i64 = TopicConfig::default().retention_ms,
+            Int(-1, 36_500 * DAY_MS),
+            "messages older than this go; time without power does not count; -1 = no limit";
+        retention_bytes "retention.bytes": i64 = TopicConfig::default().retention_bytes,
+            Int(-1, i64::MAX),
+            "most bytes of one partition; -1 = only storage.bytes_max counts";
+        max_message_bytes "max.message.bytes": u32 = TopicConfig::default().max_message_bytes,
+            Int(*MESSAGE_BYTES.start() as i64, *MESSAGE_BYTES.end() as i64),
+            "largest message, and largest batch of messages, in bytes";
+        #[serde(with = "settings::text")]
+        cleanup_policy "cleanup.policy": CleanupPolicy = TopicConfig::default().cleanup_policy,
+            Choice(CleanupPolicy::NAMES),
+            "delete = old messages go | compact = the newest message of each key stays | \
+             compact,delete = both";
+    }
+}
+
+settings::settings! {
+    /// `[memory]`.
+    pub struct MemorySettings {
+        #[serde(with = "size_or_auto")]
+        bytes_max: u64 = MemorySettings::AUTO, BytesAuto(32 * MIB, TIB),
+            "for all buffers, connections, sessions, subscriptions and retained topics together; \
+             near its end publishers wait and new things are refused, with an alarm; auto = half \
+             of the least of the machine's memory, the control group's and ulimit -d";
+    }
+}
+
+impl MemorySettings {
+    /// The value of `bytes_max` where the file says "auto", which the program decides.
+    pub const AUTO: u64 = 0;
+    /// The budget for "auto" where nothing is known about the machine.
+    pub const FALLBACK_BYTES: u64 = 100 << 20;
+
+    /// The budget, unless it is "auto".
+    pub fn given(&self) -> Option<u64> {
+        Some(self.bytes_max).filter(|bytes| *bytes != MemorySettings::AUTO)
+    }
+}
+
+/// A size, or "auto" for [`MemorySettings::AUTO`].
+mod size_or_auto {
+    use serde::{Deserializer, Serializer};
+
+    use super::MemorySettings;
+
+    pub fn serialize<S: Serializer>(bytes: &u64, to: S) -> Result<S::Ok, S::Error> {
+        let bytes_max = *bytes;
+        settings::size::serialize(&MemorySettings { bytes_max }.given(), to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        let given: Option<u64> = settings::size::deserialize(from)?;
+        Ok(given.unwrap_or(MemorySettings::AUTO))
+    }
+}
+
+/// Everything a site is told at its start.
+#[derive(Clone, Debug)]
+pub struct SiteConfig {
+    /// Name of the site, for logs and status.
+    pub name: String,
+    /// Numbers of the store on disk.
+    pub store: StoreConfig,
+    /// Device writes a day that commits may spend at once; 0 = no budget, never wait.
+    pub wear_gb_per_day: f64,
+    /// The longest a commit waits for budget.
+    pub commit_interval_ms_max: u64,
+    /// The same while only relaxed (QoS 0) records wait.
+    pub commit_interval_ms_relaxed: u64,
+    /// As much as this never waits.
+    pub commit_bytes_max: usize,
+    /// Codec of the batches built from records.
+    pub compression: Compression,
+    /// Received, not yet on disk, in bytes; beyond it `append` waits.
+    pub queue_bytes_max: usize,
+    /// The same in requests.
+    pub queue_count_max: usize,
+    /// Entries that raft keeps in memory.
+    pub raft_memory_bytes_max: usize,
+    /// The budget for memory: the buffers above, and what they leave for recent frames, the
+    /// forwarder and the clients of the doors.
+    pub memory_bytes_max: usize,
+    /// A record that is not in the site's log by then goes to this gateway's spool.
+    pub spool_after_ms: u64,
+    /// The newest part of the log that stays whole for raft while another gateway copies, if that
+    /// is more than the store keeps anyway.
+    pub copy_keep_bytes_max: u64,
+    /// Whether a referee can be asked which of two gateways goes on alone. Without one the leader
+    /// may always go on, and the other one only if a person says so.
+    pub referee: bool,
+    /// The spool's files together; `None` = a quarter of the store's.
+    pub spool_bytes_max: Option<u64>,
+    /// Entries that this program reads and writes: its newest, but in trials of an update.
+    pub level: Level,
+    /// Settings of new topics.
+    pub topic_defaults: TopicConfig,
+    /// Partitions of new topics.
+    pub partitions_default: u32,
+    /// Whether `ensure_topic` may create.
+    pub auto_create: bool,
+    /// How many topics there may be, internal ones not counted.
+    pub topics_count_max: usize,
+    /// The rule for topics that say `inherit`.
+    pub when_full: WhenFull,
+    /// The share of the store for compacted topics, in percent.
+    pub compacted_percent_max: u64,
+    /// Whether a central cluster is configured: without one nobody misses what expires.
+    pub forwarding: bool,
+    /// How far the wall clock can be believed when it shows so many milliseconds since 1970;
+    /// asked about once a second.
+    pub clock_trust: fn(i64) -> ClockTrust,
+}
+
+impl Default for SiteConfig {
+    fn default() -> Self {
+        SiteConfig::of(
+            &StorageSettings::default(),
+            &TopicsSettings::default(),
+            &MemorySettings::default(),
+        )
+    }
+}
+
+/// Places and index of a slice are to the slice as one to this, with values of about 1 KiB.
+const SLICE_PER_INDEX: usize = 8;
+
+impl SiteConfig {
+    /// A site with these settings; what is "auto" is as on a large disk that does not wear out.
+    pub fn of(
+        storage: &StorageSettings,
+        topics: &TopicsSettings,
+        memory: &MemorySettings,
+    ) -> SiteConfig {
+        let store = StoreConfig::default();
+        let memory_bytes = memory.given().unwrap_or(MemorySettings::FALLBACK_BYTES);
+        SiteConfig {
+            name: String::new(),
+            store: StoreConfig {
+                slice_bytes: storage.slice_bytes,
+                slices_open_max: storage.slices_open_max,
+                cache_bytes: storage.cache_bytes,
+                raft_window_bytes: storage.raft_window_bytes,
+                bytes_max: storage.bytes_max.unwrap_or(store.bytes_max),
+                free_bytes_min: storage.free_bytes_min.unwrap_or(store.free_bytes_min),
+                ..store
+            },
+            wear_gb_per_day: storage.wear_gb_per_day.unwrap_or(0.0),
+            commit_interval_ms_max: storage.commit_interval_ms_max,
+            commit_interval_ms_relaxed: storage.commit_interval_ms_relaxed,
+            commit_bytes_max: storage.commit_bytes_max,
+            compression: storage.compression,
+            queue_bytes_max: storage.queue_bytes_max,
+            queue_count_max: 100_000,
+            raft_memory_bytes_max: storage.raft_memory_bytes_max,
+            memory_bytes_max: usize::try_from(memory_bytes).unwrap_or(usize::MAX),
+            spool_after_ms: 1000,
+            copy_keep_bytes_max: 256 << 20,
+            referee: false,
+            level: Level::NEWEST,
+            spool_bytes_max: None,
+            topic_defaults: TopicConfig {
+                retention_ms: topics.retention_ms,
+                retention_bytes: topics.retention_bytes,
+                max_message_bytes: topics.max_message_bytes,
+                cleanup_policy: topics.cleanup_policy,
+                ..TopicConfig::default()
+            },
+            partitions_default: topics.partitions,
+            auto_create: topics.auto_create,
+            topics_count_max: topics.count_max,
+            when_full: storage.when_full,
+            compacted_percent_max: storage.compacted_percent_max,
+            forwarding: true,
+            clock_trust: |_| ClockTrust::Right,
+        }
+    }
+
+    /// Shares of `memory_bytes_max`.
+    pub fn memory_shares(&self) -> Result<MemoryShares, MemoryShortage> {
+        let store = &self.store;
+        // sled has two open: the slice that is written and the next one.
+        let caches = (store.cache_bytes as usize).saturating_mul(2);
+        // Of one that a reader opened the places of its values are kept, and its index.
+        let older = store.slice_bytes as usize / SLICE_PER_INDEX;
+        MemoryShares::of(
+            self.memory_bytes_max,
+            caches.saturating_add(older.saturating_mul(store.slices_open_max)),
+            self.queue_bytes_max,
+            self.raft_memory_bytes_max,
+        )
+    }
+}

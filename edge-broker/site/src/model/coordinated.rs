@@ -1,0 +1,90 @@
+//! The coordinator's part of the state: consumer groups and transactional ids of Kafka clients.
+//!
+//! ```text
+//! group "billing"   generation 7 of two members   orders[0] read up to 1200
+//! id "copier-1"     producer 88, epoch 3          ongoing in invoices[0] and "billing"
+//! ```
+//! Apply only notes what the leader decided. The leader has a copy that is ahead by the entries
+//! under way: see [`crate::coordinator`].
+
+mod consumers;
+mod group;
+mod memory;
+mod transaction;
+
+use std::collections::BTreeMap;
+
+use edge_log::TopicPartition;
+use serde::{Deserialize, Serialize};
+
+pub use self::consumers::{
+    Assignor, Consumer, Consumers, ConsumersChange, PLACE_BYTES, Partitions, Subscription, Topics,
+};
+pub use self::group::{Committed, Generation, GroupChange, GroupMember, GroupState, Offsets};
+pub use self::memory::Owner;
+pub(crate) use self::memory::{Owners, map_bytes, row_bytes};
+pub use self::transaction::{ProducerEpoch, Transaction, TransactionChange, TransactionPhase};
+use crate::model::level::Level;
+
+/// A decision of the coordinator, as a control entry has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decision {
+    /// About the group of this id.
+    Group(String, GroupChange),
+    /// About this transactional id.
+    Transaction(String, TransactionChange),
+    /// The group of this id is charged to this user. Only from level 7 on.
+    GroupOwner(String, Owner),
+    /// The same for a transactional id.
+    TransactionOwner(String, Owner),
+}
+
+/// Part of the state; kept from level 6 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coordinated {
+    /// Consumer groups by id.
+    pub groups: BTreeMap<String, GroupState>,
+    /// Transactions by transactional id.
+    pub transactions: BTreeMap<String, Transaction>,
+    /// The transactional id of each producer that has one.
+    ids: BTreeMap<i64, String>,
+    /// Time of the last decision, in milliseconds that the site has run.
+    pub at_ms: u64,
+    #[serde(skip)]
+    pub(crate) owners: Owners,
+}
+
+impl Decision {
+    /// The level of the log from which it may be written.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Decision::Group(..) | Decision::Transaction(..) => Level::SIXTH,
+            Decision::GroupOwner(..) | Decision::TransactionOwner(..) => Level::SEVENTH,
+        }
+    }
+}
+
+impl Coordinated {
+    /// Notes a decision of the moment `at_ms`.
+    pub fn apply(&mut self, at_ms: u64, decision: Decision) {
+        self.at_ms = at_ms;
+        match decision {
+            Decision::Group(id, change) => self.change_group(id, change),
+            Decision::Transaction(id, change) => self.change_transaction(id, change),
+            Decision::GroupOwner(id, owner) => _ = self.owners.groups.insert(id, owner),
+            Decision::TransactionOwner(id, owner) => _ = self.owners.transactions.insert(id, owner),
+        }
+    }
+
+    /// The transaction of a producer id.
+    pub fn transaction_of(&self, producer_id: i64) -> Option<&Transaction> {
+        self.transactions.get(self.ids.get(&producer_id)?)
+    }
+
+    /// Forgets the offsets of partitions that are gone.
+    pub fn retain(&mut self, exists: impl Fn(TopicPartition) -> bool) {
+        for group in self.groups.values_mut() {
+            group.offsets.retain(|tp, _| exists(*tp));
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! A transactional id in the state: its producer, and the transaction that is under way.
+//!
+//! ```text
+//! ImportJob ─▶ Empty ── Added ─▶ Ongoing ── Ended ─▶ Committed or Aborted ── Added ─▶ Ongoing …
+//! ```
+//! The markers of a transaction are in the frame of its `Ended`. So there are no phases in between,
+//! and a transaction ends in all partitions and groups, or in none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use edge_log::TopicPartition;
+use serde::{Deserialize, Serialize};
+
+use super::{Coordinated, GroupChange, Offsets};
+
+/// A producer id and its epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProducerEpoch {
+    /// The producer id.
+    pub id: i64,
+    /// A higher one fences the lower ones.
+    pub epoch: i16,
+}
+
+/// One transactional id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    /// The only producer that may use it.
+    pub producer: ProducerEpoch,
+    /// The same client before its epoch was raised: it may ask for the new one.
+    pub previous: Option<ProducerEpoch>,
+    /// A transaction that takes longer is aborted.
+    pub timeout_ms: u32,
+    /// How its last transaction stands.
+    pub phase: TransactionPhase,
+    /// Partitions that the ongoing transaction may write to.
+    pub partitions: BTreeSet<TopicPartition>,
+    /// Its groups, with the offsets that count once it commits.
+    pub groups: BTreeMap<String, Offsets>,
+    /// Time at which the phase began, in milliseconds that the site has run.
+    pub at_ms: u64,
+}
+
+/// The phase of a transaction. The order is the stored form: append only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransactionPhase {
+    /// The producer has begun none yet.
+    #[default]
+    Empty,
+    /// It has partitions or groups, and no end yet.
+    Ongoing,
+    /// Its records count.
+    Committed,
+    /// Its records do not count.
+    Aborted,
+}
+
+settings::names!(TransactionPhase {
+    Empty = "Empty",
+    Ongoing = "Ongoing",
+    Committed = "CompleteCommit",
+    Aborted = "CompleteAbort",
+});
+
+/// A change of a transactional id. The order is the stored form: append only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransactionChange {
+    /// Another producer, or another epoch of it, has the id.
+    ImportJob {
+        /// The producer from here on.
+        producer: ProducerEpoch,
+        /// See [`Transaction::previous`].
+        previous: Option<ProducerEpoch>,
+        /// For its transactions.
+        timeout_ms: u32,
+    },
+    /// The transaction has more partitions, or a group with some of its offsets.
+    Added(Vec<TopicPartition>, Option<(String, Offsets)>),
+    /// The transaction is over.
+    Ended {
+        /// Its records and offsets count.
+        commits: bool,
+    },
+    /// The id was not used for long, and is gone.
+    Forgotten,
+}
+
+impl Transaction {
+    /// Whether its producer may write to a partition now.
+    pub fn writes_to(&self, tp: TopicPartition) -> bool {
+        self.partitions.contains(&tp)
+    }
+}
+
+impl Coordinated {
+    pub(super) fn change_transaction(&mut self, id: String, change: TransactionChange) {
+        match change {
+            TransactionChange::ImportJob {
+                producer,
+                previous,
+                timeout_ms,
+            } => {
+                self.forget_transaction(&id);
+                self.ids.insert(producer.id, id.clone());
+                let transaction = Transaction {
+                    producer,
+                    previous,
+                    timeout_ms,
+                    at_ms: self.at_ms,
+                    ..Transaction::default()
+                };
+                self.transactions.insert(id, transaction);
+            }
+            TransactionChange::Added(partitions, group) => self.add(&id, partitions, group),
+            TransactionChange::Ended { commits } => self.end(&id, commits),
+            TransactionChange::Forgotten => {
+                self.forget_transaction(&id);
+                self.owners.transactions.remove(&id);
+            }
+        }
+    }
+
+    fn forget_transaction(&mut self, id: &str) {
+        if let Some(transaction) = self.transactions.remove(id) {
+            self.ids.remove(&transaction.producer.id);
+        }
+    }
+
+    fn add(&mut self, id: &str, partitions: Vec<TopicPartition>, group: Option<(String, Offsets)>) {
+        let Some(transaction) = self.transactions.get_mut(id) else {
+            return;
+        };
+        if transaction.phase != TransactionPhase::Ongoing {
+            (transaction.phase, transaction.at_ms) = (TransactionPhase::Ongoing, self.at_ms);
+        }
+        transaction.partitions.extend(partitions);
+        if let Some((group, offsets)) = group {
+            transaction.groups.entry(group).or_default().extend(offsets);
+        }
+    }
+
+    fn end(&mut self, id: &str, commits: bool) {
+        let Some(transaction) = self.transactions.get_mut(id) else {
+            return;
+        };
+        transaction.phase = match commits {
+            true => TransactionPhase::Committed,
+            false => TransactionPhase::Aborted,
+        };
+        transaction.at_ms = self.at_ms;
+        transaction.partitions.clear();
+        for (group, offsets) in std::mem::take(&mut transaction.groups) {
+            if commits && !offsets.is_empty() {
+                if let Some(&owner) = self.owners.transactions.get(id) {
+                    self.owners.groups.entry(group.clone()).or_insert(owner);
+                }
+                self.change_group(group, GroupChange::Committed(offsets));
+            }
+        }
+    }
+}

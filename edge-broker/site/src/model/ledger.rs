@@ -1,0 +1,342 @@
+//! The loss ledger: what was shed, counted by cause, topic and time range. Part of the state.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+
+use edge_log::TopicId;
+use serde::{Deserialize, Serialize};
+
+use crate::model::level::Level;
+
+/// Why records went without having been delivered. The order is the stored form: append only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum LossCause {
+    /// `retention.ms` or `retention.bytes` passed before central had it.
+    Retention,
+    /// The store was full: the topic says drop-oldest, or a QoS 0 message found no room.
+    StorageFull,
+    /// QoS 0 while the queue was full.
+    QosZeroOverload,
+    /// A limit of a queue, of a session, of the number of topics.
+    QueueLimit,
+    /// Its message expiry interval passed before a subscriber got it.
+    Expired,
+    /// The disk lost it below the durable mark.
+    DiskLoss,
+    /// The topic was deleted.
+    TopicDeleted,
+    /// A batch that nobody can read: whoever made it, made it so.
+    Undecodable,
+    /// Larger than its topic takes, or than the subscriber takes that it was for.
+    TooLarge,
+    /// A subscriber was so slow that retention passed it: gaps, how many messages is not known.
+    SubscriberGap,
+    /// QoS 0 for a slow subscriber. The message itself is stored and forwarded all the same, and
+    /// counts once for each subscriber that did not get it.
+    SlowSubscriber,
+    /// A publish or a will that its sender has no right to, and that was dropped without a refusal.
+    NotPermitted,
+    /// It was meant for a subscriber whose rights do not let it read the message.
+    ReadDenied,
+    /// It waited for a session when another user connected with the same client id.
+    SessionTaken,
+    /// It waited for a session whose client came back with a clean start.
+    CleanStart,
+    /// It waited for a session that expired, or that ended with its connection.
+    SessionExpired,
+    /// It waited for a session that the operator deleted.
+    SessionDeleted,
+    /// It waited for a subscription that its last subscriber ended.
+    Unsubscribed,
+    /// Its topic has control characters, so MQTT subscribers do not get it. It is stored.
+    ControlCharacters,
+    /// It was not kept as a retained message, because the index of those was full.
+    RetainedFull,
+    /// Retention, compaction or a deletion removed it while a session or a group awaited it.
+    RemovedUnread,
+    /// The full store dropped it while a session awaited it.
+    OverwrittenUnread,
+}
+
+impl LossCause {
+    /// The name used in status and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            LossCause::Retention => "retention",
+            LossCause::StorageFull => "storage_full",
+            LossCause::QosZeroOverload => "qos0_overload",
+            LossCause::QueueLimit => "queue_limit",
+            LossCause::Expired => "expired",
+            LossCause::DiskLoss => "disk_loss",
+            LossCause::TopicDeleted => "topic_deleted",
+            LossCause::Undecodable => "undecodable",
+            LossCause::TooLarge => "too_large",
+            LossCause::SubscriberGap => "subscriber_gap",
+            LossCause::SlowSubscriber => "slow_subscriber",
+            LossCause::NotPermitted => "not_permitted",
+            LossCause::ReadDenied => "read_denied",
+            LossCause::SessionTaken => "session_taken",
+            LossCause::CleanStart => "clean_start",
+            LossCause::SessionExpired => "session_expired",
+            LossCause::SessionDeleted => "session_deleted",
+            LossCause::Unsubscribed => "unsubscribed",
+            LossCause::ControlCharacters => "control_characters",
+            LossCause::RetainedFull => "retained_full",
+            LossCause::RemovedUnread => "removed_unread",
+            LossCause::OverwrittenUnread => "overwritten_unread",
+        }
+    }
+
+    /// The cause in words for people.
+    pub fn words(self) -> &'static str {
+        match self {
+            LossCause::Retention => "went by retention before central had them",
+            LossCause::StorageFull => "dropped, the store was full",
+            LossCause::QosZeroOverload => "QoS 0, shed under load",
+            LossCause::QueueLimit => "shed at the limit of a queue",
+            LossCause::Expired => "expired",
+            LossCause::DiskLoss => "lost by the disk",
+            LossCause::TopicDeleted => "deleted with their topic before central had them",
+            LossCause::Undecodable => "cannot be decoded by anybody",
+            LossCause::TooLarge => "too large",
+            LossCause::SubscriberGap => "gaps, retention passed a slow subscriber",
+            LossCause::SlowSubscriber => "QoS 0, not delivered to a slow subscriber",
+            LossCause::NotPermitted => "not published, their sender has no right to",
+            LossCause::ReadDenied => "withheld from a subscriber that may not read them",
+            LossCause::SessionTaken => "waited for a session whose client id another user took",
+            LossCause::CleanStart => {
+                "waited for a session that its client discarded by a clean start"
+            }
+            LossCause::SessionExpired => "waited for a session that expired",
+            LossCause::SessionDeleted => "waited for a session that was deleted",
+            LossCause::Unsubscribed => "waited for a subscription that was ended",
+            LossCause::ControlCharacters => {
+                "withheld from MQTT subscribers, their topic has control characters"
+            }
+            LossCause::RetainedFull => "not kept as retained messages, the index was full",
+            LossCause::RemovedUnread => {
+                "removed by retention, compaction or deletion before a reader had them"
+            }
+            LossCause::OverwrittenUnread => {
+                "dropped from a full store before a subscriber had them"
+            }
+        }
+    }
+
+    /// Whether somebody decided it (a limit, a setting), unlike a disk that lost it or a batch that
+    /// is damaged.
+    pub fn is_on_purpose(self) -> bool {
+        !matches!(self, LossCause::DiskLoss | LossCause::Undecodable)
+    }
+
+    /// Whether the operator chose such drops: by retention, expiry, a deletion or rights. After
+    /// any other drop of an acknowledged message the gateway is degraded for 15 minutes.
+    pub fn is_chosen(self) -> bool {
+        matches!(
+            self,
+            LossCause::Retention
+                | LossCause::Expired
+                | LossCause::TopicDeleted
+                | LossCause::SubscriberGap
+                | LossCause::NotPermitted
+                | LossCause::ReadDenied
+                | LossCause::SessionExpired
+                | LossCause::SessionDeleted
+                | LossCause::Unsubscribed
+                | LossCause::RemovedUnread
+        )
+    }
+
+    /// The level that a program needs to read this cause.
+    pub(crate) fn level(self) -> Level {
+        match self <= LossCause::SlowSubscriber {
+            true => Level::FIRST,
+            false => Level::SEVENTH,
+        }
+    }
+
+    /// The nearest cause that every version knows. It is chosen if this one is.
+    pub(crate) fn at_first_level(self) -> LossCause {
+        match self {
+            known if known.level() == Level::FIRST => known,
+            LossCause::OverwrittenUnread => LossCause::StorageFull,
+            chosen if chosen.is_chosen() => LossCause::Expired,
+            _ => LossCause::QueueLimit,
+        }
+    }
+}
+
+impl fmt::Display for LossCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// One line of the ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossEntry {
+    /// Why.
+    pub cause: LossCause,
+    /// Of which topic, where one is concerned.
+    pub topic: Option<TopicId>,
+    /// Its name at that time.
+    pub topic_name: String,
+    /// How many records.
+    pub count: u64,
+    /// Site time of the first loss.
+    pub first_ms: i64,
+    /// Site time of the last loss.
+    pub last_ms: i64,
+}
+
+/// All lines, bounded: neighbours in time join, and what does not fit joins the oldest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    entries: Vec<LossEntry>,
+    /// Kept from level 7 on.
+    #[serde(skip)]
+    pub(crate) recent: Recent,
+}
+
+/// Recent events that the alarm and later lines of the ledger depend on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recent {
+    /// The latest drops of acknowledged messages that the operator did not choose.
+    drops: BTreeMap<LossCause, RecentDrops>,
+    /// Topics whose start last moved because the store was full.
+    pub(crate) overwritten: BTreeSet<TopicId>,
+    /// The names of the topics that were deleted last: readers count their losses afterwards.
+    deleted: VecDeque<(TopicId, String)>,
+}
+
+/// Names of deleted topics that are remembered.
+const DELETED_MAX: usize = 64;
+
+impl Recent {
+    /// Notes dropped messages that had been acknowledged, at a site time and a running time.
+    pub(crate) fn note_drops(&mut self, cause: LossCause, count: u64, now_ms: i64, ran_ms: u64) {
+        if count == 0 || cause.is_chosen() {
+            return;
+        }
+        let before = self.drops.get(&cause).filter(|one| one.degrade_at(ran_ms));
+        let drops = RecentDrops {
+            count: count + before.map_or(0, |before| before.count),
+            first_ms: before.map_or(now_ms, |before| before.first_ms),
+            last_ran_ms: ran_ms,
+        };
+        self.drops.insert(cause, drops);
+    }
+
+    /// The drops for which the gateway is degraded at this running time.
+    pub(crate) fn drops(&self, ran_ms: u64) -> impl Iterator<Item = (LossCause, RecentDrops)> {
+        let all = self.drops.iter().map(|(cause, drops)| (*cause, *drops));
+        all.filter(move |(_, drops)| drops.degrade_at(ran_ms))
+    }
+
+    pub(crate) fn note_deleted(&mut self, topic: TopicId, name: String) {
+        self.overwritten.remove(&topic);
+        self.deleted.truncate(DELETED_MAX - 1);
+        self.deleted.push_front((topic, name));
+    }
+
+    pub(crate) fn name_of_deleted(&self, topic: TopicId) -> Option<&String> {
+        let found = self.deleted.iter().find(|(id, _)| *id == topic);
+        found.map(|(_, name)| name)
+    }
+}
+
+/// Drops of one cause that followed each other within [`DEGRADED_MS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecentDrops {
+    pub(crate) count: u64,
+    /// Site time of the first one.
+    pub(crate) first_ms: i64,
+    /// Running time of the last one, which no leap of the wall clock changes.
+    last_ran_ms: u64,
+}
+
+impl RecentDrops {
+    fn degrade_at(&self, ran_ms: u64) -> bool {
+        ran_ms < self.last_ran_ms + DEGRADED_MS
+    }
+}
+
+/// How long a gateway is degraded after a drop that the operator did not choose.
+const DEGRADED_MS: u64 = 15 * 60_000;
+
+/// Losses closer together than this are one line.
+const JOIN_MS: i64 = 3_600_000;
+
+/// Lines per cause and topic.
+const LINES_MAX: usize = 24;
+
+/// Lines at all; beyond it the oldest of the same cause join, whatever their topic.
+const LINES_TOTAL_MAX: usize = 4096;
+
+impl Ledger {
+    /// Counts a loss.
+    pub fn add(
+        &mut self,
+        cause: LossCause,
+        topic: Option<TopicId>,
+        topic_name: &str,
+        count: u64,
+        now_ms: i64,
+    ) {
+        if count == 0 {
+            return;
+        }
+        let same = |entry: &LossEntry| entry.cause == cause && entry.topic == topic;
+        if let Some(entry) = self.entries.iter_mut().rev().find(|entry| same(entry))
+            && now_ms - entry.last_ms < JOIN_MS
+        {
+            entry.count += count;
+            entry.last_ms = entry.last_ms.max(now_ms);
+            return;
+        }
+        if self.entries.iter().filter(|entry| same(entry)).count() >= LINES_MAX {
+            self.join_oldest(same);
+        }
+        if self.entries.len() >= LINES_TOTAL_MAX {
+            self.join_oldest(|entry| entry.cause == cause);
+        }
+        self.entries.push(LossEntry {
+            cause,
+            topic,
+            topic_name: topic_name.to_owned(),
+            count,
+            first_ms: now_ms,
+            last_ms: now_ms,
+        });
+    }
+
+    /// Joins the two oldest lines that are alike; with different topics the line names none.
+    fn join_oldest(&mut self, alike: impl Fn(&LossEntry) -> bool) {
+        let mut found = self
+            .entries
+            .iter()
+            .enumerate()
+            .filter(|(_, e)| alike(e))
+            .map(|(i, _)| i);
+        let (Some(first), Some(second)) = (found.next(), found.next()) else {
+            return;
+        };
+        let gone = self.entries.remove(second);
+        let kept = &mut self.entries[first];
+        kept.count += gone.count;
+        kept.first_ms = kept.first_ms.min(gone.first_ms);
+        kept.last_ms = kept.last_ms.max(gone.last_ms);
+        if kept.topic != gone.topic {
+            kept.topic = None;
+            kept.topic_name.clear();
+        }
+    }
+
+    /// All lines, oldest first.
+    pub fn entries(&self) -> &[LossEntry] {
+        &self.entries
+    }
+}
+
+#[cfg(test)]
+mod tests;

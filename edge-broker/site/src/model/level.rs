@@ -1,0 +1,32 @@
+//! Format levels: which control entries a version of the program can read.
+
+use serde::{Deserialize, Serialize};
+
+/// How much of the log a program can read: every entry of its level and of those below.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Level(pub u8);
+
+impl Level {
+    /// The entries of version 0.1.
+    pub const FIRST: Level = Level(1);
+    /// Levels themselves, the table of writers, and sessions of devices.
+    pub const SECOND: Level = Level(2);
+    /// Sessions of MQTT clients.
+    pub const THIRD: Level = Level(3);
+    /// Sites of several gateways. A program that reads less is never a member.
+    pub const FOURTH: Level = Level(4);
+    /// How far each gateway was: an old image is known also to those that never heard the gateway.
+    pub const FIFTH: Level = Level(5);
+    /// Kafka clients: groups, transactions, and all settings of topics.
+    pub const SIXTH: Level = Level(6);
+    /// More causes in the ledger, and which drops were of acknowledged messages.
+    pub const SEVENTH: Level = Level(7);
+    /// The level of this program.
+    pub const NEWEST: Level = Level::SEVENTH;
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Level::FIRST
+    }
+}

@@ -1,0 +1,178 @@
+//! A proposal: requests of one gateway that go to the log together, in one frame.
+//!
+//! ```text
+//! any gateway   requests ─▶ proposal 17                                   ─▶ outcomes
+//! leader                        └─▶ offsets, one frame ─▶ log of every gateway ┘
+//! ```
+//! The gateway keeps a proposal until it sees its frame in the log. The log is the only answer: it
+//! tells the offsets, and what the leader left out. On the way to the leader and in the spool a
+//! proposal has the form of a frame without batches.
+
+mod provisional;
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use edge_log::{FRAME_LEVEL, Frame, FrameBuilder, FrameHeader, Item, TopicPartition};
+use kafka_wire::RecordBatch;
+use serde::{Deserialize, Serialize, Serializer};
+
+pub(crate) use self::provisional::{FALLBACK, Settings};
+use crate::model::age::Moment;
+use crate::model::append::{AckLevel, AppendRequest, Change};
+use crate::model::control::Control;
+use crate::model::items::{Items, PackedItem};
+pub use crate::model::omission::{LeftOut, Why};
+use crate::model::state::ApplyError;
+
+/// Requests of one gateway, and its notes.
+#[derive(Clone, Debug)]
+pub(crate) struct Proposal {
+    /// Store id of the gateway.
+    pub store_id: u64,
+    /// Its boot.
+    pub boot_id: u64,
+    /// Milliseconds since then.
+    pub boot_ms: u64,
+    /// Grows from proposal to proposal, over restarts too: the leader takes each number once.
+    pub number: u64,
+    /// Entries that nobody waits for.
+    pub notes: Vec<Control>,
+    /// In the order in which they came.
+    pub requests: Vec<AppendRequest>,
+}
+
+/// First byte of a request; control entries begin with their level, which is at least 1.
+const REQUEST: u8 = 0;
+
+impl Proposal {
+    /// When its gateway cut it.
+    pub fn cut_at(&self) -> Moment {
+        Moment {
+            store_id: self.store_id,
+            boot_id: self.boot_id,
+            boot_ms: self.boot_ms,
+        }
+    }
+
+    /// The proposal as a frame.
+    pub fn encode(&self) -> Bytes {
+        let header = FrameHeader {
+            level: FRAME_LEVEL,
+            proposer_term: 0,
+            store_id: self.store_id,
+            first_intake: self.number,
+            site_time_ms: 0,
+            boot_id: self.boot_id,
+            boot_ms: self.boot_ms,
+        };
+        let bytes: usize = self.requests.iter().map(AppendRequest::bytes).sum();
+        let mut frame = FrameBuilder::with_capacity(&header, bytes + 4096);
+        let notes = self.notes.iter();
+        notes.for_each(|note| frame.push_control(&note.encode()));
+        for request in &self.requests {
+            frame.push_control(&pack(request));
+        }
+        frame.finish()
+    }
+
+    /// Reads one back.
+    pub fn decode(data: Bytes) -> Result<Proposal, ApplyError> {
+        let frame = Frame::decode(data).map_err(ApplyError::Frame)?;
+        let header = frame.header();
+        let mut parcel = Proposal {
+            store_id: header.store_id,
+            boot_id: header.boot_id,
+            boot_ms: header.boot_ms,
+            number: header.first_intake,
+            notes: Vec::new(),
+            requests: Vec::new(),
+        };
+        for item in frame.items() {
+            match item {
+                Item::Control(bytes) if bytes.first() == Some(&REQUEST) => {
+                    parcel.requests.push(unpack(&bytes)?);
+                }
+                Item::Control(bytes) => {
+                    let note = Control::decode(&bytes).map_err(ApplyError::Control)?;
+                    parcel.notes.push(note);
+                }
+                Item::Batch { .. } => return Err(unreadable()),
+            }
+        }
+        Ok(parcel)
+    }
+}
+
+/// The form of a request. Its level is the business of the gateway that took it.
+#[derive(Serialize, Deserialize)]
+struct Packed<'a> {
+    apart: bool,
+    items: Vec<PackedItem>,
+    #[serde(borrow)]
+    parts: Raw<'a>,
+    #[serde(borrow)]
+    batches: Vec<(TopicPartition, Raw<'a>)>,
+    #[serde(borrow)]
+    changes: Vec<(Option<u32>, Raw<'a>)>,
+}
+
+/// Bytes that are written and read as a whole.
+#[derive(Deserialize)]
+pub(crate) struct Raw<'a>(#[serde(borrow)] pub Cow<'a, [u8]>);
+
+impl Serialize for Raw<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+fn pack(request: &AppendRequest) -> Vec<u8> {
+    let (items, parts) = request.items.packed();
+    let batches = request.batches.iter();
+    let batches = batches.map(|(tp, batch)| (*tp, Raw(Cow::Borrowed(&**batch.bytes()))));
+    let changes = request.changes.iter().map(|change| {
+        let item = change.item.map(|item| item as u32);
+        (item, Raw(Cow::Owned(change.entry.encode().into())))
+    });
+    let packed = Packed {
+        apart: request.apart,
+        items,
+        parts: Raw(Cow::Owned(parts)),
+        batches: batches.collect(),
+        changes: changes.collect(),
+    };
+    // Serialising plain data into memory fails only on a bug of ours.
+    let out = postcard::to_extend(&packed, vec![REQUEST]).unwrap_or_default();
+    assert!(!out.is_empty(), "a request can be encoded");
+    out
+}
+
+fn unpack(bytes: &Bytes) -> Result<AppendRequest, ApplyError> {
+    let packed: Packed<'_> = postcard::from_bytes(&bytes[1..]).map_err(|_| unreadable())?;
+    let items = Items::unpacked(packed.items, packed.parts.0.into_owned());
+    let mut request = AppendRequest {
+        items: items.ok_or_else(unreadable)?,
+        apart: packed.apart,
+        ..AppendRequest::records(Vec::new(), AckLevel::Disk)
+    };
+    for (tp, batch) in packed.batches {
+        let batch = Bytes::copy_from_slice(&batch.0);
+        let batch = RecordBatch::parse_stored(batch);
+        let batch = batch.map_err(|error| ApplyError::Batch(error.to_string()))?;
+        request.batches.push((tp, batch));
+    }
+    for (item, entry) in packed.changes {
+        let entry = Control::decode(&entry.0).map_err(ApplyError::Control)?;
+        let item = item.map(|item| item as usize);
+        request.changes.push(Change { item, entry });
+    }
+    Ok(request)
+}
+
+fn unreadable() -> ApplyError {
+    ApplyError::Batch("a parcel of another gateway is not whole".to_owned())
+}
+
+#[cfg(test)]
+mod tests;

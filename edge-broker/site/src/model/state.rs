@@ -1,0 +1,462 @@
+//! The replicated state: what every gateway of a site knows after the same frames.
+//!
+//! ```text
+//! state = checkpoint + frames after it
+//! ```
+//! `apply` is a function of the state and one entry, nothing else: no clock, no configuration, so
+//! that all gateways agree. What a frame does:
+//!
+//! | in the frame | effect |
+//! |---|---|
+//! | proposer's term ≠ entry's term | none at all |
+//! | batch at base offset `b`, `n` records | end = `b + n` |
+//! | batch of a topic that is gone | none |
+//! | control entry | see [`Control`] |
+//! | control entry not known here | apply stops before the frame |
+//!
+//! Readers of the disk see every batch that was written to a topic. So apply leaves out none of
+//! them: a repeat is found by the leader, before it writes anything.
+
+mod error;
+pub(crate) mod holes;
+mod losses;
+mod membership;
+mod partition;
+mod stored;
+mod topic;
+mod transactions;
+mod writers;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use edge_log::{Frame, FrameHeader, Item, TopicId, TopicPartition};
+use kafka_wire::{BatchHeader, RecordBatch};
+use serde::{Deserialize, Serialize};
+
+pub use self::error::ApplyError;
+use self::holes::Holes;
+pub use self::losses::INCARNATION_JUMP;
+pub use self::partition::PartitionState;
+pub use self::stored::UnknownCheckpoint;
+pub use self::topic::TopicState;
+pub use self::transactions::{Aborted, Transactions};
+pub use self::writers::{Writer, Writers, Written};
+pub(crate) use super::clients::News;
+pub use super::clients::{
+    ClientChange, ClientSession, Clients, Epoch, RetainedBy, SessionMove, SessionStart, Subscribed,
+};
+pub use super::coordinated::{
+    Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
+    GroupChange, GroupMember, GroupState, Offsets, Owner, PLACE_BYTES, Partitions, ProducerEpoch,
+    Subscription, Topics, Transaction, TransactionChange, TransactionPhase,
+};
+pub(crate) use super::coordinated::{map_bytes, row_bytes};
+pub use super::members::{Member, Members, Reached, Role};
+pub use super::sessions::{Session, Sessions};
+use crate::model::age::{Ages, Moment};
+use crate::model::clock::{Clocks, Stretch};
+use crate::model::control::{Control, Level};
+use crate::model::ledger::Ledger;
+use crate::model::link_usage::LinkMonth;
+use crate::model::omission::LeftOut;
+use crate::model::topics::RETAINED;
+
+/// Everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct State {
+    /// Last index applied.
+    pub applied_index: u64,
+    /// Its term.
+    pub applied_term: u64,
+    /// Topics by id.
+    pub topics: BTreeMap<TopicId, TopicState>,
+    /// Records that were shed.
+    pub ledger: Ledger,
+    /// By store id the number after the last proposal that is in the log.
+    pub intake: BTreeMap<u64, u64>,
+    /// Site time of the last frame.
+    pub site_time_ms: i64,
+    /// The store id whose incarnation was announced last; 0 = none.
+    pub incarnation: u64,
+    /// Store ids of those who vote; empty = a gateway that was never in a site.
+    pub voters: Vec<u64>,
+    /// Boots whose clock was not right, and what was stamped meanwhile.
+    #[serde(skip)]
+    pub clocks: Clocks,
+    /// Bytes on the link to central.
+    #[serde(skip)]
+    pub link: LinkMonth,
+    /// How old frames are.
+    #[serde(skip)]
+    pub ages: Ages,
+    /// Which offsets have no records.
+    #[serde(skip)]
+    pub holes: Holes,
+    /// Entries above it are not written: some gateway of the site could not read them.
+    #[serde(skip)]
+    pub level: Level,
+    /// The table of writers; kept from level 2 on.
+    #[serde(skip)]
+    pub writers: Writers,
+    /// Clients that may be away; kept from level 2 on.
+    #[serde(skip)]
+    pub sessions: Sessions,
+    /// Sessions of MQTT clients; kept from level 3 on.
+    #[serde(skip)]
+    pub clients: Clients,
+    /// The gateways of the site; kept from level 4 on.
+    #[serde(skip)]
+    pub members: Members,
+    /// Consumer groups and transactional ids; kept from level 6 on.
+    #[serde(skip)]
+    pub coordinated: Coordinated,
+    /// Open and aborted transactions of each partition; kept from level 6 on.
+    #[serde(skip)]
+    pub transactions: Transactions,
+}
+
+/// The effects of one entry.
+#[derive(Clone, Debug, Default)]
+pub struct Applied {
+    /// Batches that now are committed.
+    pub batches: Vec<(TopicPartition, RecordBatch)>,
+    /// The gateway whose proposal the frame holds; 0 = none.
+    pub gateway: u64,
+    /// Number of the proposal.
+    pub parcel: u64,
+    /// Parts of the proposal that are not in the frame.
+    pub left_out: Vec<LeftOut>,
+    /// The frame applied as nothing: proposed in another term.
+    pub foreign_term: bool,
+    /// Partitions of batches that were left out, because their topic is gone.
+    pub dropped: Vec<TopicPartition>,
+    /// The table of topics changed.
+    pub topics_changed: bool,
+    /// Creations that did nothing, because the id or the name exists: id and name.
+    pub not_created: Vec<(TopicId, String)>,
+    /// Starts moved or topics went.
+    pub starts_changed: bool,
+    /// Partitions whose marks changed by control entries.
+    pub touched: Vec<TopicPartition>,
+    /// Site time of the frame.
+    pub site_time_ms: i64,
+    /// The mends of stamps changed.
+    pub mends_changed: bool,
+    /// A gateway came into the site, changed its part in it, or left; or the line changed.
+    pub members_changed: bool,
+    /// Sessions that moved between gateways.
+    pub(crate) moves: Vec<News>,
+}
+
+impl State {
+    /// A topic by name.
+    pub fn topic_named(&self, name: &str) -> Option<(TopicId, &TopicState)> {
+        self.topics
+            .iter()
+            .find(|(_, topic)| topic.name == name)
+            .map(|(&id, topic)| (id, topic))
+    }
+
+    /// A partition.
+    pub fn partition(&self, tp: TopicPartition) -> Option<&PartitionState> {
+        self.topics
+            .get(&tp.topic)?
+            .partitions
+            .get(tp.partition as usize)
+    }
+
+    /// The first offset of a partition's oldest open transaction, else its end.
+    pub fn stable_end(&self, tp: TopicPartition) -> i64 {
+        let (start, end) = self.partition(tp).map_or((0, 0), |p| (p.start, p.end));
+        let open = self.transactions.first_open(tp);
+        open.map_or(end, |first| first.max(start))
+    }
+
+    fn partition_mut(&mut self, tp: TopicPartition) -> Option<&mut PartitionState> {
+        self.topics
+            .get_mut(&tp.topic)?
+            .partitions
+            .get_mut(tp.partition as usize)
+    }
+
+    /// Start offsets of all partitions, for the store.
+    pub fn starts(&self) -> BTreeMap<TopicPartition, i64> {
+        let mut starts = BTreeMap::new();
+        for (&topic, state) in &self.topics {
+            for (partition, marks) in (0..).zip(&state.partitions) {
+                starts.insert(TopicPartition { topic, partition }, marks.start);
+            }
+        }
+        starts
+    }
+
+    /// Applies one entry's data; an error leaves the state as it was.
+    pub fn apply(&mut self, index: u64, term: u64, data: &Bytes) -> Result<Applied, ApplyError> {
+        assert!(index > self.applied_index, "entries are applied in order");
+        let mut found = None;
+        if !data.is_empty() {
+            let frame = Frame::decode(data.clone()).map_err(ApplyError::Frame)?;
+            found = Some((frame.header(), decode_items(&frame)?));
+        }
+        (self.applied_index, self.applied_term) = (index, term);
+        let mut applied = Applied::default();
+        match found {
+            Some((header, items)) if header.proposer_term == term => {
+                self.site_time_ms = self.site_time_ms.max(header.site_time_ms);
+                let (at, idle_ms) = proposed_at(&header, &items);
+                self.ages.note(index, at, idle_ms);
+                self.apply_items(&header, items, &mut applied);
+            }
+            found => applied.foreign_term = found.is_some(),
+        }
+        applied.site_time_ms = self.site_time_ms;
+        Ok(applied)
+    }
+
+    fn apply_items(&mut self, header: &FrameHeader, items: Vec<Decoded>, applied: &mut Applied) {
+        self.clocks.seen(header.boot_id, header.boot_ms);
+        let mut subscribers = Vec::new();
+        for item in items {
+            match item {
+                Decoded::Control(control) => {
+                    subscribers.extend(control.subscriber().map(str::to_owned));
+                    self.apply_control(header, control, applied);
+                }
+                Decoded::Batch(tp, batch) => {
+                    self.apply_batch(header, tp, batch, applied);
+                }
+            }
+        }
+        self.note_retained(&subscribers);
+        let seen = self.intake.entry(header.store_id).or_default();
+        *seen = (header.first_intake + 1).max(*seen);
+        (applied.gateway, applied.parcel) = (header.store_id, header.first_intake);
+    }
+
+    /// Clients subscribed with this frame, whose batches are applied.
+    fn note_retained(&mut self, subscribers: &[String]) {
+        if subscribers.is_empty() {
+            return;
+        }
+        let retained = self.topic_named(RETAINED);
+        let end = retained.and_then(|(_, topic)| topic.partitions.first());
+        let end = end.map_or(0, |marks| marks.end);
+        for client in subscribers {
+            self.clients.note_retained(client, self.applied_index, end);
+        }
+    }
+
+    fn apply_batch(
+        &mut self,
+        header: &FrameHeader,
+        tp: TopicPartition,
+        batch: RecordBatch,
+        applied: &mut Applied,
+    ) {
+        let site_time_ms = self.site_time_ms;
+        let Some(marks) = self.partition_mut(tp) else {
+            return applied.dropped.push(tp);
+        };
+        // No leader writes one, and the index of the store would leave it out as well.
+        let about = batch.header();
+        let span = (about.base_offset, batch.next_offset());
+        if span.0 < marks.end {
+            return applied.dropped.push(tp);
+        }
+        marks.jump_to(span.0);
+        marks.end = span.1;
+        marks.sample(span.0, site_time_ms);
+        if about.is_transactional() {
+            self.transactions.note(tp, &batch);
+        }
+        if about.producer_id >= 0 && !about.is_control() && self.level >= Level::SECOND {
+            self.note_producer(tp, &about);
+        }
+        applied.mends_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);
+        applied.batches.push((tp, batch));
+    }
+
+    /// Notes a batch in the table of writers.
+    fn note_producer(&mut self, tp: TopicPartition, about: &BatchHeader) {
+        let writer = Writer::Producer(about.producer_id, tp);
+        if self.level >= Level::SEVENTH {
+            self.writers.thin_crowded_topic(&writer);
+        }
+        let index = self.applied_index;
+        self.writers.writes(writer, index).note_batch(about);
+    }
+
+    /// The gateway whose words these are; 0 = the only one, of a site that was never founded.
+    fn speaker(&self, header: &FrameHeader) -> u64 {
+        match self.members.list.is_empty() {
+            true => 0,
+            false => header.store_id,
+        }
+    }
+
+    /// A table of contents: which entry is told to which part of the state.
+    fn apply_control(&mut self, header: &FrameHeader, control: Control, applied: &mut Applied) {
+        let by = self.speaker(header);
+        match control {
+            Control::TopicCreated {
+                id,
+                name,
+                partitions,
+                config,
+            } => self.create_topic(id, name, partitions, config, applied),
+            Control::TopicAltered {
+                id,
+                partitions,
+                config,
+            } => self.alter_topic(id, partitions, config, applied),
+            Control::TopicSettings { id, given } => self.note_given(id, given),
+            Control::Decided { at_ms, decision } => self.coordinated.apply(at_ms, decision),
+            Control::TopicDeleted { id, loss } => self.delete_topic(id, loss, applied),
+            Control::StartsMoved { starts, loss } => self.expire(starts, loss, applied),
+            Control::Overwritten {
+                starts,
+                loss,
+                is_awaited,
+            } => self.overwrite(starts, loss, is_awaited, applied),
+            Control::Forwarded { progress } => {
+                let progress = progress.into_iter();
+                progress.for_each(|(tp, offset)| self.forwarded(tp, offset, applied));
+            }
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            } => {
+                let (name, now_ms) = (self.topic_name(topic), self.site_time_ms);
+                self.ledger.add(cause, topic, &name, count, now_ms);
+            }
+            Control::Dropped {
+                cause,
+                topic,
+                count,
+            } => self.count_dropped(cause, topic, &self.topic_name(topic), count),
+            Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),
+            Control::Link { used } => self.link.add(used),
+            Control::Lost { lost } => self.lose(&lost, applied),
+            Control::Level { level } => self.level = level.max(self.level),
+            Control::Numbered {
+                device,
+                boot,
+                from,
+                to,
+                partitions,
+            } => self.note_numbered(Writer::Device(device, boot), (from, to), partitions),
+            Control::Session { client, session } => self.sessions.set(by, client, session),
+            Control::Looked { to, waiting } => self.sessions.looked(by, to, &waiting),
+            Control::Client { client, changes } => {
+                applied
+                    .moves
+                    .extend(self.change_client(by, &client, changes));
+            }
+            Control::Delivered { to, places } => self.clients.looked(by, to, places),
+            // See `proposed_at`.
+            Control::HandedIn { .. } | Control::Resumed { .. } => {}
+            Control::LeftOut { parts } => applied.left_out = parts,
+            Control::Founded { site_id, name } => {
+                (self.members.site_id, self.members.site_name) = (site_id, name);
+            }
+            Control::Member { id, member } => match member {
+                Some((role, member)) => self.set_member(id, role, member, applied),
+                None => self.remove_member(id, applied),
+            },
+            Control::Line { line, held } => self.set_line(line, held, applied),
+            Control::Reached { id, reached } => {
+                if self.members.list.contains_key(&id) {
+                    self.members.reached.insert(id, reached);
+                }
+            }
+            Control::Clock {
+                boot_ms: from_ms,
+                offset_ms,
+                trust,
+            } => {
+                let to = Stretch {
+                    from_ms,
+                    offset_ms,
+                    trust,
+                };
+                applied.mends_changed |= self.note_clock(header, to);
+            }
+        }
+    }
+
+    /// Whether the sessions of MQTT clients have epochs: in a site, from level 7 on.
+    pub fn has_epochs(&self) -> bool {
+        self.level >= Level::SEVENTH && !self.members.list.is_empty()
+    }
+
+    fn change_client(&mut self, by: u64, client: &str, changes: Vec<ClientChange>) -> Vec<News> {
+        let index = self.applied_index;
+        match self.has_epochs() {
+            true => self.clients.change_in_epoch(by, client, changes, index),
+            false => self.clients.change_by(by, client, changes, index),
+        }
+    }
+
+    fn note_numbered(&mut self, writer: Writer, span: (i64, i64), places: Vec<TopicPartition>) {
+        let written = self.writers.writes(writer, self.applied_index);
+        written.note_range(span.0, span.1);
+        for tp in places {
+            written.note_partition(tp);
+        }
+    }
+
+    fn note_clock(&mut self, header: &FrameHeader, to: Stretch) -> bool {
+        let forwarded = self.topics.iter().filter(|(_, topic)| topic.config.forward);
+        let waiting = forwarded.flat_map(|(&topic, state)| {
+            let partitions = (0..).zip(&state.partitions);
+            partitions.map(move |(partition, marks)| {
+                let tp = TopicPartition { topic, partition };
+                (tp, marks.forwarded.max(marks.start), marks.end)
+            })
+        });
+        self.clocks
+            .note(header.store_id, header.boot_id, to, waiting)
+    }
+}
+
+enum Decoded {
+    Batch(TopicPartition, RecordBatch),
+    Control(Control),
+}
+
+/// When the leader proposed a frame, and how long it had seen none before. The proposal in the
+/// frame may have been on its way for hours.
+fn proposed_at(header: &FrameHeader, items: &[Decoded]) -> (Moment, u64) {
+    let mut proposed = (Moment::of(header), 0);
+    for item in items {
+        match item {
+            Decoded::Control(Control::HandedIn { at }) => proposed.0 = *at,
+            Decoded::Control(Control::Resumed { idle_ms }) => proposed.1 = *idle_ms,
+            _ => {}
+        }
+    }
+    proposed
+}
+
+/// All items, or none: a frame applies whole.
+fn decode_items(frame: &Frame) -> Result<Vec<Decoded>, ApplyError> {
+    let mut out = Vec::new();
+    for item in frame.items() {
+        out.push(match item {
+            Item::Batch { partition, batch } => {
+                let batch = RecordBatch::parse_stored(batch);
+                let batch = batch.map_err(|error| ApplyError::Batch(error.to_string()))?;
+                Decoded::Batch(partition, batch)
+            }
+            Item::Control(bytes) => {
+                Decoded::Control(Control::decode(&bytes).map_err(ApplyError::Control)?)
+            }
+        });
+    }
+    Ok(out)
+}
+
+#[cfg(test)]
+mod tests;

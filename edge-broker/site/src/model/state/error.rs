@@ -1,0 +1,81 @@
+//! Why apply stops, and what to do then.
+
+use std::fmt;
+
+use edge_log::FrameError;
+
+use super::UnknownCheckpoint;
+use crate::model::control::UnknownControl;
+
+/// Why apply stops. Never skipped: what follows may depend on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ApplyError {
+    /// Written by another version of the program.
+    Control(UnknownControl),
+    /// The same of the state that the frames build on.
+    Checkpoint(UnknownCheckpoint),
+    /// A frame that cannot be read.
+    Frame(FrameError),
+    /// A batch in it that cannot be read.
+    Batch(String),
+    /// The disk lacks entries that it had: an older image of it was put back.
+    WentBack {
+        /// The last one that is there.
+        last_index: u64,
+    },
+    /// A person named another gateway while this one went on alone.
+    Overruled,
+    /// Raft could not be started on what was found.
+    Raft(String),
+}
+
+impl fmt::Display for ApplyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ApplyError::Control(unknown) => unknown.fmt(f),
+            ApplyError::Checkpoint(unknown) => unknown.fmt(f),
+            ApplyError::Frame(error) => write!(f, "frame cannot be read: {error}"),
+            ApplyError::WentBack { last_index } => write!(
+                f,
+                "an older image of this disk was put back: its log ends at {last_index}, and had \
+                 more once"
+            ),
+            ApplyError::Overruled => f.write_str(
+                "a person let another gateway of the site go on while this one did, too: what it \
+                 took since is only here, and can be read",
+            ),
+            ApplyError::Raft(error) => write!(f, "raft could not be started: {error}"),
+            ApplyError::Batch(error) => write!(f, "batch in a frame cannot be read: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for ApplyError {}
+
+impl ApplyError {
+    /// Whether the store has no place in its site any more: the gateway has to join anew.
+    pub(crate) fn costs_place(&self) -> bool {
+        matches!(self, ApplyError::WentBack { .. } | ApplyError::Overruled)
+    }
+
+    /// The remedy.
+    pub fn fix(&self) -> &'static str {
+        match self {
+            ApplyError::Control(_) | ApplyError::Checkpoint(_) => {
+                "install the version of edge-broker that wrote it, or a later one; every record \
+                 is still there"
+            }
+            ApplyError::WentBack { .. } => {
+                "nothing: this gateway copies the log of the site and starts again; if the alarm \
+                 stays, see what its log says about joining"
+            }
+            ApplyError::Overruled => {
+                "nothing: this gateway copies the log of the site, starts again, and hands its \
+                 messages in"
+            }
+            ApplyError::Frame(_) | ApplyError::Batch(_) | ApplyError::Raft(_) => {
+                "run the newer program again, or move the data folder away to start anew"
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Records that are dropped or that the disk lost, and the jump of all next offsets behind those.
+
+use edge_log::{TopicId, TopicPartition};
+
+use super::{Applied, State};
+use crate::model::control::Level;
+use crate::model::ledger::LossCause;
+use crate::model::state::holes::{LostOffsets, Span};
+
+/// How far every next offset jumps when a store lost something: no offset is ever given twice.
+pub const INCARNATION_JUMP: i64 = 1 << 32;
+
+impl State {
+    /// Counts acknowledged messages that are gone.
+    pub(super) fn count_dropped(
+        &mut self,
+        cause: LossCause,
+        topic: Option<TopicId>,
+        topic_name: &str,
+        count: u64,
+    ) {
+        let now_ms = self.site_time_ms;
+        self.ledger.add(cause, topic, topic_name, count, now_ms);
+        self.note_drops(cause, count);
+    }
+
+    fn note_drops(&mut self, cause: LossCause, count: u64) {
+        if self.level >= Level::SEVENTH {
+            let (now_ms, ran_ms) = (self.site_time_ms, self.ages.ran_until_last_ms());
+            self.ledger.recent.note_drops(cause, count, now_ms, ran_ms);
+        }
+    }
+
+    /// Retention or a deletion moves the starts of partitions.
+    pub(super) fn expire(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        applied: &mut Applied,
+    ) {
+        for (tp, start) in starts {
+            self.ledger.recent.overwritten.remove(&tp.topic);
+            self.move_start(tp, start, loss, applied);
+        }
+    }
+
+    /// The full store moves the starts of partitions.
+    pub(super) fn overwrite(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        is_awaited: bool,
+        applied: &mut Applied,
+    ) {
+        for (tp, start) in starts {
+            if self.topics.contains_key(&tp.topic) {
+                self.ledger.recent.overwritten.insert(tp.topic);
+            }
+            let count = self.move_start(tp, start, loss, applied);
+            if let Some(cause) = loss.filter(|_| is_awaited) {
+                self.note_drops(cause, count);
+            }
+        }
+    }
+
+    /// The records of a partition below an offset are about to go. Each counts once for every
+    /// consumer group that has committed an offset there and has not come to the record.
+    pub(super) fn count_unread_by_groups(&mut self, tp: TopicPartition, below: i64) {
+        let Some(marks) = self.partition(tp).filter(|_| self.level >= Level::SEVENTH) else {
+            return;
+        };
+        let groups = self.coordinated.groups.values();
+        let offsets = groups.filter_map(|group| Some(group.offsets.get(&tp)?.offset));
+        let unread =
+            |offset: i64| marks.records_between(offset.max(marks.start), below.min(marks.end));
+        let count = offsets.filter(|offset| *offset >= 0).map(unread).sum();
+        let name = self.topic_name(Some(tp.topic));
+        self.count_dropped(LossCause::RemovedUnread, Some(tp.topic), &name, count);
+    }
+
+    /// Records that the disk lost: each that there was counts once, however often it is told.
+    pub(super) fn lose(&mut self, lost: &[Span], applied: &mut Applied) {
+        for &(tp, from, to) in lost {
+            let topic_name = self.topic_name(Some(tp.topic));
+            let Some(marks) = self.partition_mut(tp) else {
+                continue;
+            };
+            let from = from.max(marks.start);
+            // They may lie in a gap, if a replay missed them, or beyond the end, if it ended before
+            // them; the jump of a new incarnation covers those.
+            marks.add_gap(from, to.min(marks.end));
+            let lost = LostOffsets {
+                topic_name,
+                partition: tp.partition,
+                first: from,
+                last: to - 1,
+            };
+            let count = self.holes.not_told(&lost);
+            if count == 0 {
+                continue;
+            }
+            self.count_dropped(LossCause::DiskLoss, Some(tp.topic), &lost.topic_name, count);
+            self.holes.add(lost);
+            applied.touched.push(tp);
+        }
+    }
+
+    pub(super) fn jump(&mut self, store_id: u64, lost: &[Span], applied: &mut Applied) {
+        if self.incarnation == store_id {
+            return;
+        }
+        self.lose(lost, applied);
+        // The very first incarnation has given nothing away before.
+        if self.incarnation != 0 || self.topics.values().any(|t| !t.partitions.is_empty()) {
+            self.jump_offsets(applied);
+        }
+        self.incarnation = store_id;
+        self.rename_only_voter(store_id);
+    }
+
+    /// All next offsets are far behind those that anybody may have given.
+    pub(super) fn jump_offsets(&mut self, applied: &mut Applied) {
+        for (&topic, state) in &mut self.topics {
+            for (partition, marks) in (0..).zip(&mut state.partitions) {
+                marks.jump_to(marks.end + INCARNATION_JUMP);
+                applied.touched.push(TopicPartition { topic, partition });
+            }
+        }
+    }
+}

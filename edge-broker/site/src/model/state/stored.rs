@@ -1,0 +1,152 @@
+//! The stored form of the state: a version byte, then the parts one behind the other.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use postcard::ser_flavors::Size;
+use serde::de::DeserializeOwned;
+use serde::ser::{Serialize, SerializeTuple, Serializer};
+
+use super::State;
+use crate::model::control::Level;
+
+/// Version byte in front of a checkpoint's state.
+pub(super) const VERSION: u8 = 1;
+
+/// The gateways that have the sessions of MQTT clients, and their marks.
+type OfClients = (Vec<u64>, BTreeMap<u64, u64>);
+/// The same for devices.
+type OfDevices = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
+
+/// The next part of the stored form.
+fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
+    let (part, behind) = postcard::take_from_bytes(rest).ok()?;
+    *rest = behind;
+    Some(part)
+}
+
+/// A part that came to the stored form later: behind the others, missing where an older program
+/// wrote.
+fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
+    if rest.is_empty() {
+        return Some(T::default());
+    }
+    take(rest)
+}
+
+/// Serialises a state as its parts, one behind the other.
+struct Parts<'s>(&'s State);
+
+impl Serialize for Parts<'_> {
+    /// The parts of a level come only with it: an older program may have to read the others.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Postcard writes no length for a tuple.
+        let (state, mut out) = (self.0, serializer.serialize_tuple(0)?);
+        let State { clients, ages, .. } = state;
+        out.serialize_element(&(VERSION, state, &state.clocks, &state.link, ages))?;
+        out.serialize_element(&state.holes)?;
+        if state.level >= Level::SECOND {
+            out.serialize_element(&(state.level, &state.writers, &state.sessions))?;
+        }
+        if state.level >= Level::THIRD {
+            out.serialize_element(clients)?;
+        }
+        if state.level >= Level::FOURTH {
+            let gateways = (clients.gateways(), state.sessions.gateways());
+            out.serialize_element(&(&state.members, &ages.others, gateways))?;
+        }
+        if state.level >= Level::FIFTH {
+            out.serialize_element(&state.members.reached)?;
+        }
+        if state.level >= Level::SIXTH {
+            let given: Vec<_> = state.topics.values().map(|one| &one.config.given).collect();
+            out.serialize_element(&(given, &state.coordinated, &state.transactions))?;
+        }
+        if state.level >= Level::SEVENTH {
+            out.serialize_element(&(&state.ledger.recent, &state.coordinated.owners))?;
+            out.serialize_element(&(clients.owners(), &clients.epochs))?;
+        }
+        out.end()
+    }
+}
+
+impl State {
+    /// The checkpoint's bytes.
+    pub fn encode(&self) -> Bytes {
+        // They are counted first, because a buffer that grows needs up to three times their size.
+        let bytes = postcard::serialize_with_flavor(&Parts(self), Size::default());
+        let out = Vec::with_capacity(bytes.unwrap_or(0));
+        let out = postcard::to_extend(&Parts(self), out).unwrap_or_default();
+        assert!(!out.is_empty(), "the state can be encoded");
+        Bytes::from(out)
+    }
+
+    /// Reads a checkpoint's bytes: whole and of a version known here, or not at all. A part that
+    /// came later would be missing from the next checkpoint.
+    pub fn decode(bytes: &[u8]) -> Result<State, UnknownCheckpoint> {
+        let version = bytes.first().copied().unwrap_or(0);
+        let unknown = UnknownCheckpoint { version };
+        match bytes {
+            [VERSION, rest @ ..] => State::decode_parts(rest).ok_or(unknown),
+            _ => Err(unknown),
+        }
+    }
+
+    fn decode_parts(mut rest: &[u8]) -> Option<State> {
+        let mut state: State = take(&mut rest)?;
+        state.clocks = take_later(&mut rest)?;
+        state.link = take_later(&mut rest)?;
+        state.ages = take_later(&mut rest)?;
+        state.holes = take_later(&mut rest)?;
+        (state.level, state.writers) = take_later(&mut rest)?;
+        state.sessions = take_later(&mut rest)?;
+        state.clients = take_later(&mut rest)?;
+        state.members = take_later(&mut rest)?;
+        state.ages.others = take_later(&mut rest)?;
+        let ((gateways, marks), of_devices): (OfClients, OfDevices) = take_later(&mut rest)?;
+        state.members.reached = take_later(&mut rest)?;
+        let given: Vec<BTreeMap<String, String>>;
+        (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
+        state.ledger.recent = take_later(&mut rest)?;
+        state.coordinated.owners = take_later(&mut rest)?;
+        state.clients.set_owners(take_later(&mut rest)?);
+        state.clients.epochs = take_later(&mut rest)?;
+        for (topic, given) in state.topics.values_mut().zip(given) {
+            topic.config.given = given;
+        }
+        state.clients.set_gateways(gateways, marks);
+        state.sessions.set_gateways(of_devices.0, of_devices.1);
+        state.note_compacted_topics();
+        let is_known = (Level::FIRST..=Level::NEWEST).contains(&state.level);
+        (rest.is_empty() && is_known).then_some(state)
+    }
+
+    fn note_compacted_topics(&mut self) {
+        for (&id, topic) in &self.topics {
+            // An older program took no note of it.
+            if topic.config.cleanup_policy.compacts() {
+                self.holes.note_compacted(id);
+            }
+        }
+    }
+}
+
+/// A checkpoint that is whole and that this program does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnknownCheckpoint {
+    /// Its version byte.
+    pub version: u8,
+}
+
+impl fmt::Display for UnknownCheckpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let version = self.version;
+        write!(
+            f,
+            "the checkpoint is of a newer version of the program, format: {version}"
+        )
+    }
+}
+
+impl std::error::Error for UnknownCheckpoint {}

@@ -1,0 +1,261 @@
+//! Topics: names, settings by their Kafka names, and the table that doors look them up in.
+
+mod settings;
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use edge_log::{TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+pub use self::settings::{FORWARD_DEFAULT, TOPIC_SETTINGS, TopicSetting, Values};
+use crate::model::error::TopicError;
+
+/// The rule for a topic when the store is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WhenFull {
+    /// The oldest records go, counted in the loss ledger.
+    DropOldest,
+    /// Appends are refused, retriably.
+    Refuse,
+}
+
+::settings::names!(WhenFull {
+    DropOldest = "drop-oldest",
+    Refuse = "refuse",
+});
+
+/// `cleanup.policy`. The order is the stored form: append only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CleanupPolicy {
+    /// Old records go.
+    Delete,
+    /// The newest record of each key stays.
+    Compact,
+    /// Of each key the newest record stays, until it is old.
+    CompactDelete,
+}
+
+::settings::names!(CleanupPolicy {
+    Delete = "delete",
+    Compact = "compact",
+    CompactDelete = "compact,delete",
+});
+
+impl CleanupPolicy {
+    /// Older records of a key go.
+    pub fn compacts(self) -> bool {
+        self != CleanupPolicy::Delete
+    }
+
+    /// Old records go by `retention.ms` and `retention.bytes`.
+    pub fn expires(self) -> bool {
+        self != CleanupPolicy::Compact
+    }
+}
+
+/// `edge.priority`. The order is the stored form: append only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Priority {
+    /// Drained with the rest.
+    Normal,
+    /// Drained past a backlog.
+    High,
+}
+
+::settings::names!(Priority {
+    Normal = "normal",
+    High = "high",
+});
+
+/// `edge.when_full`. The order is the stored form: append only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicWhenFull {
+    /// As the storage section says.
+    Inherit,
+    /// The oldest records go, counted.
+    DropOldest,
+    /// Appends are refused.
+    Refuse,
+}
+
+::settings::names!(TopicWhenFull {
+    Inherit = "inherit",
+    DropOldest = "drop-oldest",
+    Refuse = "refuse",
+});
+
+/// Settings of a topic; Kafka's names in the comments.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicConfig {
+    /// `retention.ms`; -1 = for ever.
+    pub retention_ms: i64,
+    /// `retention.bytes` per partition; -1 = no limit of its own.
+    pub retention_bytes: i64,
+    /// `max.message.bytes` of one batch or record.
+    pub max_message_bytes: u32,
+    /// `cleanup.policy`.
+    pub cleanup_policy: CleanupPolicy,
+    /// `edge.forward`: goes to the central cluster.
+    pub forward: bool,
+    /// `edge.priority`.
+    pub priority: Priority,
+    /// `edge.when_full`.
+    pub when_full: TopicWhenFull,
+    /// The settings that somebody set for this topic, by name; kept from level 6 on.
+    #[serde(skip)]
+    pub given: BTreeMap<String, String>,
+}
+
+impl Default for TopicConfig {
+    fn default() -> Self {
+        TopicConfig {
+            retention_ms: 604_800_000,
+            retention_bytes: -1,
+            max_message_bytes: 1_048_588,
+            cleanup_policy: CleanupPolicy::Delete,
+            forward: true,
+            priority: Priority::Normal,
+            when_full: TopicWhenFull::Inherit,
+            given: BTreeMap::new(),
+        }
+    }
+}
+
+impl TopicConfig {
+    /// The rule for the topic when the store is full.
+    pub fn when_full(&self, site: WhenFull) -> WhenFull {
+        match self.when_full {
+            TopicWhenFull::Inherit => site,
+            TopicWhenFull::DropOldest => WhenFull::DropOldest,
+            TopicWhenFull::Refuse => WhenFull::Refuse,
+        }
+    }
+}
+
+/// The topic of records that central refused for themselves.
+///
+/// It is never forwarded: people look at it. So what `forwarded` says of it is what they have seen.
+pub const LETTERS: &str = "_dead_letter";
+
+/// The internal topic of retained MQTT messages.
+pub const RETAINED: &str = "_retained";
+
+/// Kafka's rule for names: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..`.
+pub fn check_topic_name(name: &str) -> Result<(), TopicError> {
+    let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
+    let length = (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len());
+    if length && name.bytes().all(legal) && name != "." && name != ".." {
+        Ok(())
+    } else {
+        Err(TopicError::InvalidName(name.to_owned()))
+    }
+}
+
+/// Whether a topic may have so many partitions: 1,000 at most.
+pub fn check_partitions(partitions: u32, partitions_min: u32) -> Result<(), TopicError> {
+    match (partitions_min..=PARTITIONS_MAX).contains(&partitions) {
+        true => Ok(()),
+        false => Err(TopicError::InvalidPartitions {
+            partitions,
+            partitions_min,
+        }),
+    }
+}
+
+/// Whether Kafka takes two different names for one: its metrics write `.` as `_`, so a cluster that
+/// has `a.b` refuses `a_b`.
+pub(crate) fn names_collide(one: &str, other: &str) -> bool {
+    let folded = |b: u8| if b == b'.' { b'_' } else { b };
+    one != other && one.bytes().map(folded).eq(other.bytes().map(folded))
+}
+
+/// Kafka's limit, so that every local topic can have a central one.
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+
+/// The range of `max.message.bytes`, in the configuration as in `topic set`: less holds no
+/// message with its headers, and of the most the smallest gateway has to hold a few.
+pub const MESSAGE_BYTES: RangeInclusive<u32> = 1 << 10..=8 << 20;
+
+/// Partitions of one topic.
+pub(crate) const PARTITIONS_MAX: u32 = 1000;
+
+/// A topic as doors see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topic {
+    /// Never used twice, unlike the name.
+    pub id: TopicId,
+    /// Name.
+    pub name: Arc<str>,
+    /// Partitions 0..n.
+    pub partitions: u32,
+    /// Settings.
+    pub config: TopicConfig,
+}
+
+impl Topic {
+    /// A partition of it.
+    pub fn partition(&self, partition: u32) -> TopicPartition {
+        TopicPartition {
+            topic: self.id,
+            partition,
+        }
+    }
+
+    /// Whether it is one of the gateway's own.
+    pub fn is_internal(&self) -> bool {
+        is_internal(&self.name)
+    }
+}
+
+/// Whether a name is that of one of the gateway's own topics: never forwarded, not counted.
+///
+/// Those of later versions begin with `_edge`. Other names with `_`, such as `_schemas`, belong to
+/// Kafka's tools.
+pub fn is_internal(name: &str) -> bool {
+    const OWN: [&str; 6] = [LETTERS, RETAINED, "_wills", "_users", "_groups", "_devices"];
+    name.starts_with('_') && (OWN.contains(&name) || name.starts_with("_edge"))
+}
+
+/// All topics at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct TopicTable {
+    pub(crate) by_name: BTreeMap<Arc<str>, Arc<Topic>>,
+    pub(crate) by_id: HashMap<TopicId, Arc<Topic>>,
+}
+
+impl TopicTable {
+    /// By name.
+    pub fn get(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.by_name.get(name)
+    }
+
+    /// By id.
+    pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.by_id.get(&id)
+    }
+
+    /// Whether it is a topic of people that is still there, and none of the gateway's own.
+    pub fn is_ordinary(&self, id: TopicId) -> bool {
+        self.by_id(id).is_some_and(|topic| !topic.is_internal())
+    }
+
+    /// In the order of names.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.by_name.values()
+    }
+
+    /// How many.
+    pub fn len(&self) -> usize {
+        self.by_name.len()
+    }
+
+    /// None yet.
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests;

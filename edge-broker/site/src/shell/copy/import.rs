@@ -1,0 +1,218 @@
+//! Fills a store with another gateway's log: an empty one, or that of a gateway that runs.
+//!
+//! ```text
+//! new gateway     new_store ─▶ the site lets it join ─▶ copy_into ─▶ Site::open
+//! was away long   Site::lacks ─▶ Site::copy_missing ─▶ stop ─▶ Site::open
+//! ```
+//! The second one keeps its folder and its id: it has lost nothing, only the difference comes over
+//! the link, and what waits in its spool is handed in afterwards. It serves its devices meanwhile.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use edge_log::{Checkpoint, DiskError, PersistError, SledDisk, Store, StoreConfig, TopicPartition};
+
+use super::{Copied, Copier, CopyAnswer, CopyError, CopyRequest, Todo};
+use crate::core::Lack;
+use crate::model::OpenError;
+use crate::shell::inbox::Event;
+use crate::shell::jobs::{Job, LogImport};
+use crate::shell::shared::Shared;
+use crate::shell::site::Site;
+
+/// A question that brought nothing is asked again after this, then later and later.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+
+/// Makes a new, empty store in a folder and gives its id, so that the site can take it in before it
+/// copies. Blocks. If there is a store already, nothing changes.
+///
+/// Opened before it is filled, it would begin a site of its own.
+pub fn new_store(dir: &Path, config: &StoreConfig) -> Result<u64, OpenError> {
+    let disk = SledDisk::open(dir, config).map_err(edge_log::OpenError::from)?;
+    let (store, recovery) = Store::open(disk, config.clone())?;
+    store.close();
+    Ok(recovery.store_id)
+}
+
+/// Fills a new store with the log of its site. Afterwards the folder opens like any other.
+///
+/// `ask` asks any other gateway, and gives none if that did not answer: it is asked again, for
+/// ever. `progress` hears of bytes that came, and of about how many there are. After an error, a
+/// restart, or if it is dropped midway, the next call goes on where this one stopped.
+pub async fn copy_into(
+    dir: &Path,
+    config: &StoreConfig,
+    ask: impl AsyncFn(CopyRequest) -> Option<CopyAnswer>,
+    progress: impl Fn(u64, u64),
+) -> Result<Copied, CopyError> {
+    let (dir, config) = (dir.to_owned(), config.clone());
+    let opened = smol::unblock(move || open_empty(&dir, config)).await?;
+    let (mut store, copier, import) = opened;
+    let filled = fill(copier, import, ask, progress, |_| {}).await;
+    let save = move || {
+        let saved = filled.and_then(|(checkpoint, copied)| {
+            store.end_import(&checkpoint).map_err(not_saved)?;
+            Ok(copied)
+        });
+        store.close();
+        saved
+    };
+    smol::unblock(save).await
+}
+
+type Opened = (Store<SledDisk>, Copier, Box<dyn LogImport>);
+
+fn open_empty(dir: &Path, config: StoreConfig) -> Result<Opened, CopyError> {
+    let window_bytes = config.raft_window_bytes;
+    let disk = SledDisk::open(dir, &config).map_err(edge_log::OpenError::from);
+    let opened = disk.and_then(|disk| Store::open(disk, config));
+    let (mut store, recovery) = opened.map_err(OpenError::from)?;
+    let copied = recovery.checkpoint.map_or(0, |checkpoint| checkpoint.index);
+    if recovery.last_index > copied {
+        return Err(CopyError::HasLog);
+    }
+    let import = store.import(copied);
+    let next_index = import.next_index();
+    let copier = Copier::new(recovery.store_id, copied, next_index, window_bytes);
+    Ok((store, copier, Box::new(import)))
+}
+
+fn not_saved(error: PersistError) -> CopyError {
+    CopyError::Disk(match error {
+        PersistError::Full { .. } => DiskError::Full,
+        PersistError::ReadOnly => DiskError::ReadOnly,
+        PersistError::Poisoned { cause, .. } => DiskError::Io(cause),
+    })
+}
+
+/// Copies until only the checkpoint is to be saved.
+async fn fill(
+    mut copier: Copier,
+    mut import: Box<dyn LogImport>,
+    ask: impl AsyncFn(CopyRequest) -> Option<CopyAnswer>,
+    progress: impl Fn(u64, u64),
+    free: impl Fn(BTreeMap<TopicPartition, i64>),
+) -> Result<(Checkpoint, Copied), CopyError> {
+    let mut pause = PAUSE_MIN;
+    loop {
+        match copier.poll() {
+            Todo::Ask(request) => {
+                let answer = ask(request).await.unwrap_or(CopyAnswer::NotNow);
+                if copier.handle_answer(answer)? {
+                    pause = PAUSE_MIN;
+                    let (done, all) = copier.progress();
+                    progress(done, all);
+                    continue;
+                }
+                import = rest(import, &mut pause).await?;
+            }
+            Todo::Free(starts) => import = set_starts(import, starts, &free).await,
+            Todo::Store(entries) => {
+                import = with(import, move |import| import.add(entries)).await?;
+            }
+            Todo::Close => import = with(import, |import| import.close()).await?,
+            Todo::Save(checkpoint) => {
+                with(import, |import| import.close()).await?;
+                return Ok((checkpoint, copier.copied()));
+            }
+        }
+    }
+}
+
+/// Tells the store and the import which records the site has dropped. The import reads the disk.
+async fn set_starts(
+    mut import: Box<dyn LogImport>,
+    starts: BTreeMap<TopicPartition, i64>,
+    free: impl Fn(BTreeMap<TopicPartition, i64>),
+) -> Box<dyn LogImport> {
+    free(starts.clone());
+    smol::unblock(move || {
+        import.set_starts(&starts);
+        import
+    })
+    .await
+}
+
+/// Waits before the next question, each time for longer.
+async fn rest(
+    mut import: Box<dyn LogImport>,
+    pause: &mut Duration,
+) -> Result<Box<dyn LogImport>, CopyError> {
+    if *pause == PAUSE_MAX {
+        // This may take long: what is here already need not come again.
+        import = with(import, |import| import.close()).await?;
+    }
+    smol::Timer::after(*pause).await;
+    *pause = PAUSE_MAX.min(2 * *pause);
+    Ok(import)
+}
+
+/// Works on the disk without keeping other tasks waiting.
+async fn with(
+    mut import: Box<dyn LogImport>,
+    work: impl FnOnce(&mut dyn LogImport) -> Result<(), DiskError> + Send + 'static,
+) -> Result<Box<dyn LogImport>, CopyError> {
+    let worked = smol::unblock(move || work(&mut *import).map(|()| import)).await;
+    Ok(worked?)
+}
+
+impl Site {
+    /// Resolves once this gateway lacks something that raft cannot bring: of the log, so that it
+    /// wants [`copy_missing`](Site::copy_missing), or its place in the site. Safe to drop.
+    pub async fn lacks(&self) -> Lack {
+        let shared = self.shared();
+        let mut changed = shared.lack_changed.listen();
+        loop {
+            let lack = shared.life().lack;
+            if lack != Lack::Nothing {
+                return lack;
+            }
+            changed.heard().await;
+        }
+    }
+
+    /// Copies what is missing here while the site goes on. Then stop it and open it again: it goes
+    /// on from there. Until then devices are served as by a gateway that nobody can reach.
+    ///
+    /// `ask` and `progress` as in [`copy_into`], and so is what happens after an error or if it is
+    /// dropped midway.
+    pub async fn copy_missing(
+        &self,
+        ask: impl AsyncFn(CopyRequest) -> Option<CopyAnswer>,
+        progress: impl Fn(u64, u64),
+    ) -> Result<Copied, CopyError> {
+        let shared = self.shared();
+        let (begins, begun) = smol::channel::bounded(1);
+        shared.inbox.post(Event::CopyWanted(begins));
+        let mut standstill = Standstill { shared, ends: true };
+        let begun = begun.recv().await;
+        let (copier, import) = begun.map_err(|_| CopyError::NotBehind)?;
+        let free = |starts| shared.jobs.post(Job::Starts(starts));
+        let (checkpoint, copied) = fill(copier, import, ask, progress, free).await?;
+        // From here on the log must not move before the next start.
+        standstill.ends = false;
+        let (saves, saved) = smol::channel::bounded(1);
+        shared.jobs.post(Job::EndImport(checkpoint, saves));
+        match saved.recv().await {
+            Ok(saved) => saved.map_err(not_saved)?,
+            Err(_) => return Err(CopyError::NotBehind),
+        }
+        Ok(copied)
+    }
+}
+
+/// Raft's log stands still here while another takes its place.
+struct Standstill<'a> {
+    shared: &'a Shared,
+    ends: bool,
+}
+
+impl Drop for Standstill<'_> {
+    fn drop(&mut self) {
+        if self.ends {
+            self.shared.inbox.post(Event::CopyOver);
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Committed frames in log order, from memory while a reader keeps up, from the log when behind.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use edge_log::{Entry, Frame, Item};
+use kafka_wire::RecordBatch;
+
+use crate::model::FrameReadError;
+use crate::model::committed_frame::CommittedFrame;
+use crate::shell::frame_cache::{Found, WithProposal};
+use crate::shell::notify::Listener;
+use crate::shell::shared::Shared;
+
+/// How much is read from the log at once, where a reader does not say.
+const READ_BYTES: usize = 1 << 20;
+
+/// Reads committed frames in log order: of old ones all that is left, whatever became of the files
+/// around them.
+///
+/// Frames hold what was appended, also records below a start that moved since.
+pub struct FrameReader {
+    shared: Arc<Shared>,
+    committed: Listener,
+    next_index: u64,
+    read_bytes: usize,
+    read_ahead: VecDeque<WithProposal>,
+    own_parcel: u64,
+}
+
+impl FrameReader {
+    pub(crate) fn new(shared: Arc<Shared>, from_index: Option<u64>) -> Self {
+        let committed = shared.committed.listen();
+        let next_index = from_index.unwrap_or_else(|| shared.recent().committed() + 1);
+        FrameReader {
+            shared,
+            committed,
+            next_index,
+            read_bytes: READ_BYTES,
+            read_ahead: VecDeque::new(),
+            own_parcel: 0,
+        }
+    }
+
+    /// The same, reading about so much of the log at once; one frame comes whole however large.
+    pub fn reading(mut self, bytes: usize) -> Self {
+        self.read_bytes = bytes;
+        self
+    }
+
+    /// Bytes that were read ahead.
+    pub fn held_bytes(&self) -> usize {
+        let batches = self.read_ahead.iter().flat_map(|one| &one.0.batches);
+        batches.map(|(_, batch)| batch.bytes().len()).sum()
+    }
+
+    /// The next frame that holds batches; waits for one. Dropping the future midway loses nothing.
+    pub async fn next(&mut self) -> Result<Arc<CommittedFrame>, FrameReadError> {
+        loop {
+            if let Some(frame) = self.next_committed().await? {
+                return Ok(frame);
+            }
+            if self.shared.is_over() {
+                return Err(FrameReadError::Stopping);
+            }
+            self.committed.heard().await;
+        }
+    }
+
+    /// The same, but `None` if all that is committed by now was read.
+    pub async fn next_committed(&mut self) -> Result<Option<Arc<CommittedFrame>>, FrameReadError> {
+        loop {
+            if let Some(frame) = self.try_next() {
+                return Ok(Some(frame));
+            }
+            // A binding of its own: the lock must not live across an await.
+            let found = self.shared.recent().find(self.next_index);
+            match found {
+                Found::Here(_) => {}
+                Found::OnDisk { to } => self.read_log(to).await?,
+                Found::Nothing { .. } => return Ok(None),
+            }
+        }
+    }
+
+    /// The next one if it is committed already and in memory.
+    pub fn try_next(&mut self) -> Option<Arc<CommittedFrame>> {
+        let (frame, own_parcel) = match self.read_ahead.pop_front() {
+            Some(frame) => frame,
+            None => match self.shared.recent().find(self.next_index) {
+                Found::Here(frame) => frame,
+                Found::Nothing { committed } => {
+                    self.next_index = self.next_index.max(committed + 1);
+                    return None;
+                }
+                Found::OnDisk { .. } => return None,
+            },
+        };
+        self.next_index = self.next_index.max(frame.index + 1);
+        self.own_parcel = own_parcel;
+        Some(frame)
+    }
+
+    /// The number of the proposal in the last frame that was returned, if this gateway took its
+    /// records in; else 0. The same proposal may have been read from the spool before.
+    pub fn own_parcel(&self) -> u64 {
+        self.own_parcel
+    }
+
+    /// The index that `next` looks for first.
+    pub fn next_index(&self) -> u64 {
+        let read_ahead = self.read_ahead.front();
+        read_ahead.map_or(self.next_index, |(frame, _)| frame.index)
+    }
+
+    async fn read_log(&mut self, to: u64) -> Result<(), FrameReadError> {
+        let reader = self.shared.reader().ok_or(FrameReadError::Stopping)?;
+        let (from, bytes_max) = (self.next_index, self.read_bytes);
+        let read = smol::unblock(move || reader.frames_left(from, to, bytes_max)).await;
+        let left = read.map_err(|error| FrameReadError::Storage(error.to_string()))?;
+        self.next_index = left.next_index;
+        let (entries, own) = (left.entries.iter(), self.shared.open.store_id);
+        self.read_ahead
+            .extend(entries.filter_map(|entry| frame_of(entry, own)));
+        match left.taken {
+            partitions if partitions.is_empty() => Ok(()),
+            partitions => Err(FrameReadError::Gone { partitions }),
+        }
+    }
+}
+
+/// The frame in an entry of the log; `None` if it holds no batches or applied as nothing.
+fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
+    let frame = Frame::decode(entry.data.clone()).ok()?;
+    let header = frame.header();
+    if header.proposer_term != entry.term {
+        return None;
+    }
+    let batches = frame.items().filter_map(|item| match item {
+        Item::Batch { partition, batch } => RecordBatch::parse_stored(batch)
+            .ok()
+            .map(|batch| (partition, batch)),
+        Item::Control(_) => None,
+    });
+    let frame = CommittedFrame {
+        index: entry.index,
+        term: entry.term,
+        gateway: header.store_id,
+        site_time_ms: header.site_time_ms,
+        last_append: 0,
+        batches: batches.collect(),
+    };
+    let own_parcel = (header.store_id == own).then_some(header.first_intake);
+    (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_parcel.unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests;

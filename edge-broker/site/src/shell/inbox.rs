@@ -1,0 +1,348 @@
+//! The site thread's inbox: one lock, taken once per request and once per batch drained.
+//!
+//! Bounded by bytes and count of what was received and is not yet on disk: who finds no room
+//! waits, in order. What the storage thread reports and what only adds up needs no room.
+
+mod hold;
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use edge_log::{Durable, Entry, Maintained, PersistError, ReadError, Usage};
+use smol::channel::Sender;
+
+use self::hold::Hold;
+use crate::core::coordinator::{Call, Outcome};
+use crate::core::{PeerMessage, SiteOp};
+use crate::model::memory::Gauge;
+use crate::model::referee::Line;
+use crate::model::{
+    AppendRequest, Control, QueueStatus, Refused, State as Applied, Topic, TopicError,
+    TryAppendError,
+};
+use crate::shell::jobs::ImportJob;
+use crate::shell::lock::Mutex;
+use crate::shell::ticket::{Spender, Ticket, TicketSpender, ticket};
+
+/// Outcome of a topic operation.
+pub(crate) type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
+
+/// Whom an outcome of the core belongs to.
+pub(crate) enum Waiter {
+    /// An append.
+    Append(TicketSpender),
+    /// A topic operation.
+    Topic(Spender<TopicOutcome>),
+    /// A call for the coordinator.
+    Call(Spender<Outcome>),
+}
+
+/// Something that is asked of the state as it is applied.
+pub(crate) type Question = Box<dyn FnOnce(&Applied) + Send>;
+
+/// An event for the site thread, besides appends.
+pub(crate) enum Event {
+    Topic(Spender<TopicOutcome>, SiteOp),
+    /// A provisional topic is wanted, with this name and these settings.
+    Provisional(
+        Spender<Result<Arc<Topic>, TopicError>>,
+        String,
+        std::collections::BTreeMap<String, String>,
+    ),
+    Call(Spender<Outcome>, Call),
+    Persisted(u64, Result<Durable, PersistError>, u64),
+    CheckpointSaved(u64, Result<(), PersistError>),
+    Report(Box<Usage>),
+    Maintained(Box<Maintained>),
+    Fetched(Vec<Entry>),
+    /// A message of the gateway with this store id.
+    Heard(u64, PeerMessage),
+    /// The line of the referee, or why there is none.
+    Referee(Result<Line, String>),
+    /// A person says that the other gateways are off.
+    Promote,
+    /// The last proposal that is in the spool.
+    Spooled(Result<u64, PersistError>),
+    /// Proposals of the spool, behind the one of this number.
+    SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
+    /// So many proposals of the spool are lost.
+    SpoolLost(u64),
+    Asked(Question),
+    /// The keys of a compacted partition that the core wanted.
+    Keys(Box<crate::core::compacted_keys::ReadKeys>),
+    /// A reader did not find these records.
+    Missing(crate::model::state::holes::Span),
+    /// Somebody copies the log from here.
+    CopyServed,
+    /// Another log is to take the place of this one.
+    CopyWanted(Sender<ImportJob>),
+    /// It was given up.
+    CopyOver,
+    /// The gateway is going to stop.
+    StopAnnounced,
+    Stop,
+}
+
+/// Everything since the last drain.
+#[derive(Default)]
+pub(crate) struct Drained {
+    /// Requests that go ahead of those that are held.
+    pub ahead: Vec<(TicketSpender, AppendRequest)>,
+    pub appends: Vec<(TicketSpender, AppendRequest)>,
+    pub events: Vec<Event>,
+    /// Entries that nobody waits for; they need no room.
+    pub notes: Vec<Control>,
+    pub status_wanted: bool,
+}
+
+impl Drained {
+    fn is_empty(&self) -> bool {
+        let asked = self.ahead.is_empty() && self.appends.is_empty() && self.events.is_empty();
+        asked && self.notes.is_empty() && !self.status_wanted
+    }
+}
+
+#[derive(Default)]
+struct State {
+    waiting: Drained,
+    hold: Option<Hold>,
+    bytes: usize,
+    count: usize,
+    /// Appends that ever came in; the core counts the same.
+    taken: u64,
+    line: VecDeque<(u64, Waker)>,
+    next_id: u64,
+    sleeping: bool,
+    closed: Option<Refused>,
+}
+
+/// The inbox.
+pub(crate) struct Inbox {
+    state: Mutex<State>,
+    wake: Condvar,
+    /// Tells the others what is held here.
+    gauge: Arc<Gauge>,
+    count_max: usize,
+}
+
+impl Inbox {
+    pub fn new(gauge: Arc<Gauge>, count_max: usize) -> Self {
+        Inbox {
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            gauge,
+            count_max,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Hands a request in; resolves once there was room. Dropped before: nothing was handed in.
+    pub fn enter(&self, request: AppendRequest) -> Enter<'_> {
+        let bytes = request.bytes();
+        Enter {
+            inbox: self,
+            request: Some(request),
+            bytes,
+            id: None,
+        }
+    }
+
+    /// The same without waiting.
+    pub fn try_enter(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
+        let bytes = request.bytes();
+        let state = self.lock();
+        if let Some(refused) = state.closed.clone() {
+            return Err(TryAppendError::Refused(refused));
+        }
+        if !state.line.is_empty() || !self.fits(&state, bytes) {
+            return Err(TryAppendError::Busy(request));
+        }
+        Ok(self.push(state, request, bytes))
+    }
+
+    fn fits(&self, state: &State, bytes: usize) -> bool {
+        // One request always fits into an empty queue, however large.
+        state.count == 0
+            || (state.bytes + bytes <= self.gauge.bytes_max() && state.count < self.count_max)
+    }
+
+    fn push(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        request: AppendRequest,
+        bytes: usize,
+    ) -> Ticket {
+        state.taken += 1;
+        let (spender, ticket) = ticket(state.taken);
+        self.count_in(&mut state, bytes);
+        match &mut state.hold {
+            Some(hold) => hold.appends.push((spender, request)),
+            None => state.waiting.appends.push((spender, request)),
+        }
+        self.notify(state);
+        ticket
+    }
+
+    fn count_in(&self, state: &mut State, bytes: usize) {
+        state.bytes += bytes;
+        state.count += 1;
+        self.gauge.set(state.bytes);
+    }
+
+    fn notify(&self, mut state: MutexGuard<'_, State>) {
+        let sleeping = std::mem::take(&mut state.sleeping);
+        drop(state);
+        if sleeping {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Something that needs no room.
+    pub fn post(&self, event: Event) {
+        let mut state = self.lock();
+        if state.closed.is_some() && matches!(event, Event::Topic(..) | Event::Call(..)) {
+            return; // its spender says so when it drops
+        }
+        state.waiting.events.push(event);
+        self.notify(state);
+    }
+
+    /// Adds something that needs no room and joins its like.
+    pub fn add(&self, add: impl FnOnce(&mut Drained)) {
+        let mut state = self.lock();
+        add(&mut state.waiting);
+        self.notify(state);
+    }
+
+    /// Everything since the last call; waits until there is something or `deadline` passes.
+    pub fn drain(&self, deadline: Option<Instant>) -> Drained {
+        let mut state = self.lock();
+        state.release_if_due();
+        while state.waiting.is_empty() {
+            let held_until = state.hold.as_ref().map(|hold| hold.until);
+            let deadline = deadline.into_iter().chain(held_until).min();
+            let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+            if left == Some(Duration::ZERO) {
+                break;
+            }
+            state.sleeping = true;
+            state = match left {
+                Some(left) => match self.wake.wait_timeout(state, left) {
+                    Ok((state, _)) => state,
+                    Err(poisoned) => poisoned.into_inner().0,
+                },
+                None => self
+                    .wake
+                    .wait(state)
+                    .unwrap_or_else(PoisonError::into_inner),
+            };
+            state.sleeping = false;
+        }
+        std::mem::take(&mut state.waiting)
+    }
+
+    /// Requests left the queue: the first in line may come in (and lets the next one in).
+    pub fn release(&self, bytes: usize, count: usize) -> Option<Waker> {
+        let mut state = self.lock();
+        state.bytes = state.bytes.saturating_sub(bytes);
+        self.gauge.set(state.bytes);
+        state.count = state.count.saturating_sub(count);
+        state.line.front().map(|(_, waker)| waker.clone())
+    }
+
+    /// Nobody comes in any more; who waits in line is told so.
+    pub fn close(&self, refused: Refused) -> Vec<Waker> {
+        let mut state = self.lock();
+        state.closed.get_or_insert(refused);
+        state.line.drain(..).map(|(_, waker)| waker).collect()
+    }
+
+    pub fn status(&self) -> QueueStatus {
+        let state = self.lock();
+        QueueStatus {
+            bytes: state.bytes,
+            bytes_max: self.gauge.bytes_max(),
+            count: state.count,
+            count_max: self.count_max,
+            waiters: state.line.len(),
+        }
+    }
+}
+
+/// A request on its way in.
+pub(crate) struct Enter<'a> {
+    inbox: &'a Inbox,
+    request: Option<AppendRequest>,
+    bytes: usize,
+    id: Option<u64>,
+}
+
+impl Future for Enter<'_> {
+    type Output = Result<Ticket, Refused>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = &mut *self;
+        let mut state = this.inbox.lock();
+        if let Some(refused) = state.closed.clone() {
+            return Poll::Ready(Err(refused));
+        }
+        let first = match this.id {
+            None => state.line.is_empty(),
+            Some(id) => state.line.front().is_none_or(|&(first, _)| first == id),
+        };
+        if !first || !this.inbox.fits(&state, this.bytes) {
+            this.line_up(&mut state, cx.waker());
+            return Poll::Pending;
+        }
+        let Some(request) = this.request.take() else {
+            return Poll::Ready(Err(Refused::Unknown));
+        };
+        let next = this.id.take().and_then(|_| {
+            state.line.pop_front();
+            state.line.front().map(|(_, waker)| waker.clone())
+        });
+        let ticket = this.inbox.push(state, request, this.bytes);
+        if let Some(next) = next {
+            next.wake();
+        }
+        Poll::Ready(Ok(ticket))
+    }
+}
+
+impl Enter<'_> {
+    fn line_up(&mut self, state: &mut State, waker: &Waker) {
+        let known = self
+            .id
+            .and_then(|id| state.line.iter_mut().find(|(other, _)| *other == id));
+        match known {
+            Some((_, old)) => old.clone_from(waker),
+            None => {
+                state.next_id += 1;
+                self.id = Some(state.next_id);
+                state.line.push_back((state.next_id, waker.clone()));
+            }
+        }
+    }
+}
+
+impl Drop for Enter<'_> {
+    fn drop(&mut self) {
+        let Some(id) = self.id else { return };
+        let mut state = self.inbox.lock();
+        state.line.retain(|&(other, _)| other != id);
+        // It may have been woken for room that it will not use.
+        let next = state.line.front().map(|(_, waker)| waker.clone());
+        drop(state);
+        if let Some(next) = next {
+            next.wake();
+        }
+    }
+}

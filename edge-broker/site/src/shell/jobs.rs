@@ -1,0 +1,107 @@
+//! The queue of the storage thread, and the jobs in it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Condvar};
+use std::time::Duration;
+
+use bytes::Bytes;
+use edge_log::{
+    Checkpoint, CompactTo, Disk, DiskError, Entry, Import, PersistError, ReadError, TopicPartition,
+};
+use smol::channel::Sender;
+
+use crate::core::copy::Copier;
+use crate::core::{Fetch, PersistJob};
+use crate::shell::lock::Mutex;
+
+/// A job from the site thread.
+pub(crate) enum Job {
+    /// Entries, and whether they are refused beyond the store's limit.
+    Persist(Arc<PersistJob>, bool),
+    Checkpoint(Checkpoint),
+    Starts(BTreeMap<TopicPartition, i64>),
+    Compaction(BTreeMap<TopicPartition, CompactTo>),
+    Fetch(Fetch),
+    /// Proposals for the spool.
+    Spool(Vec<Bytes>),
+    /// Proposals are wanted from it, behind the one of this number.
+    ReadSpool(u64),
+    /// The same for a reader outside the core, and about how many bytes.
+    ReadSpoolFor(u64, usize, Sender<Result<Vec<Bytes>, ReadError>>),
+    /// The log has those up to this number.
+    ForgetSpool(u64),
+    /// The rest of the wear budget, in bytes.
+    WearNote(i64),
+    /// The newest part of the log that stays whole for raft.
+    KeepWhole(u64),
+    /// Another log is to be taken in: behind this index, and at least up to that one.
+    Import(u64, u64, Sender<ImportJob>),
+    /// All of it is there.
+    EndImport(Checkpoint, Sender<Result<(), PersistError>>),
+    Report,
+    Stop,
+}
+
+/// The storage thread's queue. Bounded by the core: one persist, one checkpoint, one report.
+#[derive(Default)]
+pub(crate) struct Jobs {
+    queue: Mutex<VecDeque<Job>>,
+    wake: Condvar,
+}
+
+impl Jobs {
+    pub fn post(&self, job: Job) {
+        let mut queue = self.queue.lock();
+        match job {
+            // An append never waits behind housekeeping.
+            Job::Persist(..) => queue.push_front(job),
+            // Only the newest starts matter.
+            Job::Starts(_) => {
+                queue.retain(|other| !matches!(other, Job::Starts(_)));
+                queue.push_back(job);
+            }
+            Job::Compaction(_) => {
+                queue.retain(|other| !matches!(other, Job::Compaction(_)));
+                queue.push_back(job);
+            }
+            _ => queue.push_back(job),
+        }
+        drop(queue);
+        self.wake.notify_one();
+    }
+
+    pub fn take(&self, wait: Duration) -> Option<Job> {
+        let mut queue = self.queue.lock();
+        if queue.is_empty() && !wait.is_zero() {
+            queue = match self.wake.wait_timeout(queue, wait) {
+                Ok((queue, _)) => queue,
+                Err(poisoned) => poisoned.into_inner().0,
+            };
+        }
+        queue.pop_front()
+    }
+}
+
+/// A copy that may begin.
+pub(crate) type ImportJob = (Copier, Box<dyn LogImport>);
+
+/// Another log on its way into a store, whatever disk is below.
+pub(crate) trait LogImport: Send {
+    fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>);
+    fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError>;
+    fn close(&mut self) -> Result<(), DiskError>;
+}
+
+impl<D: Disk> LogImport for Import<D> {
+    fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>) {
+        Import::set_starts(self, starts);
+    }
+
+    fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
+        Import::add(self, entries)
+    }
+
+    fn close(&mut self) -> Result<(), DiskError> {
+        Import::close(self)
+    }
+}

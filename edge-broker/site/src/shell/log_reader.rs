@@ -1,0 +1,90 @@
+//! Reads of the log from any thread, behind a trait that hides the type of the disk.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, TopicPartition};
+use kafka_wire::RecordBatch;
+
+use crate::core::copy::CopyAnswer;
+
+/// Frames that are read for one answer.
+const FRAMES_BYTES: usize = 256 << 10;
+
+/// Reads of the log, whatever disk is below.
+pub(crate) trait LogReader: Send + Sync {
+    fn read(
+        &self,
+        tp: TopicPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError>;
+    fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
+    fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError>;
+    fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
+    fn offset_for_timestamp(
+        &self,
+        tp: TopicPartition,
+        timestamp_ms: i64,
+    ) -> Result<Option<i64>, ReadError>;
+    /// For another gateway's copy: the first of the frames `from..=to`.
+    fn copy(&self, from: u64, to: u64, starts: &BTreeMap<TopicPartition, i64>) -> CopyAnswer;
+}
+
+impl<D: Disk> LogReader for Reader<D> {
+    fn copy(&self, from: u64, to: u64, starts: &BTreeMap<TopicPartition, i64>) -> CopyAnswer {
+        frames(self, (from, to), starts)
+    }
+
+    fn read(
+        &self,
+        tp: TopicPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        Reader::read(self, tp, from, bytes_max)
+    }
+
+    fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+        Reader::entries(self, from, to, bytes_max)
+    }
+
+    fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError> {
+        Reader::frames_left(self, from, to, bytes_max)
+    }
+
+    fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>> {
+        Reader::removals(self)
+    }
+
+    fn offset_for_timestamp(
+        &self,
+        tp: TopicPartition,
+        timestamp_ms: i64,
+    ) -> Result<Option<i64>, ReadError> {
+        Reader::offset_for_timestamp(self, tp, timestamp_ms)
+    }
+}
+
+/// The first of the frames `from..=to`.
+pub fn frames<D: Disk>(
+    reader: &Reader<D>,
+    (from, to): (u64, u64),
+    starts: &BTreeMap<TopicPartition, i64>,
+) -> CopyAnswer {
+    match reader.frames_alive(from, to + 1, FRAMES_BYTES, starts) {
+        Ok(left) => CopyAnswer::Frames {
+            frames: left
+                .entries
+                .into_iter()
+                .map(|entry| (entry.index, entry.term, entry.data))
+                .collect(),
+            next: left.next_index,
+            bytes_left: reader.bytes_from(left.next_index),
+        },
+        Err(error) => {
+            log::warn!("another gateway cannot copy frame {from} from here: {error}");
+            CopyAnswer::NotNow
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Wakes all tasks that wait for a change. Changes that nobody has seen yet count as one.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use crate::shell::lock::Mutex;
+
+#[derive(Default)]
+struct Inner {
+    rings: AtomicU64,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    next_id: u64,
+    wakers: HashMap<u64, Waker>,
+}
+
+/// One side notifies, and many listen.
+#[derive(Clone, Default)]
+pub(crate) struct Notify(Arc<Inner>);
+
+impl Notify {
+    /// Rings: everybody who waits goes on, everybody who asks later knows.
+    pub fn ring(&self) -> Vec<Waker> {
+        self.0.rings.fetch_add(1, Ordering::Release);
+        let mut waiting = self.0.waiting.lock();
+        if waiting.wakers.is_empty() {
+            return Vec::new();
+        }
+        waiting.wakers.drain().map(|(_, waker)| waker).collect()
+    }
+
+    /// Rings and wakes.
+    pub fn wake_all(&self) {
+        self.ring().into_iter().for_each(Waker::wake);
+    }
+
+    /// Hears rings from now on.
+    pub fn listen(&self) -> Listener {
+        Listener {
+            heard: self.0.rings.load(Ordering::Acquire),
+            notify: self.clone(),
+            id: None,
+        }
+    }
+}
+
+/// One listener.
+pub(crate) struct Listener {
+    notify: Notify,
+    heard: u64,
+    id: Option<u64>,
+}
+
+impl Listener {
+    /// Returns after the next ring, or at once if it rang since the last call. Safe to drop.
+    pub async fn heard(&mut self) {
+        Hearing { listener: self }.await;
+    }
+
+    fn forget(&mut self) {
+        if let Some(id) = self.id.take() {
+            self.notify.0.waiting.lock().wakers.remove(&id);
+        }
+    }
+}
+
+impl Clone for Listener {
+    fn clone(&self) -> Self {
+        Listener {
+            notify: self.notify.clone(),
+            heard: self.heard,
+            id: None,
+        }
+    }
+}
+
+struct Hearing<'a> {
+    listener: &'a mut Listener,
+}
+
+impl Future for Hearing<'_> {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let listener = &mut *self.listener;
+        let mut waiting = listener.notify.0.waiting.lock();
+        let rings = listener.notify.0.rings.load(Ordering::Acquire);
+        if rings != listener.heard {
+            listener.heard = rings;
+            if let Some(id) = listener.id.take() {
+                waiting.wakers.remove(&id);
+            }
+            return Poll::Ready(());
+        }
+        let id = *listener.id.get_or_insert_with(|| {
+            waiting.next_id += 1;
+            waiting.next_id
+        });
+        waiting.wakers.insert(id, cx.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for Hearing<'_> {
+    fn drop(&mut self) {
+        self.listener.forget();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,546 @@
+//! The handle that doors clone, and the start and end of the threads behind it.
+//!
+//! Every method may be called from any task or thread. Nothing here blocks an executor for longer
+//! than a short lock; reads of the disk run on smol's blocking threads.
+
+mod ack_wait;
+mod append;
+mod backfill;
+mod clients;
+mod contiguous_read;
+mod peers;
+mod provisional;
+mod removals;
+mod spool_reader;
+mod start;
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use edge_log::{Disk, SledDisk, Store, TopicPartition};
+use kafka_wire::RecordBatch;
+use smol::future::FutureExt;
+
+pub use self::ack_wait::Goal;
+pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
+pub use self::spool_reader::{SpoolWatch, SpooledParcel};
+use self::start::{boot_id, check, replay, report_of, spawn, text_of};
+use crate::core::compacted_keys::CompactedFill;
+use crate::core::{CoreConfig, SiteCore, SiteOp};
+use crate::model::memory::Memory;
+use crate::model::{
+    AckLevel, AppendRequest, ClientChange, ClockTrust, Control, LinkMonth, LinkUse, LossCause,
+    Marks, Mend, OpenError, OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic,
+    TopicError, TopicTable, Writer, Written,
+};
+use crate::shell::frame_cache::FrameCache;
+use crate::shell::frame_reader::FrameReader;
+use crate::shell::inbox::{Event, Inbox};
+use crate::shell::lock::{Mutex, RwLock};
+use crate::shell::log_reader::LogReader;
+use crate::shell::notify::{Listener, Notify};
+use crate::shell::shared::{Life, Shared};
+use crate::shell::site_thread::read_clocks;
+use crate::shell::spool::Spool;
+use crate::shell::storage_thread;
+use crate::shell::ticket::promise;
+
+/// Opened like this, it would begin a site of its own.
+const UNFINISHED: &str = "the copy of the site's log in this folder is not finished: let it go on";
+
+/// How many reads of the disk run at once.
+const READS_MAX: usize = 4;
+
+/// How many topic operations wait at once.
+const TOPIC_OPS_MAX: usize = 256;
+
+/// One gateway's part of a site. Cheap to clone.
+#[derive(Clone)]
+pub struct Site {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    shared: Arc<Shared>,
+    reads: smol::lock::Semaphore,
+    topic_ops: smol::lock::Semaphore,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Site {
+    /// Opens the store in `dir` (created if missing) and starts the two threads. Blocks.
+    pub fn open(dir: &Path, config: SiteConfig) -> Result<(Site, OpenReport), OpenError> {
+        let disk = SledDisk::open(dir, &config.store).map_err(edge_log::OpenError::from)?;
+        Site::open_folder(disk, config)
+    }
+
+    /// The same in a folder that is open already.
+    ///
+    /// Not generic: the engine is then compiled with this package, and only once.
+    pub fn open_folder(
+        disk: SledDisk,
+        config: SiteConfig,
+    ) -> Result<(Site, OpenReport), OpenError> {
+        Site::open_on(disk, config)
+    }
+
+    /// The same on any disk.
+    pub fn open_on<D: Disk>(disk: D, config: SiteConfig) -> Result<(Site, OpenReport), OpenError> {
+        let memory = check(&config)?;
+        let begun = Instant::now();
+        let wear_left = storage_thread::wear_left(&disk);
+        let (store, recovery) = Store::open(disk, config.store.clone())?;
+        if recovery.checkpoint.is_none() && store.copied_index() > 0 {
+            return Err(OpenError::Storage(UNFINISHED.into()));
+        }
+        let reader: Arc<dyn LogReader> = Arc::new(store.reader());
+        let spool = storage_thread::spool_left(&store, &config)?;
+        let mut report = report_of(&recovery);
+        let core_config = CoreConfig {
+            site: config.clone(),
+            boot_id: boot_id(),
+            seed: uuid::Uuid::new_v4().as_u128(),
+            spool: spool.as_ref().and_then(Spool::parcels),
+            voters: Vec::new(),
+        };
+        let mut core = SiteCore::open(core_config, recovery, read_clocks());
+        if let Some(left) = wear_left {
+            core.restore_wear(left);
+        }
+        replay(&mut core, &*reader)?;
+        report.frames_replayed = core.frames_replayed();
+        report.opened_in_ms = begun.elapsed().as_millis() as u64;
+
+        let (_, committed, _) = core.indexes();
+        let shared = Arc::new(Shared {
+            inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
+            committed: Notify::default(),
+            recent: Mutex::new(FrameCache::new(memory.recent.bytes_max(), committed)),
+            memory,
+            marks: RwLock::default(),
+            aborted: RwLock::default(),
+            watchers: Default::default(),
+            compacted_fill: Mutex::default(),
+            topics: RwLock::default(),
+            mends: RwLock::default(),
+            members: RwLock::default(),
+            members_changed: Notify::default(),
+            lead: Mutex::default(),
+            lead_changed: Notify::default(),
+            spool_end: Mutex::default(),
+            spool_changed: Notify::default(),
+            moves: Mutex::default(),
+            moves_changed: Notify::default(),
+            heard: Mutex::default(),
+            listens_since: begun,
+            speak: RwLock::default(),
+            jobs: Arc::default(),
+            lack_changed: Notify::default(),
+            copied: smol::lock::Mutex::default(),
+            ask_referee: RwLock::default(),
+            reader: RwLock::new(Some(reader)),
+            life: Mutex::new(Life::default()),
+            life_changed: Notify::default(),
+            status_changed: Notify::default(),
+            further: Notify::default(),
+            copied_index: 0.into(),
+            turned: Notify::default(),
+            open: report.clone(),
+            config,
+        });
+        let threads = spawn(core, (store, spool), &shared)?;
+        let inner = Inner {
+            shared,
+            reads: smol::lock::Semaphore::new(READS_MAX),
+            topic_ops: smol::lock::Semaphore::new(TOPIC_OPS_MAX),
+            threads: Mutex::new(threads),
+        };
+        Ok((
+            Site {
+                inner: Arc::new(inner),
+            },
+            report,
+        ))
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.inner.shared
+    }
+
+    /// Commits what waits, writes a checkpoint, seals, ends the threads. Idempotent.
+    pub async fn stop(&self) {
+        let shared = self.shared();
+        shared
+            .inbox
+            .close(Refused::Stopping)
+            .into_iter()
+            .for_each(std::task::Waker::wake);
+        shared.inbox.post(Event::Stop);
+        let mut life = shared.life_changed.listen();
+        while !shared.is_over() {
+            life.heard().await;
+        }
+        let threads = std::mem::take(&mut *self.inner.threads.lock());
+        smol::unblock(move || threads.into_iter().for_each(|thread| drop(thread.join()))).await;
+    }
+
+    /// The topic of that name, created with defaults if `auto_create` allows (internal: always).
+    pub async fn ensure_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
+        self.ensure_topic_with(name, &BTreeMap::new()).await
+    }
+
+    /// The same; one that is created here has these settings from its first record on.
+    pub async fn ensure_topic_with(
+        &self,
+        name: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        if let Some(topic) = self.topics().get(name) {
+            return Ok(topic.clone());
+        }
+        let (name, settings) = (name.to_owned(), settings.clone());
+        self.topic_op(SiteOp::Ensure { name, settings }).await
+    }
+
+    /// Creates a topic; committed when it returns.
+    pub async fn create_topic(
+        &self,
+        name: &str,
+        partitions: Option<u32>,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        let (name, settings) = (name.to_owned(), settings.clone());
+        self.topic_op(SiteOp::Create {
+            name,
+            partitions,
+            settings,
+        })
+        .await
+    }
+
+    /// Changes settings, or adds partitions; committed when it returns.
+    pub async fn alter_topic(
+        &self,
+        name: &str,
+        partitions: Option<u32>,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        let (name, settings) = (name.to_owned(), settings.clone());
+        self.topic_op(SiteOp::Alter {
+            name,
+            partitions,
+            settings,
+        })
+        .await
+    }
+
+    /// Deletes a topic and its records; committed when it returns.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), TopicError> {
+        self.operate(SiteOp::Delete {
+            name: name.to_owned(),
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Moves the start of a partition; committed when it returns. Records that central lacks go
+    /// into the ledger.
+    pub async fn trim(&self, tp: TopicPartition, start: i64) -> Result<(), TopicError> {
+        self.operate(SiteOp::Trim { tp, start }).await.map(drop)
+    }
+
+    /// Notes which records of [`LETTERS`](crate::LETTERS) people have seen: those before an offset.
+    /// Committed when it returns.
+    pub async fn note_seen(&self, tp: TopicPartition, next_offset: i64) -> Result<(), TopicError> {
+        let op = SiteOp::Seen { tp, next_offset };
+        self.operate(op).await.map(drop)
+    }
+
+    async fn topic_op(&self, op: SiteOp) -> Result<Arc<Topic>, TopicError> {
+        match self.operate(op).await? {
+            Some(topic) => Ok(topic),
+            None => Err(TopicError::Refused(Refused::UnknownTopic)),
+        }
+    }
+
+    /// Dropped midway, the operation happens all the same.
+    async fn operate(&self, op: SiteOp) -> Result<Option<Arc<Topic>>, TopicError> {
+        let _permit = self.inner.topic_ops.acquire().await;
+        let (spender, outcome) = promise(|| Err(TopicError::Refused(Refused::Stopping)));
+        self.shared().inbox.post(Event::Topic(spender, op));
+        outcome.await
+    }
+
+    /// Asks the state as it is applied now. Refused, the site stops.
+    pub async fn ask<A: Send + 'static>(
+        &self,
+        question: impl FnOnce(&State) -> A + Send + 'static,
+    ) -> Result<A, Refused> {
+        let (answer, answered) = smol::channel::bounded(1);
+        // Nobody listens any more if the caller gave up.
+        let question = Box::new(move |state: &State| drop(answer.try_send(question(state))));
+        self.shared().inbox.post(Event::Asked(question));
+        answered.recv().await.map_err(|_| Refused::Stopping)
+    }
+
+    /// Records that a device has in the log since one of its boots.
+    ///
+    /// Everything that was handed in before is stored by then, or refused.
+    pub async fn written_by(&self, device: &str, boot: u64) -> Result<Written, Refused> {
+        let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        self.append(nothing).await?.await?;
+        let writer = Writer::Device(device.to_owned(), boot);
+        let written = move |state: &State| state.writers.get(&writer).cloned();
+        Ok(self.ask(written).await?.unwrap_or_default())
+    }
+
+    /// All topics now.
+    pub fn topics(&self) -> Arc<TopicTable> {
+        self.shared().topics()
+    }
+
+    /// Marks of a partition now.
+    pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
+        self.shared().marks(tp)
+    }
+
+    /// Whole batches from the one that holds `from`, at least one if there is one, else empty.
+    ///
+    /// Only what is committed. Blocking reads run on smol's blocking threads, a few at a time.
+    pub async fn read(
+        &self,
+        tp: TopicPartition,
+        from: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        let marks = self.marks(tp).ok_or(ReadError::UnknownTopic)?;
+        let (start, end) = (marks.start, marks.committed_end);
+        if from < start || from > end {
+            return Err(ReadError::OffsetOutOfRange { start, end });
+        }
+        if from == end {
+            return Ok(Vec::new());
+        }
+        let recent = self.shared().recent().read(tp, from, bytes_max);
+        if let Some(batches) = recent {
+            return Ok(batches);
+        }
+        let _permit = self.inner.reads.acquire().await;
+        let reader = self.shared().reader().ok_or(ReadError::Stopping)?;
+        let read = smol::unblock(move || reader.read(tp, from, bytes_max)).await;
+        let mut batches = read.map_err(|error| ReadError::Storage(error.to_string()))?;
+        // Durable is not committed yet.
+        batches.retain(|batch| batch.next_offset() <= end);
+        Ok(batches)
+    }
+
+    /// The first offset whose record is not older than `timestamp_ms`; none if all are older.
+    pub async fn offset_for_timestamp(
+        &self,
+        tp: TopicPartition,
+        timestamp_ms: i64,
+    ) -> Result<Option<i64>, ReadError> {
+        let marks = self.marks(tp).ok_or(ReadError::UnknownTopic)?;
+        let _permit = self.inner.reads.acquire().await;
+        let reader = self.shared().reader().ok_or(ReadError::Stopping)?;
+        let read = smol::unblock(move || reader.offset_for_timestamp(tp, timestamp_ms)).await;
+        let found = read.map_err(|error| ReadError::Storage(error.to_string()))?;
+        let found = found.filter(|&offset| offset < marks.committed_end);
+        Ok(found.map(|offset| offset.max(marks.start)))
+    }
+
+    /// Corrections for stamps that a wrong clock gave to a partition's records; asked after `read`,
+    /// they cover what that returned.
+    pub fn mends(&self, tp: TopicPartition) -> Arc<[Mend]> {
+        self.shared().mends.read().of(tp)
+    }
+
+    /// How far a wall clock that shows so much can be believed.
+    pub fn clock_trust(&self, wall_ms: i64) -> ClockTrust {
+        (self.shared().config.clock_trust)(wall_ms)
+    }
+
+    /// Tells when something was committed.
+    pub fn watch(&self) -> CommitWatch {
+        CommitWatch {
+            committed: self.shared().committed.listen(),
+        }
+    }
+
+    /// Index of the last committed frame that holds records.
+    pub fn committed_index(&self) -> u64 {
+        self.shared().recent().committed()
+    }
+
+    /// Committed frames from an index on; `None` = only what commits from now on.
+    pub fn frames(&self, from_index: Option<u64>) -> FrameReader {
+        FrameReader::new(self.shared().clone(), from_index)
+    }
+
+    /// Notes how far central has partitions: the first offset that it lacks.
+    ///
+    /// Rides with the next frame; asks for a commit of its own at most once a second.
+    pub async fn record_progress(&self, progress: Vec<(TopicPartition, i64)>) {
+        self.note(Control::Forwarded { progress });
+    }
+
+    /// Adds bytes that went over the link to central, durably with one of the next frames.
+    pub async fn record_link(&self, used: LinkUse) {
+        self.note(Control::Link { used });
+    }
+
+    /// Counts records that were shed, durably with one of the next frames.
+    pub async fn shed(&self, cause: LossCause, topic: Option<TopicPartition>, count: u64) {
+        let topic = topic.map(|tp| tp.topic);
+        self.note(Control::Shed {
+            cause,
+            topic,
+            count,
+        });
+    }
+
+    /// Counts dropped messages whose senders had an acknowledgement, durably with one of the next
+    /// frames. Unless [`LossCause::is_chosen`], this raises the alarm `messages.dropped`.
+    pub fn count_dropped(&self, cause: LossCause, topic: Option<edge_log::TopicId>, count: u64) {
+        if count > 0 {
+            self.note(Control::Dropped {
+                cause,
+                topic,
+                count,
+            });
+        }
+    }
+
+    /// Notes that all frames before one were looked at for sessions, and which clients, in order,
+    /// have something waiting. Rides with one of the next frames.
+    pub fn note_looked(&self, to: u64, waiting: Vec<String>) {
+        self.note(Control::Looked { to, waiting });
+    }
+
+    /// Changes the session of an MQTT client with one of the next frames.
+    pub fn note_client(&self, client: &str, change: ClientChange) {
+        self.note(Control::Client {
+            client: client.to_owned(),
+            changes: vec![change],
+        });
+    }
+
+    /// Notes that MQTT clients with a session have all messages before a frame, but for those with
+    /// a place of their own; `places` are those that changed. Rides with one of the next frames.
+    pub fn note_delivered(&self, to: u64, places: Vec<(String, Option<u64>)>) {
+        self.note(Control::Delivered { to, places });
+    }
+
+    fn note(&self, entry: Control) {
+        let inbox = &self.shared().inbox;
+        inbox.add(|waiting| entry.add_to(&mut waiting.notes));
+    }
+
+    /// How much of their share of the store the compacted topics keep.
+    pub fn compacted_fill(&self) -> CompactedFill {
+        *self.shared().compacted_fill.lock()
+    }
+
+    /// The bytes in all big buffers, and which messages to shed.
+    pub fn memory(&self) -> &Memory {
+        &self.shared().memory
+    }
+
+    /// The site's name: its own where several gateways share it, else as configured, else the
+    /// node's.
+    pub fn name(&self) -> String {
+        self.shared().name()
+    }
+
+    /// Bytes on the link to central this month, as far as they are durable.
+    pub fn link(&self) -> LinkMonth {
+        self.shared().life().link
+    }
+
+    /// The error that ended a thread of the site, if one did. Only a restart cures it.
+    pub fn fatal(&self) -> Option<String> {
+        self.shared().life().fatal.clone()
+    }
+
+    /// Everything at this moment, all included that was answered before. Safe to drop.
+    ///
+    /// Waits for the site thread, not for the disk; one that is busy for long leaves the last
+    /// figures.
+    pub async fn status(&self) -> SiteStatus {
+        let shared = self.shared();
+        let mut published = shared.status_changed.listen();
+        shared.inbox.add(|waiting| waiting.status_wanted = true);
+        if !shared.is_over() {
+            let patience = async {
+                smol::Timer::after(STATUS_WAIT_MAX).await;
+            };
+            smol::future::or(published.heard(), patience).await;
+        }
+        shared.status()
+    }
+
+    /// Resolves when both threads of the site have turned once more: every second, or never while
+    /// one of them hangs. Safe to drop.
+    pub async fn turned(&self) {
+        self.shared().turned.listen().heard().await;
+    }
+
+    /// Spawns what the gateway cannot do without: half of one would look alive. So a panic in it
+    /// ends the site as one in its own threads does, and the task never resolves.
+    pub fn spawn(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> smol::Task<()> {
+        let site = self.clone();
+        smol::spawn(async move {
+            if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
+                let why = text_of(panic.as_ref());
+                site.shared().fail(format!("the {name} ended: {why}"));
+                smol::future::pending().await
+            }
+        })
+    }
+
+    /// Resolves when a thread of the site, or a task of its, ended by an error: the program should
+    /// end with it.
+    pub async fn failed(&self) -> String {
+        let shared = self.shared();
+        let mut life = shared.life_changed.listen();
+        loop {
+            let fatal = shared.life().fatal.clone();
+            if let Some(fatal) = fatal {
+                return fatal;
+            }
+            life.heard().await;
+        }
+    }
+}
+
+/// A site thread that does not answer for so long is busy: the last figures must do.
+const STATUS_WAIT_MAX: Duration = Duration::from_millis(100);
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // The last handle is gone: the threads end by themselves, nobody waits for them.
+        self.shared.inbox.close(Refused::Stopping);
+        self.shared.inbox.post(Event::Stop);
+    }
+}
+
+/// Tells that something was committed since it was last asked; coalescing.
+#[derive(Clone)]
+pub struct CommitWatch {
+    committed: Listener,
+}
+
+impl CommitWatch {
+    /// Returns after the next commit, or at once if one was since the last call. Safe to drop.
+    pub async fn changed(&mut self) {
+        self.committed.heard().await;
+    }
+}

@@ -1,0 +1,105 @@
+//! The levels behind the log: records that are committed get to a second disk, and to central.
+//!
+//! ```text
+//! ticket: in the log ─▶ another gateway says that it has them: site ─▶ forwarded: central
+//! ```
+//! That may take days. So the core keeps nothing for it: a door waits here as long as its client
+//! does.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering;
+
+use edge_log::TopicPartition;
+
+use super::Site;
+use crate::model::{AckLevel, Appended, LETTERS, Refused};
+
+/// The records of one request that want the level `site` or `central`.
+#[derive(Debug)]
+pub struct Goal {
+    /// Number in the request, partition and level of each.
+    records: Vec<(usize, TopicPartition, AckLevel)>,
+    /// Dead letters that there had been before them.
+    letters: i64,
+}
+
+impl Goal {
+    /// Adds a record by its number in the request.
+    pub fn add(&mut self, item: usize, partition: TopicPartition, level: AckLevel) {
+        self.records.push((item, partition, level));
+    }
+
+    /// The first and last offset of those that want a level, by partition.
+    fn offsets(&self, appended: &Appended, level: AckLevel) -> Spans {
+        let mut spans = Spans::new();
+        for &(item, tp, _) in self.records.iter().filter(|one| one.2 == level) {
+            if let Some(&offset @ 0..) = appended.offsets.get(item) {
+                let span = spans.entry(tp).or_insert(offset..=offset);
+                *span = *span.start()..=offset;
+            }
+        }
+        spans
+    }
+}
+
+type Spans = BTreeMap<TopicPartition, RangeInclusive<i64>>;
+
+impl Site {
+    /// A goal without records. It is made before they are appended.
+    pub fn goal(&self) -> Goal {
+        Goal {
+            records: Vec::new(),
+            letters: self.letters(),
+        }
+    }
+
+    /// Waits until records of the log have reached their goal. Safe to drop.
+    ///
+    /// A dead letter gets no further: if one was made meanwhile, the level stays below `central`.
+    /// [`Refused::Unknown`] says that they were deleted here, perhaps before central had them.
+    pub fn reach(
+        &self,
+        goal: Goal,
+        mut appended: Appended,
+    ) -> impl Future<Output = Result<Appended, Refused>> + Send + use<> {
+        let (site, index) = (self.clone(), self.committed_index());
+        async move {
+            let shared = site.shared();
+            let mut further = shared.further.listen();
+            let wants_site = !goal.offsets(&appended, AckLevel::Site).is_empty();
+            if wants_site && appended.level < AckLevel::Site {
+                while shared.copied_index.load(Ordering::Acquire) < index {
+                    further.heard().await;
+                }
+                appended.level = AckLevel::Site;
+            }
+            let spans = goal.offsets(&appended, AckLevel::Central);
+            while !site.is_forwarded(&spans)? {
+                further.heard().await;
+            }
+            if !spans.is_empty() && site.letters() == goal.letters {
+                appended.level = AckLevel::Central;
+            }
+            Ok(appended)
+        }
+    }
+
+    fn is_forwarded(&self, spans: &Spans) -> Result<bool, Refused> {
+        spans.iter().try_fold(true, |all, (tp, span)| {
+            // The mark `forwarded` follows the start, also past records that central never got.
+            let marks = self.marks(*tp).filter(|marks| marks.start <= *span.start());
+            let forwarded = marks.ok_or(Refused::Unknown)?.forwarded;
+            Ok(all && forwarded > Some(*span.end()))
+        })
+    }
+
+    /// Dead letters that were ever stored.
+    fn letters(&self) -> i64 {
+        let topics = self.topics();
+        let letters = topics.get(LETTERS).into_iter();
+        let all = letters.flat_map(|topic| (0..topic.partitions).map(|at| topic.partition(at)));
+        let marks = all.filter_map(|tp| self.marks(tp));
+        marks.map(|marks| marks.committed_end).sum()
+    }
+}

@@ -1,0 +1,39 @@
+//! Appends: the way by which the doors put records into the inbox.
+
+use super::Site;
+use crate::model::{AppendRequest, Refused, TryAppendError};
+use crate::shell::ticket::Ticket;
+
+impl Site {
+    /// Hands records in; waits while the queue is full (back-pressure, not an error).
+    ///
+    /// Dropped before it returns, nothing was appended. Requests of one caller that awaits each
+    /// `append` in turn keep their order; the ticket need not be awaited in between.
+    pub async fn append(&self, request: AppendRequest) -> Result<Ticket, Refused> {
+        self.shared().inbox.enter(request).await
+    }
+
+    /// The same without waiting: `Busy` hands the request back while the queue is full.
+    pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
+        self.shared().inbox.try_enter(request)
+    }
+
+    /// Keeps new requests in the queue until [`release_appends`](Site::release_appends), so that
+    /// those of [`append_ahead`](Site::append_ahead) come first.
+    ///
+    /// The hold ends by itself after 45 s, or when nothing has gone ahead for 10 s.
+    pub fn hold_appends(&self) {
+        self.shared().inbox.hold_appends();
+    }
+
+    /// Lets the requests that were held go on, in their order.
+    pub fn release_appends(&self) {
+        self.shared().inbox.release_appends();
+    }
+
+    /// Hands records in ahead of those that are held, even if these fill the queue. The caller
+    /// awaits each ticket before it hands in more.
+    pub fn append_ahead(&self, request: AppendRequest) -> Result<Ticket, Refused> {
+        self.shared().inbox.append_ahead(request)
+    }
+}

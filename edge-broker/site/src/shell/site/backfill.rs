@@ -1,0 +1,304 @@
+//! The part of an earlier store of this gateway that the site's log lacks, after it joined anew.
+//!
+//! ```text
+//! its spool       proposals 17 18 19    the log has 17: 18 and 19 are handed in
+//! its log         … 900 … 950         others went on from 900 by a person's word, far behind that:
+//!                                     900 to 950 are in this log only
+//! ```
+//! The caller keeps the folder of that store, reads its log, and calls this until there is nothing.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use edge_log::{SledDisk, StoreConfig, TopicPartition};
+
+use super::Site;
+use crate::model::{
+    AckLevel, AppendRequest, Appended, ApplyError, Change, Control, LossCause, OpenError, Proposal,
+    Refused, Writer, Written,
+};
+use crate::shell::spool::Spool;
+
+/// A site that takes nothing now is asked again after so long.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// A proposal has fewer requests than these bits count.
+const REQUEST_BITS: u32 = 20;
+
+/// Requests are merged up to this size; a frame takes twice as much.
+const MERGED_BYTES_MAX: usize = 512 << 10;
+
+/// A request from the spool, with the name and number by which the log knows that it came.
+struct Spooled {
+    writer: String,
+    number: i64,
+    request: AppendRequest,
+}
+
+impl Spooled {
+    /// The change that says that this request and all before it have come.
+    fn mark(&self) -> Change {
+        let entry = Control::Numbered {
+            device: self.writer.clone(),
+            boot: 0,
+            from: 0,
+            to: self.number + 1,
+            partitions: Vec::new(),
+        };
+        Change { item: None, entry }
+    }
+
+    /// The request by itself. Whatever its sender asked for, it has to stay on a disk.
+    fn alone(&self) -> AppendRequest {
+        let mut request = self.request.clone();
+        (request.level, request.relaxed) = (AckLevel::Disk, false);
+        request.changes.push(self.mark());
+        request
+    }
+}
+
+/// How many of the first requests go as one; at least one. Batches of Kafka clients go alone, and
+/// so do changes of a session, which the leader may refuse.
+fn run_length(requests: &[Spooled]) -> usize {
+    let mut bytes = 0;
+    let fits = |one: &&Spooled| {
+        bytes += one.request.bytes();
+        let is_alike = one.request.batches.is_empty() && one.writer == requests[0].writer;
+        let mut changes = one.request.changes.iter();
+        is_alike && changes.all(|change| change.item.is_some()) && bytes <= MERGED_BYTES_MAX
+    };
+    requests.iter().take_while(fits).count().max(1)
+}
+
+/// One request with the records and changes of several, which is stored whole or not at all.
+fn merged(run: &[Spooled]) -> AppendRequest {
+    let mut all = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    // The spool must not acknowledge it: if the leader refuses one part, the others go again.
+    all.in_log = true;
+    for Spooled { request, .. } in run {
+        let before = all.items.len();
+        all.items.extend(&request.items);
+        all.changes
+            .extend(request.changes.iter().map(|change| Change {
+                item: change.item.map(|item| before + item),
+                entry: change.entry.clone(),
+            }));
+    }
+    all.changes.extend(run.last().map(Spooled::mark));
+    all
+}
+
+impl Site {
+    /// Hands in what the spool in a folder has and the log lacks, ahead of the requests that are
+    /// [held](Site::hold_appends). Returns how many records came.
+    ///
+    /// Called again after a power cut it goes on: the log counts the requests that came.
+    /// Nothing else may use the folder.
+    pub async fn take_spool(&self, dir: &Path, log: &StoreConfig) -> Result<u64, OpenError> {
+        self.take_spool_from(dir, log, None).await
+    }
+
+    /// The same for a copy of a store whose original went on. Both gave the same numbers to
+    /// different proposals, so the log cannot tell which it has. `parted` holds the id of that
+    /// store and the first proposal that is the copy's own.
+    pub async fn take_spool_of_copy(
+        &self,
+        dir: &Path,
+        log: &StoreConfig,
+        parted: (u64, u64),
+    ) -> Result<u64, OpenError> {
+        self.take_spool_from(dir, log, Some(parted)).await
+    }
+
+    async fn take_spool_from(
+        &self,
+        dir: &Path,
+        log: &StoreConfig,
+        parted: Option<(u64, u64)>,
+    ) -> Result<u64, OpenError> {
+        let (dir, config) = (dir.to_owned(), Spool::<SledDisk>::config(log));
+        let opened = smol::unblock(move || {
+            let disk = SledDisk::open(&dir, &config).map_err(edge_log::OpenError::from)?;
+            Ok::<_, OpenError>(Spool::open(disk, config)?)
+        });
+        let (mut spool, mut after, mut taken) = (opened.await?, 0, 0);
+        // Behind all that an earlier call left in this gateway's own spool.
+        let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
+        self.take_request(nothing).await?;
+        loop {
+            let read = smol::unblock(move || next_parcels(spool, after));
+            let parcels;
+            (spool, parcels) = read.await?;
+            let Some(last) = parcels.last() else { break };
+            after = last.number;
+            let missing = self.missing_requests(parcels, parted).await?;
+            taken += self.take_requests(&missing).await?;
+        }
+        if let lost @ 1.. = spool.take_lost() {
+            log::error!("the disk lost {lost} or more messages that waited in the spool");
+            self.count_dropped(LossCause::DiskLoss, None, lost);
+        }
+        smol::unblock(move || spool.close()).await;
+        Ok(taken)
+    }
+
+    /// The requests of these proposals that the log lacks, in their order.
+    async fn missing_requests(
+        &self,
+        parcels: Vec<Proposal>,
+        parted: Option<(u64, u64)>,
+    ) -> Result<Vec<Spooled>, OpenError> {
+        let mut missing = Vec::new();
+        for mut parcel in parcels {
+            let of_copy =
+                parted.is_some_and(|(id, first)| id == parcel.store_id && first <= parcel.number);
+            if !of_copy && self.has_parcel(&parcel).await? {
+                continue;
+            }
+            self.bind(&mut parcel).await.map_err(|why| stopped(&why))?;
+            // The table of writers has a row for each boot of a store, and knows its last request.
+            let writer = match of_copy {
+                true => format!("copy {} {}", self.store_id(), parcel.number >> 40),
+                false => format!("spool {} {}", parcel.store_id, parcel.number >> 40),
+            };
+            let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
+            let row = Writer::Device(writer.clone(), 0);
+            let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
+            let next = next.await.map_err(|refused| stopped(&refused))?;
+            let requests = (first..).zip(parcel.requests).filter(|one| one.0 >= next);
+            missing.extend(requests.map(|(number, request)| Spooled {
+                writer: writer.clone(),
+                number,
+                request,
+            }));
+        }
+        Ok(missing)
+    }
+
+    /// Hands requests in, many with one commit. Where the site refuses a part of them, each goes by
+    /// itself, so that the others are not lost with it.
+    async fn take_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
+        let mut taken = 0;
+        while !requests.is_empty() {
+            let (run, rest) = requests.split_at(run_length(requests));
+            requests = rest;
+            if run.len() > 1 {
+                let request = merged(run);
+                let count = request.items.len() as u64;
+                if self.store_ahead(request).await.is_ok() {
+                    taken += count;
+                    continue;
+                }
+            }
+            for one in run {
+                taken += self.take_request(one.alone()).await?;
+            }
+        }
+        Ok(taken)
+    }
+
+    async fn store_ahead(&self, request: AppendRequest) -> Result<Appended, Refused> {
+        self.append_ahead(request)?.await
+    }
+
+    async fn has_parcel(&self, parcel: &Proposal) -> Result<bool, OpenError> {
+        let (gateway, number) = (parcel.store_id, parcel.number);
+        let has = move |next: &u64| *next > number;
+        let asked = self.ask(move |state| state.intake.get(&gateway).is_some_and(has));
+        asked.await.map_err(|refused| stopped(&refused))
+    }
+
+    async fn take_request(&self, request: AppendRequest) -> Result<u64, OpenError> {
+        let count = request.partitions().count() as u64;
+        loop {
+            match self.store_ahead(request.clone()).await {
+                Ok(appended) => return Ok(count - appended.refused.len() as u64),
+                Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
+                Err(refused) if refused.is_retriable() => drop(smol::Timer::after(AGAIN).await),
+                // It is of a connection that has been replaced since.
+                Err(Refused::Fenced) => return Ok(0),
+                Err(refused) => {
+                    log::error!("{count} messages of before this gateway joined: {refused}");
+                    self.shed(LossCause::TopicDeleted, None, count).await;
+                    return Ok(0);
+                }
+            }
+        }
+    }
+
+    /// Offsets from which on only another log has records, which ends at these offsets: of each
+    /// partition of which it has any. Gateways that parted by a person's word have them.
+    pub async fn lacks_behind(
+        &self,
+        ends: BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Refused> {
+        self.ask(move |state| {
+            let begins = |(tp, end): (TopicPartition, i64)| {
+                let Some(marks) = state.partition(tp) else {
+                    // Made there, as no gateway deletes a topic that it does not know.
+                    return Some((tp, 0));
+                };
+                let mut gaps = marks.gaps.iter();
+                let gap = gaps.find(|(from, to)| (from + 1..=*to).contains(&end));
+                gap.map(|(from, _)| (tp, *from))
+            };
+            ends.into_iter().filter_map(begins).collect()
+        })
+        .await
+    }
+}
+
+/// The proposals behind one.
+fn next_parcels(
+    spool: Spool<SledDisk>,
+    after: u64,
+) -> Result<(Spool<SledDisk>, Vec<Proposal>), OpenError> {
+    let read = spool.read(after);
+    let read = read.map_err(|error| OpenError::Storage(error.to_string()))?;
+    let parcels = read.into_iter().map(Proposal::decode).collect();
+    let parcels: Result<Vec<Proposal>, ApplyError> = parcels;
+    let parcels = parcels.map_err(|error| OpenError::Storage(error.to_string()))?;
+    Ok((spool, parcels))
+}
+
+fn stopped(refused: &Refused) -> OpenError {
+    OpenError::Storage(refused.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_wire::Record;
+    use smol::block_on;
+
+    use super::*;
+    use crate::SiteConfig;
+
+    /// The second folder is the first one after a power cut, with one more proposal to go.
+    #[test]
+    fn an_old_spool_that_is_handed_in_again_doubles_nothing() {
+        let (folder, config) = (tempfile::tempdir().unwrap(), SiteConfig::default());
+        let (site, _) = Site::open(&folder.path().join("log"), config.clone()).unwrap();
+        let tp = block_on(site.ensure_topic("mqtt")).unwrap().partition(0);
+        let request = AppendRequest::records(vec![(tp, Record::default())], AckLevel::Disk);
+        let parcel = |number: u64| Proposal {
+            store_id: 9,
+            boot_id: 1,
+            boot_ms: 1,
+            number: (3 << 40) + number,
+            notes: Vec::new(),
+            requests: vec![request.clone(); 2],
+        };
+        for count in [2, 3] {
+            let dir = folder.path().join(count.to_string());
+            let small = Spool::<SledDisk>::config(&config.store);
+            let mut spool = Spool::open(SledDisk::open(&dir, &small).unwrap(), small).unwrap();
+            let parcels = (0..count).map(|number| parcel(number).encode());
+            spool.add(parcels.collect()).unwrap();
+            spool.close();
+            block_on(site.take_spool(&dir, &config.store)).unwrap();
+            assert_eq!(site.marks(tp).unwrap().committed_end, 2 * count as i64);
+        }
+        block_on(site.stop());
+    }
+}

@@ -1,0 +1,72 @@
+//! Topics for records that must not wait for a leader; the core says how they work.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Site;
+use crate::model::{FALLBACK, Proposal, Refused, Settings, Topic, TopicError};
+use crate::shell::inbox::Event;
+use crate::shell::ticket::promise;
+
+/// A site that cannot create a topic now is asked again after this time.
+const RETRY: Duration = Duration::from_secs(1);
+
+impl Site {
+    /// Like [`ensure_topic_with`](Site::ensure_topic_with), but it waits no longer for a leader
+    /// than an append does. Then the topic is provisional: it takes single records, which move to
+    /// the real topic by their keys, and it cannot be read.
+    pub async fn ensure_topic_soon(
+        &self,
+        name: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<Arc<Topic>, TopicError> {
+        if self.members().list.len() < 2 {
+            return self.ensure_topic_with(name, settings).await;
+        }
+        if self.has_leader() {
+            let patience = Duration::from_millis(self.config().spool_after_ms);
+            let real = async { Some(self.ensure_topic_with(name, settings).await) };
+            let too_late = async {
+                smol::Timer::after(patience).await;
+                None
+            };
+            if let Some(outcome) = smol::future::or(real, too_late).await {
+                return outcome;
+            }
+        }
+        let (spender, outcome) = promise(|| Err(Refused::Stopping.into()));
+        let event = Event::Provisional(spender, name.to_owned(), settings.clone());
+        self.shared().inbox.post(event);
+        outcome.await
+    }
+
+    /// Binds a proposal from the spool of an earlier store, however long its topics take.
+    pub(super) async fn bind(&self, parcel: &mut Proposal) -> Result<(), Refused> {
+        let mut real = BTreeMap::new();
+        for (id, name, settings) in parcel.provisional_topics() {
+            let topic = match self.insist_on_topic(&name, &settings).await? {
+                None => self.insist_on_topic(FALLBACK, &Settings::new()).await?,
+                found => found,
+            };
+            real.extend(topic.map(|topic| (id, topic)));
+        }
+        parcel.bind(&real);
+        Ok(())
+    }
+
+    /// `None` = the leader refuses the topic.
+    async fn insist_on_topic(
+        &self,
+        name: &str,
+        settings: &Settings,
+    ) -> Result<Option<Arc<Topic>>, Refused> {
+        loop {
+            match self.ensure_topic_with(name, settings).await {
+                Err(TopicError::Refused(Refused::Stopping)) => return Err(Refused::Stopping),
+                Err(TopicError::Refused(_)) => drop(smol::Timer::after(RETRY).await),
+                outcome => return Ok(outcome.ok()),
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Records that left the log: which topics lost some, and why. Readers count what they miss.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use edge_log::{Removal, TopicId, TopicPartition};
+
+use super::Site;
+use crate::model::{LossCause, TopicTable};
+
+/// Finds the topics that lost records by retention, compaction or deletion.
+struct RemovalWatch {
+    site: Site,
+    removals: Arc<BTreeMap<TopicPartition, Removal>>,
+    topics: Arc<TopicTable>,
+}
+
+impl RemovalWatch {
+    fn poll(&mut self) -> HashMap<TopicId, u64> {
+        let mut changed = HashMap::new();
+        let topics = self.site.topics();
+        let reader = self.site.shared().reader();
+        if let Some(removals) = reader.map(|reader| reader.removals())
+            && !Arc::ptr_eq(&removals, &self.removals)
+        {
+            for (tp, removal) in removals.iter() {
+                if self.removals.get(tp) != Some(removal) && topics.is_ordinary(tp.topic) {
+                    let last = changed.entry(tp.topic).or_default();
+                    *last = removal.last_index.max(*last);
+                }
+            }
+            self.removals = removals;
+        }
+        if !Arc::ptr_eq(&topics, &self.topics) {
+            let before = self.topics.iter().filter(|topic| !topic.is_internal());
+            let deleted = before.filter(|topic| topics.by_id(topic.id).is_none());
+            changed.extend(deleted.map(|topic| (topic.id, u64::MAX)));
+            self.topics = topics;
+        }
+        changed
+    }
+}
+
+impl Site {
+    /// A function that returns the ordinary topics which lost records since its last call, each
+    /// with the last frame that may be affected. Without a change it only compares two pointers.
+    pub fn watch_removals(&self) -> impl FnMut() -> HashMap<TopicId, u64> + Send + use<> {
+        let mut watch = RemovalWatch {
+            site: self.clone(),
+            removals: Arc::default(),
+            topics: self.topics(),
+        };
+        move || watch.poll()
+    }
+
+    /// The cause under which a reader counts messages that it missed in some of these topics.
+    pub async fn cause_of_removal(&self, topics: Vec<TopicId>) -> LossCause {
+        let is_overwritten = self.ask(move |state| {
+            let overwritten = &state.ledger.recent.overwritten;
+            topics.iter().any(|topic| overwritten.contains(topic))
+        });
+        match is_overwritten.await {
+            Ok(true) => LossCause::OverwrittenUnread,
+            _ => LossCause::RemovedUnread,
+        }
+    }
+
+    /// Counts a gap: a reader missed messages of a topic, and nobody knows how many. If the full
+    /// store dropped them, one message counts as overwritten, too, which raises the alarm.
+    pub fn count_gap(&self, topic: TopicId) {
+        self.count_dropped(LossCause::SubscriberGap, Some(topic), 1);
+        let site = self.clone();
+        let count = async move {
+            let cause = site.cause_of_removal(vec![topic]).await;
+            let is_overwritten = cause == LossCause::OverwrittenUnread;
+            site.count_dropped(cause, Some(topic), u64::from(is_overwritten));
+        };
+        smol::spawn(count).detach();
+    }
+}

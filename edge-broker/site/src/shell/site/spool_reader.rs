@@ -1,0 +1,103 @@
+//! The spool for readers at this gateway, who need not wait until the log has its records.
+//!
+//! A record is in the spool first and in a frame later. The number of its proposal is the same in
+//! both ([`FrameReader::own_parcel`](crate::FrameReader::own_parcel)), so a reader can skip it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use edge_log::TopicPartition;
+use kafka_wire::{BatchBuilder, Compression, RecordBatch};
+use smol::channel::bounded;
+use smol::future::or;
+
+use super::Site;
+use crate::model::{Proposal, ReadError, SpoolEnd};
+use crate::shell::jobs::Job;
+use crate::shell::notify::Listener;
+use crate::shell::shared::Shared;
+
+/// The single records of a proposal in the spool. Batches of Kafka clients are left out.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SpooledParcel {
+    /// Grows from proposal to proposal, with gaps.
+    pub number: u64,
+    /// One for each partition, from offset 0 on. A topic may be provisional.
+    pub batches: Vec<(TopicPartition, RecordBatch)>,
+}
+
+impl SpooledParcel {
+    fn decode(data: Bytes) -> Result<SpooledParcel, ReadError> {
+        let parcel =
+            Proposal::decode(data).map_err(|error| ReadError::Storage(error.to_string()))?;
+        let mut builders = BTreeMap::new();
+        let requests = parcel.requests.iter();
+        for (item, parts) in requests.flat_map(|request| request.items.written()) {
+            let builder = builders.entry(item.partition);
+            let builder = builder.or_insert_with(|| BatchBuilder::new(Compression::None));
+            builder.push_written(item.timestamp_ms, parts);
+        }
+        let builders = builders.into_iter();
+        let batches = builders.map(|(tp, mut builder)| (tp, builder.build(0, 0)));
+        Ok(SpooledParcel {
+            number: parcel.number,
+            batches: batches.collect(),
+        })
+    }
+}
+
+/// Tells when more is in the spool.
+#[non_exhaustive]
+pub struct SpoolWatch {
+    shared: Arc<Shared>,
+    grown: Listener,
+}
+
+impl SpoolWatch {
+    /// How far the spool goes now.
+    pub fn end(&self) -> SpoolEnd {
+        *self.shared.spool_end.lock()
+    }
+
+    /// Returns when that has changed since the last call. Safe to drop.
+    pub async fn grown(&mut self) {
+        self.grown.heard().await;
+    }
+}
+
+impl Site {
+    /// Tells when more is in the spool.
+    pub fn watch_spool(&self) -> SpoolWatch {
+        SpoolWatch {
+            shared: self.shared().clone(),
+            grown: self.shared().spool_changed.listen(),
+        }
+    }
+
+    /// The proposals behind the one of this number, in order: about so many bytes, or one proposal.
+    /// The spool forgets a proposal only after its frame is committed. Safe to drop.
+    pub async fn read_spool(
+        &self,
+        after: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<SpooledParcel>, ReadError> {
+        // The storage thread does the reads, and must be free for writes most of the time.
+        let _permit = self.inner.reads.acquire().await;
+        let (shared, (reader, read)) = (self.shared(), bounded(1));
+        let mut life = shared.life_changed.listen();
+        let job = Job::ReadSpoolFor(after, bytes_max, reader);
+        shared.jobs.post(job);
+        let over = async {
+            while !shared.is_over() {
+                life.heard().await;
+            }
+            None
+        };
+        let read = or(async { read.recv().await.ok() }, over).await;
+        let parcels = read.ok_or(ReadError::Stopping)?;
+        let parcels = parcels.map_err(|error| ReadError::Storage(error.to_string()))?;
+        parcels.into_iter().map(SpooledParcel::decode).collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! From an opened store to running threads: what is checked, replayed and told before.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use edge_log::{Disk, Durations, Recovery, Store};
+
+use crate::core::SiteCore;
+use crate::model::memory::Memory;
+use crate::model::{LinkMonth, OpenError, OpenReport, SiteConfig};
+use crate::shell::jobs::{Job, Jobs};
+use crate::shell::log_reader::LogReader;
+use crate::shell::shared::Shared;
+use crate::shell::site_thread::{SiteThread, read_clocks};
+use crate::shell::spool::Spool;
+
+/// How much of the log is replayed at a time.
+const REPLAY_BYTES: usize = 4 << 20;
+
+pub(super) fn check(config: &SiteConfig) -> Result<Memory, OpenError> {
+    let positive = [
+        ("queue_bytes_max", config.queue_bytes_max),
+        ("queue_count_max", config.queue_count_max),
+        ("commit_bytes_max", config.commit_bytes_max),
+        ("raft_memory_bytes_max", config.raft_memory_bytes_max),
+    ];
+    if let Some((name, _)) = positive.iter().find(|(_, value)| *value == 0) {
+        return Err(OpenError::Config(format!("{name} must be more than 0")));
+    }
+    let shares = config.memory_shares();
+    let shares = shares.map_err(|shortage| OpenError::Config(shortage.to_string()))?;
+    Ok(Memory::new(config.memory_bytes_max, &shares))
+}
+
+/// An id of this boot of the machine.
+pub(super) fn boot_id() -> u64 {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let id = uuid::Uuid::parse_str(id.trim()).unwrap_or_else(|_| uuid::Uuid::new_v4());
+    id.as_u64_pair().0
+}
+
+pub(super) fn report_of(recovery: &Recovery) -> OpenReport {
+    let lost = recovery.lost.iter().map(|lost| {
+        let (first, last) = (lost.first_index, lost.last_index);
+        format!("log entries {first}..={last}: {}", lost.cause)
+    });
+    OpenReport {
+        store_id: recovery.store_id,
+        previous_store_id: recovery.previous_store_id,
+        opened_in_ms: 0,
+        clean: recovery.clean,
+        slices: recovery.slices,
+        checkpoint_index: recovery.checkpoint.as_ref().map_or(0, |c| c.index),
+        last_index: recovery.last_index,
+        frames_replayed: 0,
+        lost: lost.collect(),
+        quarantined: recovery.quarantined.clone(),
+    }
+}
+
+pub(super) fn replay<T>(core: &mut SiteCore<T>, reader: &dyn LogReader) -> Result<(), OpenError> {
+    while let Some((from, to)) = core.replay_wants() {
+        let read = reader.entries(from, to, REPLAY_BYTES);
+        let entries = match read {
+            // Frames that retention took are in the checkpoint; the rest begins later.
+            Err(edge_log::ReadError::Compacted { first_index }) if first_index > from => {
+                reader.entries(first_index, to.max(first_index), REPLAY_BYTES)
+            }
+            other => other,
+        };
+        let entries = entries.map_err(|error| OpenError::Storage(error.to_string()))?;
+        core.replay(entries, read_clocks());
+    }
+    Ok(())
+}
+
+pub(super) fn spawn<D: Disk>(
+    core: SiteCore<crate::shell::inbox::Waiter>,
+    (store, spool): (Store<D>, Option<Spool<D>>),
+    shared: &Arc<Shared>,
+) -> Result<Vec<JoinHandle<()>>, OpenError> {
+    let jobs = shared.jobs.clone();
+    let storage = {
+        let (jobs, shared) = (jobs.clone(), shared.clone());
+        thread("storage", &shared.clone(), move || {
+            crate::shell::storage_thread::run(store, spool, &jobs, &shared);
+            shared.stopped();
+        })?
+    };
+    let mut site_loop = SiteThread {
+        core,
+        shared: shared.clone(),
+        jobs: jobs.clone(),
+        clock_seen: None,
+        copy_begins: None,
+        persist_us: Durations::default(),
+        link_told: LinkMonth::default(),
+        stopping_since: None,
+        begun_ms: read_clocks().mono_ms,
+    };
+    site_loop.begin();
+    let site = thread("site", shared, move || {
+        // Whatever happens here, the storage thread must not wait for jobs for ever.
+        let _stop = StopStorage(jobs);
+        site_loop.run();
+    })?;
+    Ok(vec![storage, site])
+}
+
+struct StopStorage(Arc<Jobs>);
+
+impl Drop for StopStorage {
+    fn drop(&mut self) {
+        self.0.post(Job::Stop);
+    }
+}
+
+/// The text of a panic.
+pub(super) fn text_of(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("panic")
+}
+
+/// A thread whose panic is told, never silent.
+fn thread(
+    name: &'static str,
+    shared: &Arc<Shared>,
+    run: impl FnOnce() + Send + 'static,
+) -> Result<JoinHandle<()>, OpenError> {
+    let shared = shared.clone();
+    let body = move || {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(run)) {
+            let why = text_of(panic.as_ref());
+            shared.fail(format!("the {name} thread ended: {why}"));
+        }
+    };
+    let spawned = std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(body);
+    spawned.map_err(|error| OpenError::Storage(format!("cannot start a thread: {error}")))
+}

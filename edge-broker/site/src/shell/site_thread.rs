@@ -1,0 +1,575 @@
+//! The site thread: drains the inbox into the core, carries the core's outputs out.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Waker;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use edge_log::{Durations, TopicPartition, Usage};
+use rustix::time::{ClockId, clock_gettime};
+use smol::channel::Sender;
+
+use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
+use crate::model::referee::Question;
+use crate::model::{
+    Aborted, FALLBACK, LinkMonth, Marks, Member, MemberStatus, Members, Now, SiteStatus,
+    StorageStatus, SyncStatus, TopicStatus, WearStatus,
+};
+use crate::shell::inbox::{Drained, Event, Waiter};
+use crate::shell::jobs::{ImportJob, Job, Jobs};
+use crate::shell::shared::Shared;
+
+/// A disk that fails while the site is being stopped is tried again for so long.
+const STOP_MAX: Duration = Duration::from_secs(4);
+
+/// Reads the clocks. The one since the boot stands still while the machine sleeps, as `Instant`
+/// does: were it another, the wall clock would seem to be set back at the next start, by the time
+/// that was slept, and records would be dated anew.
+pub(crate) fn read_clocks() -> Now {
+    let since_boot = clock_gettime(ClockId::Monotonic);
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+    Now {
+        mono_ms: since_boot.tv_sec as u64 * 1000 + since_boot.tv_nsec as u64 / 1_000_000,
+        wall_ms: since_1970.map_or(0, |since| since.as_millis() as i64),
+    }
+}
+
+/// The thread's own things.
+pub(crate) struct SiteThread {
+    pub core: SiteCore<Waiter>,
+    pub shared: Arc<Shared>,
+    pub jobs: Arc<Jobs>,
+    /// When the clock was last looked at, and what it showed then for the moment of the boot.
+    pub clock_seen: Option<(u64, i64)>,
+    /// Waits for a copy that may begin.
+    pub copy_begins: Option<Sender<ImportJob>>,
+    pub persist_us: Durations,
+    pub link_told: LinkMonth,
+    pub stopping_since: Option<Instant>,
+    pub begun_ms: u64,
+}
+
+impl SiteThread {
+    /// Starts the core and publishes what there is, before anybody has a handle.
+    pub fn begin(&mut self) {
+        let now = read_clocks();
+        self.look_at_clock(now);
+        self.core.start(now);
+        self.carry_out();
+        self.publish_status(now);
+    }
+
+    /// Runs until stopped and everything handed in has its outcome.
+    pub fn run(&mut self) {
+        loop {
+            let now = read_clocks();
+            let deadline = self
+                .core
+                .deadline_ms(now)
+                .map(|at| Instant::now() + Duration::from_millis(at.saturating_sub(now.mono_ms)));
+            // While stopping, the disk may be failing: look again, do not wait for ever.
+            let deadline = match self.stopping_since {
+                Some(_) => Some(Instant::now() + Duration::from_millis(100)),
+                None => deadline,
+            };
+            let drained = self.shared.inbox.drain(deadline);
+            let now = read_clocks();
+            self.handle(now, drained);
+            self.carry_out();
+            for (name, error) in self.core.take_refused_topics() {
+                log::warn!("topic {name} cannot be created, messages go to {FALLBACK}: {error}");
+            }
+            if let Some(wanted) = self.core.poll_keys_wanted(now) {
+                self.read_keys(wanted);
+            }
+            if self.has_stopped() {
+                if let Some(left) = self.core.wear_left_bytes(read_clocks()) {
+                    self.jobs.post(Job::WearNote(left));
+                }
+                return;
+            }
+        }
+    }
+
+    /// Told to, and nothing waits any more; or a failing disk kept it waiting for too long. What
+    /// has no outcome then gets `Unknown` when its ticket goes.
+    fn has_stopped(&self) -> bool {
+        let too_long = |since: Instant| since.elapsed() >= STOP_MAX;
+        self.stopping_since
+            .is_some_and(|since| self.core.is_idle() || too_long(since))
+    }
+
+    fn handle(&mut self, now: Now, drained: Drained) {
+        let memory = &self.shared.memory;
+        self.core
+            .handle_budget(now, memory.kept().bytes_max(), memory.kept_room());
+        self.look_at_clock(now);
+        for (spender, request) in drained.ahead {
+            self.core.admit(now, Waiter::Append(spender), request);
+        }
+        for (spender, request) in drained.appends {
+            self.core
+                .handle_append(now, Waiter::Append(spender), request);
+        }
+        for note in drained.notes {
+            self.core.handle_note(now, note);
+        }
+        for event in drained.events {
+            self.handle_event(now, event);
+        }
+        if self.stopping_since.is_some() {
+            self.core.handle_stop(now);
+        }
+        self.core.handle_tick(now);
+        if drained.status_wanted {
+            self.publish_status(now);
+        }
+    }
+
+    /// Asks now and then, and at once after a leap, how far the wall clock can be believed.
+    fn look_at_clock(&mut self, now: Now) {
+        const LEAP_MS: u64 = 500;
+        const EVERY_MS: u64 = 1000;
+        let offset_ms = now.wall_ms.saturating_sub_unsigned(now.mono_ms);
+        let fresh = |&(at, known): &(u64, i64)| {
+            now.mono_ms < at + EVERY_MS && offset_ms.abs_diff(known) < LEAP_MS
+        };
+        if self.clock_seen.as_ref().is_some_and(fresh) {
+            return;
+        }
+        self.clock_seen = Some((now.mono_ms, offset_ms));
+        let trust = (self.shared.config.clock_trust)(now.wall_ms);
+        self.core.handle_clock(now, trust);
+    }
+
+    fn handle_event(&mut self, now: Now, event: Event) {
+        match event {
+            Event::Topic(spender, op) => self.core.handle_topic(now, Waiter::Topic(spender), op),
+            Event::Provisional(spender, name, settings) => {
+                let topic = self.core.provisional_topic(&name, &settings);
+                spender.spend(topic).into_iter().for_each(Waker::wake);
+            }
+            Event::Call(spender, call) => self.core.handle_call(now, Waiter::Call(spender), call),
+            Event::Persisted(number, outcome, us) => {
+                self.persist_us.add(us);
+                self.core.handle_persisted(now, number, outcome);
+            }
+            Event::CheckpointSaved(index, outcome) => {
+                self.core.handle_checkpoint_saved(now, index, &outcome);
+            }
+            Event::Report(usage) => self.handle_report(now, *usage),
+            Event::Maintained(maintained) => self.core.handle_maintained(now, &maintained),
+            Event::Referee(answer) => self.core.handle_referee(now, answer),
+            Event::Promote => self.core.promote_by_hand(now),
+            Event::Heard(from, message) => self.hear(now, from, message),
+            Event::Fetched(entries) => self.core.handle_fetched(now, entries),
+            Event::Spooled(outcome) => self.core.handle_spooled(now, outcome),
+            Event::SpoolRead(after, parcels) => self.core.handle_spool_read(now, after, parcels),
+            Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
+            Event::Asked(question) => question(self.core.state()),
+            Event::Keys(read) => self.handle_keys(now, *read),
+            Event::Missing(span) => self.core.handle_missing(now, span),
+            Event::CopyServed => self.core.handle_copy_served(now),
+            Event::CopyWanted(begins) => {
+                self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
+            }
+            Event::CopyOver => self.core.handle_copy_over(),
+            Event::StopAnnounced => self.core.handle_stop_announced(now),
+            Event::Stop => self.begin_stop(now),
+        }
+    }
+
+    /// Requests that were held are refused, and counted where nobody can be told.
+    fn begin_stop(&mut self, now: Now) {
+        self.stopping_since.get_or_insert_with(Instant::now);
+        self.core.handle_stop(now);
+        for (spender, request) in self.shared.inbox.take_held() {
+            self.core
+                .handle_append(now, Waiter::Append(spender), request);
+        }
+    }
+
+    fn hear(&mut self, now: Now, from: u64, message: PeerMessage) {
+        let is_hello = matches!(message, PeerMessage::Hello(_));
+        self.core.handle_message(now, from, message);
+        if is_hello {
+            self.shared.note_heard(from);
+            let index = self.core.copied_index();
+            if self.shared.copied_index.swap(index, Ordering::Release) != index {
+                self.shared.further.wake_all();
+            }
+        }
+    }
+
+    fn handle_report(&mut self, now: Now, usage: Usage) {
+        self.core.handle_disk_report(now, usage);
+        let is_gone = |one: &Waiter| matches!(one, Waiter::Append(one) if one.is_abandoned());
+        self.core.forget_senders(is_gone);
+        self.publish_fill();
+        self.shared.turned.wake_all();
+        if let Some(left) = self.core.take_wear_note(now) {
+            self.jobs.post(Job::WearNote(left));
+        }
+    }
+
+    fn handle_keys(&mut self, now: Now, read: crate::core::compacted_keys::ReadKeys) {
+        self.core.handle_keys(now, read);
+        self.publish_fill();
+    }
+
+    /// Reads keys of a compacted partition on a blocking thread; they come back as an event.
+    fn read_keys(&self, KeysWanted { tp, from, sampler }: KeysWanted) {
+        const BYTES_MAX: usize = 256 << 10;
+        let shared = self.shared.clone();
+        let read = move || {
+            let recent = shared.recent().read(tp, from, BYTES_MAX);
+            let stored = || shared.reader()?.read(tp, from, BYTES_MAX).ok();
+            let mut batches = recent.or_else(stored).unwrap_or_default();
+            let end = shared.marks(tp).map_or(0, |marks| marks.committed_end);
+            batches.retain(|batch| batch.next_offset() <= end);
+            shared
+                .inbox
+                .post(Event::Keys(Box::new(sampler.read(tp, &batches))));
+        };
+        smol::unblock(read).detach();
+    }
+
+    fn publish_fill(&self) {
+        *self.shared.compacted_fill.lock() = self.core.compacted_fill();
+    }
+
+    /// Publishes first, spends tickets then, wakes last: who wakes sees what was committed.
+    fn carry_out(&mut self) {
+        let mut spent = Vec::new();
+        let mut released = (0, 0);
+        let mut committed = false;
+        let mut changed = false;
+        let mut readable = Vec::new();
+        // Before the records that they are about can be read.
+        if let Some(mends) = self.core.take_mends() {
+            *self.shared.mends.write() = Arc::new(mends);
+        }
+        while let Some(output) = self.core.poll_output() {
+            match output {
+                Output::Persist(job) => {
+                    let is_limit_enforced = self.core.enforces_limit();
+                    self.jobs.post(Job::Persist(job, is_limit_enforced));
+                }
+                Output::SaveCheckpoint(checkpoint) => self.jobs.post(Job::Checkpoint(checkpoint)),
+                Output::Starts(starts) => self.jobs.post(Job::Starts(starts)),
+                Output::Compaction(to) => self.jobs.post(Job::Compaction(to)),
+                Output::Fetch(fetch) => self.jobs.post(Job::Fetch(fetch)),
+                Output::Spool(parcels) => self.jobs.post(Job::Spool(parcels)),
+                Output::ReadSpool(after) => self.jobs.post(Job::ReadSpool(after)),
+                Output::ForgetSpool(number) => self.jobs.post(Job::ForgetSpool(number)),
+                Output::WantReport => self.jobs.post(Job::Report),
+                Output::Released { bytes, count } => {
+                    released = (released.0 + bytes, released.1 + count);
+                }
+                Output::Committed(frame) => {
+                    let own_parcel = self.core.own_parcel_of(frame.index);
+                    self.shared.recent().push(frame, own_parcel);
+                    committed = true;
+                }
+                Output::Touched(partitions) => readable.extend(self.publish_marks(&partitions)),
+                Output::Topics(table) => {
+                    self.publish_topics(table);
+                    readable.extend(self.shared.watchers.partitions());
+                    // Watchers of commits follow settings too, and may wait long for a record.
+                    changed = true;
+                }
+                Output::Send(to, message) => self.speak(to, message),
+                Output::Members => self.publish_members(),
+                Output::KeepWhole(bytes) => self.jobs.post(Job::KeepWhole(bytes)),
+                Output::Lacks(lack) => {
+                    self.shared.life().lack = lack;
+                    self.shared.lack_changed.wake_all();
+                }
+                Output::Import {
+                    committed_index,
+                    reach_index,
+                } => {
+                    if let Some(begins) = self.copy_begins.take() {
+                        let job = Job::Import(committed_index, reach_index, begins);
+                        self.jobs.post(job);
+                    }
+                }
+                Output::AskReferee(question) => self.ask_referee(question),
+                Output::Sessions(moves) => self.shared.tell_moves(moves),
+                Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
+                    spent.push(output);
+                }
+            }
+        }
+        self.shared.show_lead(self.core.lead());
+        self.shared.show_spool_end(self.core.spool_end());
+        let mut wakers: Vec<Waker> = spent.into_iter().filter_map(spend).collect();
+        wakers.extend(self.shared.watchers.ring(&readable));
+        let memory = &self.shared.memory;
+        memory.window.set(self.core.window_bytes());
+        memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
+        if committed {
+            memory.recent.set(self.shared.recent().bytes());
+        }
+        if committed || changed {
+            wakers.extend(self.shared.committed.ring());
+        }
+        if released.1 > 0 {
+            wakers.extend(self.shared.inbox.release(released.0, released.1));
+        }
+        wakers.into_iter().for_each(Waker::wake);
+        let link = self.core.state().link;
+        if link != self.link_told {
+            self.link_told = link;
+            self.shared.life().link = link;
+        }
+    }
+
+    /// Returns the partitions that have more to read.
+    fn publish_marks(&self, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
+        self.publish_aborted(partitions.iter().copied());
+        let mut marks = self.shared.marks.write();
+        let (mut is_further, mut readable) = (false, Vec::new());
+        let ends = |marks: Option<Marks>| marks.map(|one| (one.stable_end, one.committed_end));
+        for &tp in partitions {
+            let now = self.core.marks(tp);
+            let before = match now {
+                Some(now) => marks.insert(tp, now),
+                None => marks.remove(&tp),
+            };
+            is_further |= before.map(|marks| marks.forwarded) != now.map(|marks| marks.forwarded);
+            readable.extend((ends(before) != ends(now)).then_some(tp));
+        }
+        drop(marks);
+        if is_further {
+            self.shared.further.wake_all();
+        }
+        readable
+    }
+
+    fn publish_aborted(&self, partitions: impl Iterator<Item = TopicPartition>) {
+        let (state, mut shown) = (self.core.state(), self.shared.aborted.write());
+        for tp in partitions {
+            let now = state.transactions.aborted(tp);
+            // The list only grows at its end and shrinks at its beginning.
+            let ends = |all: &[Aborted]| (all.len(), all.last().copied());
+            match shown.get(&tp) {
+                _ if now.is_empty() => drop(shown.remove(&tp)),
+                Some(before) if ends(before) == ends(now) => {}
+                _ => drop(shown.insert(tp, now.to_vec())),
+            }
+        }
+    }
+
+    fn speak(&self, to: u64, message: PeerMessage) {
+        if let Some(speak) = &*self.shared.speak.read() {
+            speak(to, message);
+        }
+    }
+
+    fn ask_referee(&self, question: Option<Question>) {
+        match &*self.shared.ask_referee.read() {
+            Some(ask) => ask(question),
+            None => {
+                let nobody = Err("this gateway knows none".to_owned());
+                self.shared.inbox.post(Event::Referee(nobody));
+            }
+        }
+    }
+
+    fn publish_members(&self) {
+        let members = Arc::new(Members {
+            list: self.core.gateways().clone(),
+            ..self.core.state().members.clone()
+        });
+        *self.shared.members.write() = members;
+        self.shared.members_changed.wake_all();
+    }
+
+    fn publish_topics(&self, table: Arc<crate::model::topics::TopicTable>) {
+        // Those of before, too: their topics may be gone.
+        let before = self.shared.topics();
+        let topics = before.iter().chain(table.iter());
+        self.publish_aborted(
+            topics.flat_map(|one| (0..one.partitions).map(|at| one.partition(at))),
+        );
+        let mut marks = self.shared.marks.write();
+        marks.clear();
+        for topic in table.iter() {
+            for partition in 0..topic.partitions {
+                let tp = topic.partition(partition);
+                if let Some(now) = self.core.marks(tp) {
+                    marks.insert(tp, now);
+                }
+            }
+        }
+        drop(marks);
+        *self.shared.topics.write() = table;
+        self.shared.further.wake_all();
+    }
+
+    fn publish_status(&mut self, now: Now) {
+        let status = self.status(now);
+        self.shared.life().status = status;
+        self.shared.status_changed.wake_all();
+    }
+
+    fn status(&self, now: Now) -> SiteStatus {
+        let core = &self.core;
+        let usage = core.usage();
+        let (last_index, committed_index, durable_index) = core.indexes();
+        let counters = core.counters();
+        let persisted = self.persist_us.percentiles();
+        let elapsed_ms = now.mono_ms.saturating_sub(self.begun_ms).max(1);
+        let written = usage.device_bytes_written.max(counters.device_bytes);
+        SiteStatus {
+            name: self.shared.name(),
+            store_id: core.store_id(),
+            leader: core.leads(),
+            ready: core.is_ready(),
+            read_only: core.is_read_only(),
+            fatal: None,
+            term: core.term(),
+            site_name: core.state().members.site_name.clone(),
+            members: self.member_status(now),
+            last_index,
+            committed_index,
+            durable_index,
+            topics: self.topic_status(now),
+            storage: StorageStatus {
+                bytes_used: usage.bytes_used,
+                bytes_max: usage.bytes_max,
+                bytes_kept: core.kept_bytes(),
+                free_bytes: usage.free_bytes,
+                free_bytes_min: self.shared.config.store.free_bytes_min,
+                slices: usage.slices.len(),
+                oldest_age_ms: core.oldest_age_ms(now),
+            },
+            wear: WearStatus {
+                gb_per_day_max: self.shared.config.wear_gb_per_day,
+                left_bytes: core.wear_left_bytes(now),
+                gb_per_day: written as f64 / 1e9 * (86_400_000.0 / elapsed_ms as f64),
+                bytes_written: written,
+                bytes_payload: counters.payload_bytes,
+            },
+            sync: SyncStatus {
+                commits: counters.commits,
+                records: counters.records,
+                persist_us_p50: persisted.p50_us,
+                persist_us_p99: persisted.p99_us,
+                sync_us_p50: usage.sync_times.p50_us,
+                sync_us_p99: usage.sync_times.p99_us,
+            },
+            queue: self.shared.inbox.status(),
+            link: core.state().link,
+            ledger: core.state().ledger.entries().to_vec(),
+            lost: core.state().holes.lost().to_vec(),
+            alarms: core.alarms().cloned().collect(),
+            open: self.shared.open.clone(),
+        }
+    }
+
+    fn member_status(&self, now: Now) -> Vec<MemberStatus> {
+        let core = &self.core;
+        let (state, (_, own_index, _)) = (core.state(), core.indexes());
+        let of_member = |(&id, member): (&u64, &Member)| {
+            let heard = core.heard(id).map(|heard| (heard, heard.at_ms));
+            let is_self = id == core.store_id();
+            let index = match is_self {
+                true => own_index,
+                false => heard.map_or(0, |(heard, _)| heard.hello.applied_index),
+            };
+            MemberStatus {
+                id,
+                name: member.name.clone(),
+                addresses: member.addresses.clone(),
+                is_self,
+                leads: core.leader().is_some_and(|(leader, _)| leader == id),
+                votes: state.voters.contains(&id),
+                silent_ms: match is_self {
+                    true => Some(0),
+                    false => heard.map(|(_, at_ms)| now.mono_ms.saturating_sub(at_ms)),
+                },
+                applied_index: index,
+                spools: match is_self {
+                    true => core.spools(),
+                    false => heard.is_some_and(|(heard, _)| heard.hello.spools),
+                },
+                may_go_on: core.may_go_on(id),
+            }
+        };
+        state.members.list.iter().map(of_member).collect()
+    }
+
+    fn topic_status(&self, now: Now) -> Vec<TopicStatus> {
+        let mut stored = std::collections::HashMap::new();
+        for span in self
+            .core
+            .usage()
+            .slices
+            .iter()
+            .flat_map(|slice| &slice.partitions)
+        {
+            *stored.entry(span.partition).or_insert(0) += span.bytes;
+        }
+        let table = self.core.topics().clone();
+        let of_topic = |topic: &Arc<crate::model::topics::Topic>| {
+            let state = self.core.state().topics.get(&topic.id);
+            let partitions =
+                (0..topic.partitions).filter_map(|p| self.core.marks(topic.partition(p)));
+            let waiting = state.map_or(0, |state| {
+                state
+                    .partitions
+                    .iter()
+                    .map(|p| p.records_between(p.forwarded, p.end))
+                    .sum()
+            });
+            let since = state.and_then(|state| {
+                state
+                    .partitions
+                    .iter()
+                    .filter_map(|p| p.waiting_since_ms())
+                    .min()
+            });
+            let bytes = |at| stored.get(&topic.partition(at)).copied().unwrap_or(0);
+            let partition_bytes: Vec<u64> = (0..topic.partitions).map(bytes).collect();
+            let is_awaited = topic.config.forward || *topic.name == *crate::LETTERS;
+            TopicStatus {
+                topic: topic.clone(),
+                partitions: partitions.collect(),
+                bytes_stored: partition_bytes.iter().sum(),
+                partition_bytes,
+                records: state.map_or(0, |state| {
+                    state
+                        .partitions
+                        .iter()
+                        .map(|p| p.records_between(p.start, p.end))
+                        .sum()
+                }),
+                waiting: if is_awaited { waiting } else { 0 },
+                waiting_since_ms: since
+                    .filter(|_| is_awaited)
+                    .map(|since_ms| self.core.wall_ms_of(now, since_ms)),
+            }
+        };
+        table.iter().map(of_topic).collect()
+    }
+}
+
+fn spend(output: Output<Waiter>) -> Option<Waker> {
+    match output {
+        Output::Spent {
+            ticket: Waiter::Append(spender),
+            outcome,
+        } => spender.spend(outcome),
+        Output::TopicDone {
+            ticket: Waiter::Topic(spender),
+            outcome,
+        } => spender.spend(outcome),
+        Output::Replied {
+            ticket: Waiter::Call(spender),
+            outcome,
+        } => spender.spend(outcome),
+        _ => None,
+    }
+}

@@ -1,0 +1,199 @@
+//! The spool on disk: a second store in the folder `spool`, which only holds proposals.
+//!
+//! ```text
+//! checkpoint   the log has proposals up to here      slices before it go
+//! entries      one proposal each, in order           read again when somebody leads
+//! ```
+//! So it survives power cuts, trims itself and salvages what a card damages, with no code of its
+//! own. `core` decides what goes in; the storage thread calls this.
+
+use bytes::Bytes;
+use edge_log::{
+    Checkpoint, Disk, Entry, EntryKind, FrameHeader, LostRange, OpenError, PersistError, ReadError,
+    Store, StoreConfig,
+};
+
+/// Proposals are read in pieces of about this size.
+const READ_BYTES: usize = 1 << 20;
+
+/// Raft's term of every entry: nobody votes here.
+const TERM: u64 = 1;
+
+/// Proposals that wait for the log.
+pub struct Spool<D: Disk> {
+    store: Store<D>,
+    /// The first entry that the log has not, and the next one.
+    first: u64,
+    next: u64,
+    /// Proposals that the disk lost, and that nobody was told of.
+    lost: u64,
+    /// The last proposal that `read_on` gave, and the index behind it.
+    read_to: Option<(u64, u64)>,
+}
+
+impl<D: Disk> Spool<D> {
+    /// Settings for its store, beside those of the log.
+    pub fn config(log: &StoreConfig) -> StoreConfig {
+        StoreConfig {
+            slice_bytes: log.slice_bytes.min(4 << 20),
+            slices_open_max: 2,
+            cache_bytes: 1 << 20,
+            raft_window_bytes: 0,
+            bytes_max: log.bytes_max / 4,
+            ballast_bytes: 0,
+            ..log.clone()
+        }
+    }
+
+    /// Opens it, or begins an empty one.
+    pub fn open(disk: D, config: StoreConfig) -> Result<Spool<D>, OpenError> {
+        let (mut store, recovery) = Store::open(disk, config)?;
+        let checkpoint = recovery.checkpoint.map_or(0, |checkpoint| checkpoint.index);
+        // No topic is known here, so nothing in a slice outlives its entries.
+        store.set_starts(&Default::default());
+        Ok(Spool {
+            lost: count_lost(&store, checkpoint + 1, &recovery.lost),
+            store,
+            read_to: None,
+            first: (checkpoint + 1).max(recovery.first_index),
+            next: recovery.last_index.max(checkpoint) + 1,
+        })
+    }
+
+    /// Numbers of the first and last proposal that the log may lack; 0 and `u64::MAX` stand for one
+    /// that cannot be read.
+    pub fn parcels(&self) -> Option<(u64, u64)> {
+        let number = |index| self.number_from(index).ok().flatten();
+        (self.first < self.next).then(|| {
+            let (first, last) = (number(self.first), number(self.next - 1));
+            (first.unwrap_or(0), last.unwrap_or(u64::MAX))
+        })
+    }
+
+    /// Adds proposals, with one sync for all. Returns the number of the last one. After an error
+    /// none of them counts.
+    pub fn add(&mut self, parcels: Vec<Bytes>) -> Result<u64, PersistError> {
+        let last = parcels.last().and_then(number_of);
+        let entries = (self.next..).zip(parcels).map(|(index, data)| Entry {
+            index,
+            term: TERM,
+            kind: EntryKind::Normal,
+            data,
+        });
+        let entries: Vec<Entry> = entries.collect();
+        self.store.persist(&entries, None, false)?;
+        self.next += entries.len() as u64;
+        Ok(last.unwrap_or(0))
+    }
+
+    /// Some proposals behind the one of this number, in order. After an error it may work later:
+    /// upkeep salvages what is damaged.
+    pub fn read(&self, after: u64) -> Result<Vec<Bytes>, ReadError> {
+        self.read_from(self.index_behind(after)?, READ_BYTES)
+    }
+
+    /// The same for about so many bytes. It needs no search where the last call ended.
+    pub(crate) fn read_on(
+        &mut self,
+        after: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let mut index = match self.read_to {
+            Some((number, index)) if number == after => index.max(self.first),
+            _ => self.index_behind(after)?,
+        };
+        let mut parcels = Vec::new();
+        while parcels.is_empty() && index < self.next {
+            let entries = self.entries_from(index, bytes_max)?;
+            index = entries.last().map_or(self.next, |last| last.index + 1);
+            parcels = parcels_in(entries);
+        }
+        self.read_to = parcels.last().and_then(number_of).map(|last| (last, index));
+        Ok(parcels)
+    }
+
+    /// The log has all proposals up to this one.
+    pub fn forget(&mut self, number: u64) {
+        // After a failed read they go with the next ones.
+        let first = self.index_behind(number).unwrap_or(self.first);
+        if first > self.first {
+            self.first = first;
+            self.store.save_checkpoint_later(Checkpoint {
+                index: first - 1,
+                term: TERM,
+                data: Bytes::from_static(b"spool"),
+            });
+        }
+    }
+
+    /// A piece of upkeep; whether there is more.
+    pub fn maintain(&mut self) -> bool {
+        let maintained = self.store.maintain();
+        self.lost += count_lost(&self.store, self.first, &maintained.lost);
+        maintained.more
+    }
+
+    /// Proposals that the disk lost since the last call.
+    pub fn take_lost(&mut self) -> u64 {
+        std::mem::take(&mut self.lost)
+    }
+
+    /// Ends in order.
+    pub fn close(self) {
+        self.store.close();
+    }
+
+    /// Numbers rise with the index.
+    fn index_behind(&self, number: u64) -> Result<u64, ReadError> {
+        let (mut low, mut high) = (self.first, self.next);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.number_from(middle)? {
+                Some(found) if found <= number => low = middle + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The number of the first proposal from an index on.
+    fn number_from(&self, index: u64) -> Result<Option<u64>, ReadError> {
+        Ok(self.read_from(index, 1)?.first().and_then(number_of))
+    }
+
+    /// Proposals from an index on, at least one if there is one. Lost entries are passed over.
+    fn read_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Bytes>, ReadError> {
+        self.entries_from(index, bytes_max).map(parcels_in)
+    }
+
+    fn entries_from(&self, index: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+        let reader = self.store.reader();
+        reader.entries(index.max(reader.first_index()), self.next, bytes_max)
+    }
+}
+
+/// Lost entries have no data.
+fn parcels_in(entries: Vec<Entry>) -> Vec<Bytes> {
+    let parcels = entries.into_iter().map(|entry| entry.data);
+    parcels.filter(|data| !data.is_empty()).collect()
+}
+
+fn number_of(parcel: &Bytes) -> Option<u64> {
+    Some(FrameHeader::decode(parcel).ok()?.first_intake)
+}
+
+/// Lost entries from an index on. Some within the ranges may have been salvaged.
+fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64 {
+    let is_lost = |index: &u64| {
+        let entries = store
+            .reader()
+            .entries(*index, index + 1, 1)
+            .unwrap_or_default();
+        entries.iter().all(|entry| entry.data.is_empty())
+    };
+    let indexes = |range: &LostRange| range.first_index.max(from)..=range.last_index;
+    ranges.iter().flat_map(indexes).filter(is_lost).count() as u64
+}
+
+#[cfg(test)]
+mod tests;

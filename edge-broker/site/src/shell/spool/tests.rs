@@ -1,0 +1,94 @@
+//! Proposals in and out, over power cuts.
+#![allow(clippy::unwrap_used)]
+
+use edge_log::sim::MemDisk;
+use edge_log::{FRAME_LEVEL, FrameBuilder};
+
+use super::*;
+
+fn parcel(number: u64) -> Bytes {
+    let header = FrameHeader {
+        level: FRAME_LEVEL,
+        proposer_term: 0,
+        store_id: 9,
+        first_intake: number,
+        site_time_ms: 0,
+        boot_id: 1,
+        boot_ms: number,
+    };
+    let mut frame = FrameBuilder::new(&header);
+    frame.push_control(&[0; 1000]);
+    frame.finish()
+}
+
+fn numbers(parcels: &[Bytes]) -> Vec<u64> {
+    let headers = parcels
+        .iter()
+        .map(|data| FrameHeader::decode(data).unwrap());
+    headers.map(|header| header.first_intake).collect()
+}
+
+#[test]
+fn parcels_outlive_a_power_cut_until_the_log_has_them() {
+    let log = StoreConfig {
+        slice_bytes: 64 << 10,
+        free_bytes_min: 0,
+        ..StoreConfig::default()
+    };
+    let config = Spool::<MemDisk>::config(&log);
+    let mut disk = MemDisk::new(1);
+    let mut spool = Spool::open(disk.clone(), config.clone()).unwrap();
+    assert_eq!(spool.parcels(), None);
+    // Numbers leap with each boot.
+    for first in (0..2000).step_by(10) {
+        let leap = if first < 1000 { 1 << 40 } else { 2 << 40 };
+        let parcels = (first..first + 10).map(|n| parcel(leap + n)).collect();
+        assert_eq!(spool.add(parcels).unwrap(), leap + first + 9);
+        spool.maintain();
+    }
+    let used = spool.store.usage().bytes_used;
+    spool.forget((2 << 40) + 1899);
+    for _ in 0..400 {
+        disk.advance_ms(500);
+        spool.maintain();
+    }
+    assert!(spool.store.usage().bytes_used < used / 4);
+    drop(spool);
+    disk = disk.power_cut();
+    let spool = Spool::open(disk, config).unwrap();
+    let last = (2 << 40) + 1999;
+    assert_eq!(spool.parcels(), Some(((2 << 40) + 1900, last)));
+    let read = numbers(&spool.read((2 << 40) + 1950).unwrap());
+    assert_eq!((read[0], *read.last().unwrap()), ((2 << 40) + 1951, last));
+    assert_eq!(spool.read(last).unwrap(), Vec::<Bytes>::new());
+}
+
+/// The search took a proposal that it could not read for an old one, and left out all before it.
+#[test]
+fn damage_costs_the_parcels_that_it_hits_and_they_are_counted() {
+    let config = Spool::<MemDisk>::config(&StoreConfig {
+        slice_bytes: 64 << 10,
+        free_bytes_min: 0,
+        ..StoreConfig::default()
+    });
+    let disk = MemDisk::new(1);
+    let mut spool = Spool::open(disk.clone(), config).unwrap();
+    for number in 1..=600 {
+        spool.add(vec![parcel(number)]).unwrap();
+        spool.maintain();
+    }
+    let slices = disk.slices();
+    let middle = &slices[slices.len() / 2 - 2..][..3];
+    middle
+        .iter()
+        .for_each(|slice| (0..20).for_each(|_| _ = disk.corrupt_value(*slice)));
+    let read = (0..10_000).find_map(|_| {
+        disk.advance_ms(500);
+        spool.maintain();
+        spool.read(0).ok()
+    });
+    let read = numbers(&read.unwrap());
+    assert_eq!((read[0], read[read.len() - 1]), (1, 600));
+    assert!(read.len() < 600);
+    assert_eq!(spool.take_lost(), 600 - read.len() as u64);
+}

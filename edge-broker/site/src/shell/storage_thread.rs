@@ -1,0 +1,204 @@
+//! The storage thread: the only one that writes to the store. Carries out, decides nothing.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use edge_log::{Disk, OpenError, PersistError, Store, StoreConfig};
+
+use crate::core::copy::Copier;
+use crate::model::SiteConfig;
+use crate::shell::inbox::Event;
+use crate::shell::jobs::{Job, Jobs};
+use crate::shell::shared::Shared;
+use crate::shell::spool::Spool;
+
+/// Maintenance comes at least this often, and at once where there is more to do.
+const MAINTAIN_MS: u64 = 50;
+/// The same while writes never pause. At full speed a slice is filled every 20 ms, and each wants
+/// to be created and sealed; a start reads whole what was not sealed.
+const BUSY_MS: u64 = 8;
+
+/// The store's figures go to the core at least this often.
+const REPORT_MS: u64 = 1000;
+
+/// Holds what is left of the wear budget: bytes, as text.
+const WEAR_FILE: &str = "wear";
+
+/// The wear budget that an earlier process left. A file that is gone or no number is no loss.
+pub(crate) fn wear_left(disk: &impl Disk) -> Option<i64> {
+    let bytes = disk.read_file(WEAR_FILE, 32).ok().flatten()?;
+    std::str::from_utf8(&bytes).ok()?.trim().parse().ok()
+}
+
+/// The spool's folder, in the store's.
+const SPOOL: &str = "spool";
+
+/// The spool that an earlier process left.
+pub(crate) fn spool_left<D: Disk>(
+    store: &Store<D>,
+    config: &SiteConfig,
+) -> Result<Option<Spool<D>>, OpenError> {
+    let disk = store.disk().inner(SPOOL, false)?;
+    let opened = disk.map(|disk| Spool::open(disk, spool_config::<D>(config)));
+    opened.transpose()
+}
+
+fn spool_config<D: Disk>(config: &SiteConfig) -> StoreConfig {
+    let spool = Spool::<D>::config(&config.store);
+    StoreConfig {
+        bytes_max: config.spool_bytes_max.unwrap_or(spool.bytes_max),
+        ..spool
+    }
+}
+
+/// Runs until told to stop; closes the store in order.
+pub(crate) fn run<D: Disk>(
+    mut store: Store<D>,
+    mut spool: Option<Spool<D>>,
+    jobs: &Jobs,
+    shared: &Shared,
+) {
+    let mut maintained_at = Instant::now();
+    let mut reported_at = Instant::now();
+    let mut more = true;
+    shared.inbox.post(Event::Report(Box::new(store.usage())));
+    loop {
+        let due = Duration::from_millis(if more { 0 } else { MAINTAIN_MS });
+        let wait = due.saturating_sub(maintained_at.elapsed());
+        let idle = match jobs.take(wait) {
+            Some(Job::Stop) => break,
+            Some(job) => {
+                work(&mut store, &mut spool, job, shared);
+                false
+            }
+            None => true,
+        };
+        let overdue = maintained_at.elapsed() >= Duration::from_millis(BUSY_MS);
+        if idle || overdue {
+            let spool_more = maintain_spool(spool.as_mut(), shared);
+            more = maintain(&mut store, shared) || spool_more;
+            maintained_at = Instant::now();
+        }
+        report(&store, &mut reported_at, shared);
+    }
+    spool.into_iter().for_each(Spool::close);
+    store.close();
+}
+
+/// Tells the core the store's figures, when it is time to.
+fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared) {
+    if reported_at.elapsed() >= Duration::from_millis(REPORT_MS) {
+        *reported_at = Instant::now();
+        shared.inbox.post(Event::Report(Box::new(store.usage())));
+    }
+}
+
+/// Adds proposals to the spool, which begins with the first of them.
+fn add_to_spool<D: Disk>(
+    store: &Store<D>,
+    spool: &mut Option<Spool<D>>,
+    parcels: Vec<Bytes>,
+    shared: &Shared,
+) -> Result<u64, PersistError> {
+    if spool.is_none() {
+        let disk = store.disk().inner(SPOOL, true).map_err(OpenError::from);
+        let config = spool_config::<D>(&shared.config);
+        let opened = disk.and_then(|disk| match disk {
+            Some(disk) => Spool::open(disk, config).map(Some),
+            None => Ok(None),
+        });
+        *spool = opened.map_err(|error| PersistError::Full {
+            cause: error.to_string(),
+        })?;
+    }
+    match spool {
+        Some(spool) => spool.add(parcels),
+        None => Err(PersistError::ReadOnly),
+    }
+}
+
+/// A piece of the slow work; whether there is more of it.
+fn maintain<D: Disk>(store: &mut Store<D>, shared: &Shared) -> bool {
+    let mut maintained = store.maintain();
+    for (index, outcome) in maintained.checkpoints.drain(..) {
+        if let Err(error) = &outcome {
+            log::warn!("checkpoint failed, tried again later: {error}");
+        }
+        shared.inbox.post(Event::CheckpointSaved(index, outcome));
+    }
+    let more = maintained.more;
+    if !maintained.lost.is_empty() || !maintained.quarantined.is_empty() {
+        shared.inbox.post(Event::Maintained(Box::new(maintained)));
+    }
+    more
+}
+
+/// The same for the spool.
+fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> bool {
+    let Some(spool) = spool else { return false };
+    let more = spool.maintain();
+    if let lost @ 1.. = spool.take_lost() {
+        shared.inbox.post(Event::SpoolLost(lost));
+    }
+    more
+}
+
+fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
+    match job {
+        Job::Persist(job, is_limit_enforced) => {
+            store.enforce_limit(is_limit_enforced);
+            let begun = Instant::now();
+            let synced = job.must_sync_hard_state;
+            let outcome = store.persist(&job.entries, job.hard_state, synced);
+            let us = begun.elapsed().as_micros() as u64;
+            match &outcome {
+                // The alarm says it once; this comes every second.
+                Ok(_) | Err(PersistError::ReadOnly) => {}
+                Err(error) => log::warn!("commit failed, tried again: {error}"),
+            }
+            shared.inbox.post(Event::Persisted(job.number, outcome, us));
+        }
+        Job::Checkpoint(checkpoint) => store.save_checkpoint_later(checkpoint),
+        Job::Starts(starts) => store.set_starts(&starts),
+        Job::Compaction(to) => store.set_compaction(&to),
+        Job::Fetch(fetch) => {
+            let (from, to) = (fetch.from_index, fetch.to_index);
+            let read = store.reader().entries(from, to, fetch.bytes_max);
+            let entries = read.unwrap_or_default();
+            shared.inbox.post(Event::Fetched(entries));
+        }
+        Job::Spool(parcels) => {
+            let outcome = add_to_spool(store, spool, parcels, shared);
+            shared.inbox.post(Event::Spooled(outcome));
+        }
+        Job::ReadSpool(after) => {
+            let read = spool.as_ref().map(|spool| spool.read(after));
+            let parcels = read.unwrap_or(Ok(Vec::new()));
+            shared.inbox.post(Event::SpoolRead(after, parcels));
+        }
+        Job::ReadSpoolFor(after, bytes_max, reader) => {
+            let read = spool.as_mut().map(|spool| spool.read_on(after, bytes_max));
+            let _ = reader.try_send(read.unwrap_or(Ok(Vec::new())));
+        }
+        Job::ForgetSpool(number) => {
+            spool.iter_mut().for_each(|spool| spool.forget(number));
+        }
+        Job::WearNote(left) => {
+            store.save_file_later(WEAR_FILE, left.to_string().into_bytes());
+        }
+        Job::KeepWhole(bytes) => store.keep_whole(bytes),
+        Job::Import(committed_index, reach_index, begins) => {
+            let import = store.import(committed_index);
+            let (id, next_index) = (shared.open.store_id, import.next_index());
+            let window_bytes = shared.config.store.raft_window_bytes;
+            let copier = Copier::new(id, reach_index, next_index, window_bytes);
+            // Nobody listens any more if the copy was given up.
+            let _ = begins.try_send((copier, Box::new(import)));
+        }
+        Job::EndImport(checkpoint, saves) => {
+            let _ = saves.try_send(store.end_import(&checkpoint));
+        }
+        Job::Report => shared.inbox.post(Event::Report(Box::new(store.usage()))),
+        Job::Stop => {}
+    }
+}

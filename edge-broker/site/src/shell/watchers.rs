@@ -1,0 +1,111 @@
+//! Readers that wait for some partitions: a commit wakes only those that it concerns.
+
+use std::collections::HashMap;
+use std::sync::{Arc, MutexGuard};
+use std::task::Waker;
+
+use edge_log::TopicPartition;
+
+use crate::shell::lock::Mutex;
+use crate::shell::notify::{Listener, Notify};
+
+/// All of them.
+#[derive(Clone, Default)]
+pub(crate) struct Watchers(Arc<Mutex<Table>>);
+
+#[derive(Default)]
+struct Table {
+    by_partition: HashMap<TopicPartition, HashMap<u64, Notify>>,
+    last: u64,
+}
+
+/// Tells when one of some partitions has more to read, or is gone.
+pub struct PartitionWatch {
+    watchers: Watchers,
+    number: u64,
+    partitions: Vec<TopicPartition>,
+    changed: Listener,
+}
+
+impl Watchers {
+    /// Hears of these partitions from now on.
+    pub fn watch(&self, partitions: Vec<TopicPartition>) -> PartitionWatch {
+        let (notify, mut table) = (Notify::default(), self.lock());
+        table.last += 1;
+        let number = table.last;
+        for tp in &partitions {
+            let bells = table.by_partition.entry(*tp).or_default();
+            bells.insert(number, notify.clone());
+        }
+        PartitionWatch {
+            watchers: self.clone(),
+            number,
+            partitions,
+            changed: notify.listen(),
+        }
+    }
+
+    /// These partitions changed. The caller wakes their readers, after its own locks are gone.
+    pub fn ring(&self, partitions: &[TopicPartition]) -> Vec<Waker> {
+        let table = self.lock();
+        let bells = partitions
+            .iter()
+            .filter_map(|tp| table.by_partition.get(tp));
+        let bells = bells.flat_map(HashMap::values);
+        bells.flat_map(Notify::ring).collect()
+    }
+
+    /// The partitions that somebody waits for.
+    pub fn partitions(&self) -> Vec<TopicPartition> {
+        self.lock().by_partition.keys().copied().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock()
+    }
+}
+
+impl PartitionWatch {
+    /// Returns after the next change, or at once if there was one since the last call. Safe to
+    /// drop.
+    pub async fn changed(&mut self) {
+        self.changed.heard().await;
+    }
+}
+
+impl Drop for PartitionWatch {
+    fn drop(&mut self) {
+        let mut table = self.watchers.lock();
+        for tp in &self.partitions {
+            if let Some(bells) = table.by_partition.get_mut(tp) {
+                bells.remove(&self.number);
+                if bells.is_empty() {
+                    table.by_partition.remove(tp);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use smol::future::{block_on, poll_once};
+
+    use super::*;
+
+    #[test]
+    fn a_reader_hears_of_its_own_partitions_only() {
+        let [own, other] = [0, 1].map(|partition| TopicPartition {
+            topic: Default::default(),
+            partition,
+        });
+        let watchers = Watchers::default();
+        let mut watch = watchers.watch(vec![own]);
+        watchers.ring(&[other]);
+        assert_eq!(block_on(poll_once(watch.changed())), None);
+        watchers.ring(&[other, own]);
+        assert_eq!(block_on(poll_once(watch.changed())), Some(()));
+        drop(watch);
+        assert_eq!(watchers.partitions(), []);
+    }
+}
