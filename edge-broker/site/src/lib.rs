@@ -19,10 +19,12 @@ pub mod core;
 mod model;
 mod shell;
 
-pub use crate::core::{SiteCore, coordinator, retention, wear};
+// The public modules have their paths at the top, whichever layer they are in.
+pub use crate::core::{coordinator, retention, wear};
 pub use model::{control, heap, proposal as parcel, referee, state};
 pub use shell::{copy, spool};
 
+pub use crate::core::SiteCore;
 pub use crate::core::compacted_keys::CompactedFill;
 pub use crate::core::fetch_session::{FetchSession, Wanted};
 pub use edge_log::{Durations, StoreConfig, TopicId, TopicPartition};

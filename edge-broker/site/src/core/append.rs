@@ -1,225 +1,137 @@
-//! Appends at the door of the core: which are let in, and when the next frame is due for them.
+//! The part of the core that takes appends at this gateway, and keeps them until the log has them.
 //!
-//! `forming` makes the frame, `refusing` tells those who are not let in.
+//! ```text
+//! admission ─▶ queue ─▶ linger ─▶ uncommitted ─▶ the leader, here or elsewhere ─▶ completion
+//!                                     └─ after a second without the log ─▶ spool
+//! ```
+//! It works the same whether this gateway leads or not.
 
-use std::borrow::Cow;
+mod admission;
+mod clock;
+mod completion;
+mod linger;
+mod notes;
+mod provisional;
+mod queue;
+mod refusal;
+mod spool;
+mod uncommitted;
 
-use edge_log::{TopicId, TopicPartition};
+use std::sync::Arc;
 
-use super::intake::{Next, Sender};
-use super::room::NO_ROOM;
-use super::{FRAME_BYTES_MAX, Output, SiteCore, Waiting};
-use crate::model::{
-    AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Now, Refused, RefusedRecord, Topic,
-    WhenFull,
-};
+use self::clock::Clock;
+pub use self::linger::Backlog;
+use self::linger::Linger;
+use self::notes::Notes;
+use self::provisional::Provisional;
+use self::queue::AppendQueue;
+use self::spool::SpoolState;
+use self::uncommitted::{Next, OwnProposal, Uncommitted};
+use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
+use crate::model::{Now, Proposal, Recent};
 
-/// The refusal of a record that compacted topics have no room for.
-const NO_SHARE: Refused = Refused::Full {
-    limit: Cow::Borrowed(COMPACTED_PERCENT_MAX),
-};
+/// The appends and notes of this gateway on their way to the log.
+pub struct Appender<T> {
+    /// Appends that ever came in.
+    appends: u64,
+    pending: AppendQueue<T>,
+    linger: Linger,
+    uncommitted: Uncommitted<T>,
+    spool: SpoolState,
+    provisional: Provisional,
+    notes: Notes,
+    /// Drops at this gateway that the log cannot mark, because the site is below level 7.
+    unmarked_drops: Recent,
+    clock: Clock,
+}
 
-impl<T> SiteCore<T> {
-    /// Takes records. The ticket is spent when they reached their level, or are refused.
-    pub fn handle_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
-        self.appends += 1;
-        self.admit(now, ticket, request);
+impl<T> Appender<T> {
+    pub fn new(boot_count: u64) -> Self {
+        Appender {
+            appends: 0,
+            pending: AppendQueue::default(),
+            linger: Linger::default(),
+            uncommitted: Uncommitted::new(boot_count << 40, 0, None),
+            spool: SpoolState::default(),
+            provisional: Provisional::default(),
+            notes: Notes::default(),
+            unmarked_drops: Recent::default(),
+            clock: Clock::default(),
+        }
     }
 
-    /// The same without a number of its own, for a request that overtakes some that have theirs.
-    pub(crate) fn admit(&mut self, now: Now, ticket: T, mut request: AppendRequest) {
-        let bytes = request.bytes();
-        let refused = match self.judge(&request, bytes) {
-            Ok(refused) => refused,
-            Err(refused) => return self.refuse(now, ticket, &request, bytes, refused),
-        };
-        self.count_refused(now, &request, &refused);
-        let out: Vec<usize> = refused.iter().map(|one| one.item).collect();
-        request.take_out(&out);
-        self.note_admitted(&request);
-        let mut sender = Sender {
-            ticket: Some(ticket),
-            refused,
-        };
-        match request.level {
-            AckLevel::Memory => self.answer_at_once(&mut sender),
-            _ => self.gathering.note_request(),
+    /// Each boot has numbers of its own: proposals of earlier ones may still be under way.
+    pub fn begin_numbers(&mut self, replica: &Replica) {
+        let seen = replica.state.intake.get(&replica.store_id);
+        let seen = seen.map_or(0, |next| next.saturating_sub(1));
+        self.uncommitted = Uncommitted::new(replica.boot_count << 40, seen, replica.config.spool);
+    }
+
+    pub fn uncommitted(&self) -> &Uncommitted<T> {
+        &self.uncommitted
+    }
+
+    pub fn uncommitted_mut(&mut self) -> &mut Uncommitted<T> {
+        &mut self.uncommitted
+    }
+
+    /// Whether appends wait that are in no proposal yet.
+    pub fn has_queued(&self) -> bool {
+        !self.pending.queue.is_empty()
+    }
+
+    pub fn queue_bytes(&self) -> usize {
+        self.pending.bytes
+    }
+
+    /// Whether every proposal is in the log or in the spool.
+    pub fn is_kept(&self) -> bool {
+        self.uncommitted.unspooled().next().is_none()
+    }
+
+    /// Whether every append is in the log.
+    pub fn is_flushed(&self) -> bool {
+        self.uncommitted.is_empty() && !self.has_queued()
+    }
+
+    /// Takes as many requests out of the queue as a frame holds, and all notes.
+    pub fn cut_proposal(&mut self, now: Now, replica: &Replica, disk: &Disk) {
+        let number = self.uncommitted.number();
+        let mut proposal = replica.empty_proposal(number, now.mono_ms);
+        proposal.notes.extend(self.take_clock_note(now, replica));
+        proposal.notes.extend(self.take_notes(replica));
+        let (mut senders, mut bytes, mut last_append) = (Vec::new(), 0, 0);
+        // Nobody waits for relaxed ones: the spool need not have them at once.
+        let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
+        while !disk.no_room()
+            && let Some(next) = self.pending.queue.front()
+            && (senders.is_empty() || bytes + next.bytes <= FRAME_BYTES_MAX)
+            && let Some(waiting) = self.pending.pop()
+        {
+            bytes += waiting.bytes;
+            last_append = waiting.number;
+            proposal.requests.push(waiting.request);
+            senders.push(waiting.sender);
         }
-        self.pending.push(Waiting {
-            number: self.appends,
-            request,
-            sender,
+        self.pending.refresh();
+        self.provisional.describe(&mut proposal);
+        self.uncommitted.push(OwnProposal {
+            proposal: Arc::new(proposal),
+            senders,
             bytes,
-            since_ms: now.mono_ms,
+            last_append,
+            since_ms,
+            no_frame: None,
         });
     }
 
-    /// Taken is enough for this sender.
-    fn answer_at_once(&mut self, sender: &mut Sender<T>) {
-        let outcome = Ok(Appended {
-            level: AckLevel::Memory,
-            offsets: Vec::new(),
-            refused: sender.refused.clone(),
-        });
-        let ticket = sender.ticket.take();
-        let spent = ticket.map(|ticket| Output::Spent { ticket, outcome });
-        self.out.extend(spent);
-    }
-
-    /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
-    /// nothing waits, or what waits cannot go now.
-    pub(super) fn commit_at_ms(&mut self, now: Now) -> Option<u64> {
-        if self.halted.is_some() || !self.has_room_in_flight() || self.waits_for_spool() {
-            return None;
-        }
-        let room = !self.disk.no_room();
-        let bytes = self.pending.bytes + self.handed.waiting().0;
-        if room && bytes >= self.config.site.commit_bytes_max {
-            return Some(now.mono_ms);
-        }
-        if self.is_busy() {
-            return None;
-        }
-        let records = room && !self.pending.queue.is_empty();
-        let decided = self.coordinating.since_ms;
-        let waits = records || self.notes.since_ms.or(decided).is_some();
-        let again = self.leads && self.intake.has_next();
-        if !self.controls.is_empty() || again || (self.stopping && waits) {
-            return Some(now.mono_ms);
-        }
-        let site = &self.config.site;
-        let relaxed_ms = site.commit_interval_ms_relaxed;
-        let relaxed = self.pending.relaxed_since_ms.filter(|_| room);
-        let relaxed = relaxed.map(|since| since + relaxed_ms);
-        let notes = self.notes.since_ms;
-        let notes = notes.map(|since| since + relaxed_ms.max(1000));
-        let strict = self.strict_at_ms(now, bytes);
-        [relaxed, notes, strict].into_iter().flatten().min()
-    }
-
-    /// When requests go whose senders wait. The card's budget and senders that are expected back
-    /// hold them up to `commit_interval_ms_max`.
-    fn strict_at_ms(&mut self, now: Now, bytes: usize) -> Option<u64> {
-        let room = !self.disk.no_room();
-        let own = self.pending.strict_since_ms.filter(|_| room);
-        let handed = self.handed.waiting().1.filter(|_| room);
-        let others = handed.into_iter().chain(self.coordinating.since_ms).min();
-        let since = own.into_iter().chain(others).min()?;
-        let gathered = match others {
-            Some(_) => since,
-            None => self.gathering.ready_at_ms(since),
-        };
-        let ready = match self.leads {
-            true => self.wear.ready_at_ms(now.mono_ms, bytes).max(gathered),
-            false => gathered,
-        };
-        Some(ready.min(since + self.config.site.commit_interval_ms_max))
-    }
-
-    /// The leader has nothing to write before its spool is read, or a topic for it is created.
-    fn waits_for_spool(&self) -> bool {
-        let reads = self.spooling.reads && matches!(self.intake.next(), Next::Spooled(_));
-        let others = self.handed.waiting().1.or(self.coordinating.since_ms);
-        let binds = self.controls.is_empty() && self.is_next_unbound();
-        self.leads && (reads || binds) && others.is_none()
-    }
-
-    /// Something is under way: what arrives meanwhile joins the next frame for nothing.
-    fn is_busy(&self) -> bool {
-        match self.leads {
-            // Also until other gateways have it: each frame costs them a sync.
-            true => self.persisting.flying.is_some() || self.indexes().0 > self.state.applied_index,
-            false => !self.intake.is_empty(),
-        }
-    }
-
-    pub(super) fn has_room_in_flight(&self) -> bool {
-        if !self.leads {
-            // A gateway alone leads within milliseconds: what comes before waits for that.
-            return !self.is_alone() && self.intake.may_send();
-        }
-        let bytes_max = self.config.site.raft_memory_bytes_max / 2;
-        let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
-        // Raft takes nothing while the lead is given away.
-        let raft = self.raw.as_ref().map(|raw| &raw.raft);
-        fits && raft.is_none_or(|raft| raft.lead_transferee.is_none())
-    }
-
-    /// Whether a request may come in; tells which of its records may not, where they stand apart.
-    fn judge(&self, request: &AppendRequest, bytes: usize) -> Result<Vec<RefusedRecord>, Refused> {
-        if let Some(refused) = self.why_not(request, bytes) {
-            return Err(refused);
-        }
-        let batches = request.batches.iter();
-        let batches = batches.map(|(tp, batch)| (tp, batch.bytes().len()));
-        let items = request.items.iter();
-        let items = items.map(|item| (&item.partition, item.bytes()));
-        let (mut last, mut refused) = (None, Vec::new());
-        let beyond_share = self.beyond_share(request);
-        for (item, (tp, bytes)) in items.chain(batches).enumerate() {
-            // Neighbours mostly go to one topic: it is looked up once.
-            let topic = match last {
-                Some((known, topic)) if known == tp.topic => topic,
-                _ => self.topic_for_records(tp.topic),
-            };
-            last = Some((tp.topic, topic));
-            let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
-            if let Some(why) = self.why_not_there(topic, *tp, bytes).or_else(no_share) {
-                if !request.apart {
-                    return Err(why);
-                }
-                refused.push(RefusedRecord::of(item, *tp, why));
-            }
-        }
-        let all = request.items.len() + request.batches.len();
-        match refused.first() {
-            Some(first) if refused.len() == all => Err(first.why.clone()),
-            _ => Ok(refused),
-        }
-    }
-
-    fn topic_for_records(&self, id: TopicId) -> Option<&Topic> {
-        let topic = self.table.by_id(id).or_else(|| self.provisional.by_id(id));
-        topic.map(|topic| &**topic)
-    }
-
-    fn why_not(&self, request: &AppendRequest, bytes: usize) -> Option<Refused> {
-        if self.stopping {
-            return Some(Refused::Stopping);
-        }
-        if let Some(refused) = self.refusal() {
-            return Some(refused);
-        }
-        let parts = request.items.len() + request.batches.len();
-        if bytes > FRAME_BYTES_MAX && parts > 1 {
-            return Some(Refused::TooLarge {
-                bytes,
-                bytes_max: FRAME_BYTES_MAX,
-            });
-        }
-        None
-    }
-
-    fn why_not_there(
-        &self,
-        topic: Option<&Topic>,
-        tp: TopicPartition,
-        bytes: usize,
-    ) -> Option<Refused> {
-        let topic = match topic {
-            Some(topic) if tp.partition < topic.partitions => topic,
-            _ => return Some(Refused::UnknownTopic),
-        };
-        if self.deleting.contains(&tp.topic) {
-            return Some(Refused::UnknownTopic);
-        }
-        let bytes_max = topic.config.max_message_bytes as usize;
-        if bytes > bytes_max {
-            return Some(Refused::TooLarge { bytes, bytes_max });
-        }
-        let refuses = topic.config.when_full(self.config.site.when_full) == WhenFull::Refuse;
-        if self.disk.full && refuses && !topic.is_internal() {
-            return Some(NO_ROOM);
+    /// The next proposal for the leader, and the number of the one before it. One that is only in
+    /// the spool is asked for first.
+    pub fn next_proposal(&mut self, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
+        match self.uncommitted.next() {
+            Next::Proposal(after, own) => return Some((after, own.proposal.clone())),
+            Next::Spooled(after) => self.read_spool(after, out),
+            Next::Nothing => {}
         }
         None
     }

@@ -25,9 +25,7 @@ use edge_log::{PartitionSpan, SliceInfo, TopicPartition, Usage};
 
 use crate::core::compaction;
 use crate::model::age::Moment;
-use crate::model::{
-    LETTERS, LossCause, PartitionState, State, TopicState, WhenFull, is_internal,
-};
+use crate::model::{LETTERS, LossCause, PartitionState, State, TopicState, WhenFull, is_internal};
 
 /// Compaction is done with so much within seconds.
 const COMPACTED_SOON_BYTES_MAX: u64 = 32 << 20;

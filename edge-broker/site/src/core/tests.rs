@@ -1,29 +1,33 @@
 //! One core, driven by hand: invented time, persists that end when the test says so.
 #![allow(clippy::unwrap_used)]
 
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
 use bytes::Bytes;
 use edge_log::{
     Checkpoint, CompactTo, Durable, Entry, FRAME_LEVEL, FrameBuilder, FrameHeader, HardState,
-    PersistError, Recovery, Usage,
+    PersistError, Recovery, TopicId, TopicPartition, Usage,
 };
 use kafka_wire::Record;
 
 use super::*;
 use crate::model::{
-    AckLevel, AppendRequest, Appended, Control, LossCause, Refused, SiteConfig, Topic, TopicConfig,
-    TopicError,
+    AckLevel, Alarm, AppendRequest, Appended, Control, LossCause, Refused, SiteConfig, State,
+    Topic, TopicConfig, TopicError,
 };
 
 mod calls;
+mod clock;
+mod dedup;
 mod drops;
-mod figures;
-mod gathering;
+mod free_space;
 mod holes;
+mod linger;
+mod metrics;
 mod notes;
 mod read_only;
-mod refusing;
-mod repeats;
-mod room;
+mod refusal;
 
 struct Driver {
     core: SiteCore<u32>,

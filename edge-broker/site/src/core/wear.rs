@@ -45,6 +45,13 @@ pub struct WearBudget {
     factor: f64,
 }
 
+impl Default for WearBudget {
+    /// No budget: a commit never waits.
+    fn default() -> Self {
+        WearBudget::new(0.0, 0)
+    }
+}
+
 impl WearBudget {
     /// Half full: nobody knows what was written before. 0 GB = no budget: a commit never waits.
     pub fn new(gb_per_day: f64, mono_ms: u64) -> Self {

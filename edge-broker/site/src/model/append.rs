@@ -97,6 +97,15 @@ impl AppendRequest {
         items.chain(batches)
     }
 
+    /// The same, each with the bytes of its record or batch.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&TopicPartition, usize)> {
+        let batches = self.batches.iter();
+        let batches = batches.map(|(tp, batch)| (tp, batch.bytes().len()));
+        let items = self.items.iter();
+        let items = items.map(|item| (&item.partition, item.bytes()));
+        items.chain(batches)
+    }
+
     /// Bytes that it counts in the queue.
     pub fn bytes(&self) -> usize {
         let batches = self.batches.iter();

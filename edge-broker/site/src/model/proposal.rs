@@ -1,7 +1,7 @@
 //! A proposal: requests of one gateway that go to the log together, in one frame.
 //!
 //! ```text
-//! any gateway   requests ─▶ proposal 17                                   ─▶ outcomes
+//! any gateway   requests ─▶ proposal 17                                 ─▶ outcomes
 //! leader                        └─▶ offsets, one frame ─▶ log of every gateway ┘
 //! ```
 //! The gateway keeps a proposal until it sees its frame in the log. The log is the only answer: it
@@ -80,7 +80,7 @@ impl Proposal {
     pub fn decode(data: Bytes) -> Result<Proposal, ApplyError> {
         let frame = Frame::decode(data).map_err(ApplyError::Frame)?;
         let header = frame.header();
-        let mut parcel = Proposal {
+        let mut proposal = Proposal {
             store_id: header.store_id,
             boot_id: header.boot_id,
             boot_ms: header.boot_ms,
@@ -91,16 +91,16 @@ impl Proposal {
         for item in frame.items() {
             match item {
                 Item::Control(bytes) if bytes.first() == Some(&REQUEST) => {
-                    parcel.requests.push(unpack(&bytes)?);
+                    proposal.requests.push(unpack(&bytes)?);
                 }
                 Item::Control(bytes) => {
                     let note = Control::decode(&bytes).map_err(ApplyError::Control)?;
-                    parcel.notes.push(note);
+                    proposal.notes.push(note);
                 }
                 Item::Batch { .. } => return Err(unreadable()),
             }
         }
-        Ok(parcel)
+        Ok(proposal)
     }
 }
 

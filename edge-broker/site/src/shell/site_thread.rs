@@ -267,7 +267,7 @@ impl SiteThread {
                     released = (released.0 + bytes, released.1 + count);
                 }
                 Output::Committed(frame) => {
-                    let own_parcel = self.core.own_parcel_of(frame.index);
+                    let own_parcel = self.core.own_proposal_of(frame.index);
                     self.shared.recent().push(frame, own_parcel);
                     committed = true;
                 }

@@ -1,8 +1,8 @@
 //! The spool on disk: a second store in the folder `spool`, which only holds proposals.
 //!
 //! ```text
-//! checkpoint   the log has proposals up to here      slices before it go
-//! entries      one proposal each, in order           read again when somebody leads
+//! checkpoint   the log has proposals up to here    slices before it go
+//! entries      one proposal each, in order         read again when somebody leads
 //! ```
 //! So it survives power cuts, trims itself and salvages what a card damages, with no code of its
 //! own. `core` decides what goes in; the storage thread calls this.

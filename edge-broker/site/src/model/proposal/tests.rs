@@ -13,7 +13,7 @@ fn tp(topic: u128) -> TopicPartition {
     }
 }
 
-fn parcel() -> Proposal {
+fn proposal() -> Proposal {
     let record = Record {
         timestamp_ms: 5,
         key: Some(Bytes::from_static(b"key")),
@@ -45,11 +45,11 @@ fn parcel() -> Proposal {
 
 #[test]
 fn a_parcel_comes_out_as_it_went_in() {
-    let (before, after) = (parcel(), Proposal::decode(parcel().encode()).unwrap());
+    let (before, after) = (proposal(), Proposal::decode(proposal().encode()).unwrap());
     assert_eq!((after.store_id, after.number), (7, 10));
     assert_eq!(after.notes, before.notes);
-    let written = |parcel: &Proposal| -> Vec<_> {
-        let items = parcel.requests[0].items.written();
+    let written = |proposal: &Proposal| -> Vec<_> {
+        let items = proposal.requests[0].items.written();
         items
             .map(|(i, parts)| (i.partition, parts.to_vec()))
             .collect()
@@ -57,13 +57,13 @@ fn a_parcel_comes_out_as_it_went_in() {
     assert_eq!(written(&after), written(&before));
     assert_eq!(written(&after).len(), 1);
     assert_eq!(after.requests[0].batches, before.requests[0].batches);
-    let changes = |parcel: &Proposal| format!("{:?}", parcel.requests[0].changes);
+    let changes = |one: &Proposal| format!("{:?}", one.requests[0].changes);
     assert_eq!(changes(&after), changes(&before));
 }
 
 #[test]
 fn a_parcel_that_is_cut_short_or_changed_never_panics() {
-    let whole = parcel().encode();
+    let whole = proposal().encode();
     for at in 0..whole.len() {
         let _ = Proposal::decode(whole.slice(..at));
         let mut changed = whole.to_vec();
@@ -81,18 +81,18 @@ fn records_of_a_provisional_topic_move_to_the_partitions_of_their_keys() {
         config: crate::TopicConfig::default(),
     };
     let settings = Settings::from([("retention.ms".to_owned(), "5".to_owned())]);
-    let (mut parcel, provisional, real) = (parcel(), topic(2, 4), topic(9, 50));
-    parcel.add_provisional(&provisional, &settings);
-    let mut parcel = Proposal::decode(parcel.encode()).unwrap();
+    let (mut proposal, provisional, real) = (proposal(), topic(2, 4), topic(9, 50));
+    proposal.add_provisional(&provisional, &settings);
+    let mut proposal = Proposal::decode(proposal.encode()).unwrap();
     let described = (provisional.id, "line-7".to_owned(), settings);
-    assert_eq!(parcel.provisional_topics(), [described]);
+    assert_eq!(proposal.provisional_topics(), [described]);
 
     let moved = real.partition(kafka_wire::partition_for_key(b"key", 50));
-    parcel.bind(&[(provisional.id, real.into())].into());
-    let request = &parcel.requests[0];
+    proposal.bind(&[(provisional.id, real.into())].into());
+    let request = &proposal.requests[0];
     let partitions: Vec<_> = request.partitions().copied().collect();
     assert_eq!(partitions, [moved, tp(1)]);
     let numbered = Change::numbered((0, moved), ("press1", 3), 1);
     assert_eq!(request.changes[0].entry, numbered.entry);
-    assert!(!parcel.is_unbound());
+    assert!(!proposal.is_unbound());
 }

@@ -11,7 +11,7 @@ fn a_ring_before_the_call_is_heard_once() {
     smol::block_on(listener.heard());
     assert!(smol::block_on(smol::future::poll_once(listener.heard())).is_none());
     assert!(
-        lock(&notify.0.waiting).wakers.is_empty(),
+        notify.0.waiting.lock().wakers.is_empty(),
         "a dropped wait leaves no waker"
     );
 }

@@ -1,7 +1,7 @@
 //! The part of an earlier store of this gateway that the site's log lacks, after it joined anew.
 //!
 //! ```text
-//! its spool       proposals 17 18 19    the log has 17: 18 and 19 are handed in
+//! its spool       proposals 17 18 19  the log has 17: 18 and 19 are handed in
 //! its log         … 900 … 950         others went on from 900 by a person's word, far behind that:
 //!                                     900 to 950 are in this log only
 //! ```
@@ -127,12 +127,12 @@ impl Site {
         let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
         self.take_request(nothing).await?;
         loop {
-            let read = smol::unblock(move || next_parcels(spool, after));
-            let parcels;
-            (spool, parcels) = read.await?;
-            let Some(last) = parcels.last() else { break };
+            let read = smol::unblock(move || next_proposals(spool, after));
+            let proposals;
+            (spool, proposals) = read.await?;
+            let Some(last) = proposals.last() else { break };
             after = last.number;
-            let missing = self.missing_requests(parcels, parted).await?;
+            let missing = self.missing_requests(proposals, parted).await?;
             taken += self.take_requests(&missing).await?;
         }
         if let lost @ 1.. = spool.take_lost() {
@@ -146,27 +146,27 @@ impl Site {
     /// The requests of these proposals that the log lacks, in their order.
     async fn missing_requests(
         &self,
-        parcels: Vec<Proposal>,
+        proposals: Vec<Proposal>,
         parted: Option<(u64, u64)>,
     ) -> Result<Vec<Spooled>, OpenError> {
-        let mut missing = Vec::new();
-        for mut parcel in parcels {
-            let of_copy =
-                parted.is_some_and(|(id, first)| id == parcel.store_id && first <= parcel.number);
-            if !of_copy && self.has_parcel(&parcel).await? {
+        let (mut missing, own) = (Vec::new(), self.store_id());
+        for mut proposal in proposals {
+            let (store_id, number) = (proposal.store_id, proposal.number);
+            let of_copy = parted.is_some_and(|(id, first)| id == store_id && first <= number);
+            if !of_copy && self.has_proposal(&proposal).await? {
                 continue;
             }
-            self.bind(&mut parcel).await.map_err(|why| stopped(&why))?;
+            self.bind(&mut proposal)
+                .await
+                .map_err(|why| stopped(&why))?;
             // The table of writers has a row for each boot of a store, and knows its last request.
             let writer = match of_copy {
-                true => format!("copy {} {}", self.store_id(), parcel.number >> 40),
-                false => format!("spool {} {}", parcel.store_id, parcel.number >> 40),
+                true => format!("copy {own} {}", number >> 40),
+                false => format!("spool {store_id} {}", number >> 40),
             };
-            let first = ((parcel.number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
-            let row = Writer::Device(writer.clone(), 0);
-            let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
-            let next = next.await.map_err(|refused| stopped(&refused))?;
-            let requests = (first..).zip(parcel.requests).filter(|one| one.0 >= next);
+            let first = ((number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
+            let next = self.next_number_of(&writer).await?;
+            let requests = (first..).zip(proposal.requests).filter(|one| one.0 >= next);
             missing.extend(requests.map(|(number, request)| Spooled {
                 writer: writer.clone(),
                 number,
@@ -202,8 +202,15 @@ impl Site {
         self.append_ahead(request)?.await
     }
 
-    async fn has_parcel(&self, parcel: &Proposal) -> Result<bool, OpenError> {
-        let (gateway, number) = (parcel.store_id, parcel.number);
+    /// The number behind the last request of this writer that the log has.
+    async fn next_number_of(&self, writer: &str) -> Result<i64, OpenError> {
+        let row = Writer::Device(writer.to_owned(), 0);
+        let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
+        next.await.map_err(|refused| stopped(&refused))
+    }
+
+    async fn has_proposal(&self, proposal: &Proposal) -> Result<bool, OpenError> {
+        let (gateway, number) = (proposal.store_id, proposal.number);
         let has = move |next: &u64| *next > number;
         let asked = self.ask(move |state| state.intake.get(&gateway).is_some_and(has));
         asked.await.map_err(|refused| stopped(&refused))
@@ -250,16 +257,16 @@ impl Site {
 }
 
 /// The proposals behind one.
-fn next_parcels(
+fn next_proposals(
     spool: Spool<SledDisk>,
     after: u64,
 ) -> Result<(Spool<SledDisk>, Vec<Proposal>), OpenError> {
     let read = spool.read(after);
     let read = read.map_err(|error| OpenError::Storage(error.to_string()))?;
-    let parcels = read.into_iter().map(Proposal::decode).collect();
-    let parcels: Result<Vec<Proposal>, ApplyError> = parcels;
-    let parcels = parcels.map_err(|error| OpenError::Storage(error.to_string()))?;
-    Ok((spool, parcels))
+    let proposals = read.into_iter().map(Proposal::decode).collect();
+    let proposals: Result<Vec<Proposal>, ApplyError> = proposals;
+    let proposals = proposals.map_err(|error| OpenError::Storage(error.to_string()))?;
+    Ok((spool, proposals))
 }
 
 fn stopped(refused: &Refused) -> OpenError {
@@ -281,7 +288,7 @@ mod tests {
         let (site, _) = Site::open(&folder.path().join("log"), config.clone()).unwrap();
         let tp = block_on(site.ensure_topic("mqtt")).unwrap().partition(0);
         let request = AppendRequest::records(vec![(tp, Record::default())], AckLevel::Disk);
-        let parcel = |number: u64| Proposal {
+        let proposal = |number: u64| Proposal {
             store_id: 9,
             boot_id: 1,
             boot_ms: 1,
@@ -293,8 +300,8 @@ mod tests {
             let dir = folder.path().join(count.to_string());
             let small = Spool::<SledDisk>::config(&config.store);
             let mut spool = Spool::open(SledDisk::open(&dir, &small).unwrap(), small).unwrap();
-            let parcels = (0..count).map(|number| parcel(number).encode());
-            spool.add(parcels.collect()).unwrap();
+            let proposals = (0..count).map(|number| proposal(number).encode());
+            spool.add(proposals.collect()).unwrap();
             spool.close();
             block_on(site.take_spool(&dir, &config.store)).unwrap();
             assert_eq!(site.marks(tp).unwrap().committed_end, 2 * count as i64);

@@ -42,16 +42,16 @@ impl Site {
     }
 
     /// Binds a proposal from the spool of an earlier store, however long its topics take.
-    pub(super) async fn bind(&self, parcel: &mut Proposal) -> Result<(), Refused> {
+    pub(super) async fn bind(&self, proposal: &mut Proposal) -> Result<(), Refused> {
         let mut real = BTreeMap::new();
-        for (id, name, settings) in parcel.provisional_topics() {
+        for (id, name, settings) in proposal.provisional_topics() {
             let topic = match self.insist_on_topic(&name, &settings).await? {
                 None => self.insist_on_topic(FALLBACK, &Settings::new()).await?,
                 found => found,
             };
             real.extend(topic.map(|topic| (id, topic)));
         }
-        parcel.bind(&real);
+        proposal.bind(&real);
         Ok(())
     }
 

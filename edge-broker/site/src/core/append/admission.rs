@@ -1,0 +1,170 @@
+//! Admission: which appends are let into the queue.
+//!
+//! `refusal` tells the senders of the others.
+
+use std::borrow::Cow;
+
+use edge_log::{TopicId, TopicPartition};
+
+use super::Appender;
+use super::queue::QueuedAppend;
+use super::uncommitted::Sender;
+use crate::core::disk::NO_ROOM;
+use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, Replica};
+use crate::model::{
+    AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Now, Refused, RefusedRecord, Topic,
+    WhenFull,
+};
+
+/// The refusal of a record that compacted topics have no room for.
+const NO_SHARE: Refused = Refused::Full {
+    limit: Cow::Borrowed(COMPACTED_PERCENT_MAX),
+};
+
+/// The records of a request that are refused by themselves, or the reason to refuse all of it.
+type Verdict = Result<Vec<RefusedRecord>, Refused>;
+
+impl<T> Appender<T> {
+    /// Gives the next append its number.
+    pub fn count_append(&mut self) {
+        self.appends += 1;
+    }
+
+    /// Queues or refuses a request, given its size and the verdict of [`judge`](Self::judge).
+    pub fn enqueue(
+        &mut self,
+        now: Now,
+        ticket: T,
+        mut request: AppendRequest,
+        (bytes, verdict): (usize, Verdict),
+        disk: &mut Disk,
+        out: &mut Outbox<T>,
+    ) {
+        let refused = match verdict {
+            Ok(refused) => refused,
+            Err(refused) => return self.refuse(now, ticket, &request, bytes, refused, out),
+        };
+        self.count_refused(now, &request, &refused);
+        let items: Vec<usize> = refused.iter().map(|one| one.item).collect();
+        request.take_out(&items);
+        disk.note_admitted(&request);
+        let ticket = Some(ticket);
+        let mut sender = Sender { ticket, refused };
+        match request.level {
+            AckLevel::Memory => self.answer_at_once(&mut sender, out),
+            _ => self.linger.note_request(),
+        }
+        self.pending.push(QueuedAppend {
+            number: self.appends,
+            request,
+            sender,
+            bytes,
+            since_ms: now.mono_ms,
+        });
+    }
+
+    /// Taken is enough for this sender.
+    fn answer_at_once(&mut self, sender: &mut Sender<T>, out: &mut Outbox<T>) {
+        let outcome = Ok(Appended {
+            level: AckLevel::Memory,
+            offsets: Vec::new(),
+            refused: sender.refused.clone(),
+        });
+        let ticket = sender.ticket.take();
+        let spent = ticket.map(|ticket| Output::Spent { ticket, outcome });
+        out.extend(spent);
+    }
+
+    /// Whether a request may come in; tells which of its records may not, where they stand apart.
+    pub fn judge(
+        &self,
+        request: &AppendRequest,
+        bytes: usize,
+        deleting: &[TopicId],
+        replica: &Replica,
+        disk: &Disk,
+    ) -> Verdict {
+        why_not(request, bytes, replica, disk).map_or(Ok(()), Err)?;
+
+        let (mut last, mut refused) = (None, Vec::new());
+        let beyond_share = disk.beyond_share(request, replica);
+        for (item, (tp, bytes)) in request.sizes().enumerate() {
+            // Neighbours mostly go to one topic: it is looked up once.
+            let topic = match last {
+                Some((known, topic)) if known == tp.topic => topic,
+                _ if deleting.contains(&tp.topic) => None,
+                _ => self.topic_for_records(tp.topic, replica),
+            };
+            last = Some((tp.topic, topic));
+            let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
+            let why = why_not_there(topic, *tp, bytes, replica, disk);
+            match why.or_else(no_share) {
+                Some(why) if !request.apart => return Err(why),
+                Some(why) => refused.push(RefusedRecord::of(item, *tp, why)),
+                None => {}
+            }
+        }
+        verdict_of(request, refused)
+    }
+
+    fn topic_for_records<'a>(&'a self, id: TopicId, replica: &'a Replica) -> Option<&'a Topic> {
+        let topic = replica.table.by_id(id);
+        Some(topic.or_else(|| self.provisional.by_id(id))?)
+    }
+}
+
+/// A request of which every record is refused is refused as a whole.
+fn verdict_of(request: &AppendRequest, refused: Vec<RefusedRecord>) -> Verdict {
+    let all = request.items.len() + request.batches.len();
+    match refused.first() {
+        Some(first) if refused.len() == all => Err(first.why.clone()),
+        _ => Ok(refused),
+    }
+}
+
+/// The reason to refuse a request, whatever its topics.
+fn why_not(
+    request: &AppendRequest,
+    bytes: usize,
+    replica: &Replica,
+    disk: &Disk,
+) -> Option<Refused> {
+    if replica.stopping {
+        return Some(Refused::Stopping);
+    }
+    if let Some(refused) = disk.refusal(replica) {
+        return Some(refused);
+    }
+    let parts = request.items.len() + request.batches.len();
+    if bytes > FRAME_BYTES_MAX && parts > 1 {
+        return Some(Refused::TooLarge {
+            bytes,
+            bytes_max: FRAME_BYTES_MAX,
+        });
+    }
+    None
+}
+
+/// The reason to refuse a record or batch of this size for a partition.
+fn why_not_there(
+    topic: Option<&Topic>,
+    tp: TopicPartition,
+    bytes: usize,
+    replica: &Replica,
+    disk: &Disk,
+) -> Option<Refused> {
+    let topic = match topic {
+        Some(topic) if tp.partition < topic.partitions => topic,
+        _ => return Some(Refused::UnknownTopic),
+    };
+
+    let bytes_max = topic.config.max_message_bytes as usize;
+    if bytes > bytes_max {
+        return Some(Refused::TooLarge { bytes, bytes_max });
+    }
+    let refuses = topic.config.when_full(replica.config.site.when_full) == WhenFull::Refuse;
+    if disk.is_full() && refuses && !topic.is_internal() {
+        return Some(NO_ROOM);
+    }
+    None
+}

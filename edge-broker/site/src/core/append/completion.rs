@@ -1,0 +1,228 @@
+//! Completion: the outcome of each request, read from the frame that brought its records.
+//!
+//! ```text
+//! proposal   request 0: two records in mqtt[0] │ request 1: one in mqtt[0], a repeat
+//! frame      mqtt[0] from 1200: 3 records      │ left out: request 1, record 1, at 1100
+//! tickets    0: 1200, 1201                     │ 1: 1202, 1100
+//! ```
+//! A leader and the others find the same here, so there are no answers to get lost.
+
+use std::collections::HashMap;
+use std::iter::repeat_with;
+
+use edge_log::TopicPartition;
+use kafka_wire::RecordBatch;
+
+use super::Appender;
+use super::refusal::{Counts, cause_of_loss};
+use super::uncommitted::{OwnProposal, Sender};
+use crate::core::{Consensus, Outbox, Output, Replica};
+use crate::model::{
+    AckLevel, AppendRequest, Appended, Applied, LeftOut, Now, Refused, RefusedRecord, Why,
+};
+
+impl<T> Appender<T> {
+    /// Spends the tickets of the proposal that is in the log now; gives back the number of the last
+    /// append that is settled so, or 0.
+    pub fn complete_proposals(
+        &mut self,
+        now: Now,
+        applied: &Applied,
+        replica: &Replica,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) -> u64 {
+        let mut last_append = self.complete_without_frame(now, replica, consensus, out);
+        if applied.gateway != replica.store_id {
+            return last_append;
+        }
+        // New requests would wait behind the rest of the spool.
+        self.spool.stands_still &= self.uncommitted.has_next_in_spool();
+        self.spool.unwritable = None;
+        let frame = (&applied.left_out[..], &applied.batches[..]);
+        while let Some(own) = self.uncommitted.settled(applied.parcel) {
+            last_append = own.last_append.max(last_append);
+            match own.proposal.number == applied.parcel {
+                true => self.complete(now, own, frame, replica, consensus, out),
+                // Its frame came before this gateway saw the log: a copy began behind it.
+                false => self.give_up(own, &Refused::Unknown, out),
+            }
+        }
+        self.complete_without_frame(now, replica, consensus, out)
+            .max(last_append)
+    }
+
+    /// The same for proposals that needed no frame.
+    pub fn complete_without_frame(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) -> u64 {
+        let mut last_append = 0;
+        let applied = replica.state.applied_index;
+        while let Some((own, left_out)) = self.uncommitted.settled_without_frame(applied) {
+            last_append = own.last_append.max(last_append);
+            self.complete(now, own, (&left_out, &[]), replica, consensus, out);
+        }
+        last_append
+    }
+
+    fn complete(
+        &mut self,
+        now: Now,
+        own: OwnProposal<T>,
+        (mut left_out, batches): (&[LeftOut], &[(TopicPartition, RecordBatch)]),
+        replica: &Replica,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) {
+        let level = match consensus.is_alone(replica) {
+            true => AckLevel::Disk,
+            false => AckLevel::Site,
+        };
+        self.release(&own, out);
+        let mut offsets = Offsets::of(batches);
+        // A proposal that was read from the spool has no senders.
+        let senders = own.senders.into_iter().chain(repeat_with(Sender::answered));
+        let requests = own.proposal.requests.iter().zip(senders);
+        for (number, (request, sender)) in (0..).zip(requests) {
+            let parts = left_out.partition_point(|part| part.request <= number);
+            let left = left_out.split_off(..parts).unwrap_or_default();
+            let outcome = outcome(request, left, sender.refused, &mut offsets);
+            match sender.ticket {
+                Some(ticket) => {
+                    self.linger.note_answer(now.mono_ms);
+                    let outcome = outcome.map(|appended| Appended { level, ..appended });
+                    out.push(Output::Spent { ticket, outcome });
+                }
+                None => self.count_left_out(now, request, left, replica),
+            }
+        }
+    }
+
+    /// Nobody can be told that these records are not in the log: the ledger has them.
+    fn count_left_out(
+        &mut self,
+        now: Now,
+        request: &AppendRequest,
+        left: &[LeftOut],
+        replica: &Replica,
+    ) {
+        // The record of an outdated connection is no loss, because its client has moved on.
+        for part in left.iter().filter(|part| part.why != Why::Fenced) {
+            let Some(refused) = part.why.refusal() else {
+                continue;
+            };
+            let mut lost = Counts::default();
+            lost.add_part(request, part.item.map(|item| item as usize));
+            self.count_taken(now, request, cause_of_loss(&refused), lost, replica);
+        }
+    }
+
+    /// The requests leave the queue.
+    pub(super) fn release(&mut self, own: &OwnProposal<T>, out: &mut Outbox<T>) {
+        if !own.senders.is_empty() {
+            out.push(Output::Released {
+                bytes: own.bytes,
+                count: own.senders.len(),
+            });
+        }
+    }
+
+    /// Nobody will know what became of it.
+    pub(super) fn give_up(&mut self, own: OwnProposal<T>, refused: &Refused, out: &mut Outbox<T>) {
+        self.release(&own, out);
+        for Sender { ticket, .. } in own.senders {
+            let outcome = Err(refused.clone());
+            out.extend(ticket.map(|ticket| Output::Spent { ticket, outcome }));
+        }
+    }
+}
+
+/// The next offset of each partition in a frame.
+struct Offsets {
+    next: HashMap<TopicPartition, i64>,
+    /// Neighbours mostly go to one partition: it is looked up once.
+    last: Option<(TopicPartition, i64)>,
+}
+
+impl Offsets {
+    fn of(batches: &[(TopicPartition, RecordBatch)]) -> Offsets {
+        let mut next = HashMap::new();
+        for (tp, batch) in batches {
+            next.entry(*tp).or_insert(batch.base_offset());
+        }
+        Offsets { next, last: None }
+    }
+
+    fn give(&mut self, tp: TopicPartition, records: i64) -> i64 {
+        let offset = match self.last {
+            Some((last, offset)) if last == tp => offset,
+            _ => {
+                let unused = self.last.take();
+                self.next.extend(unused);
+                self.next.get(&tp).copied().unwrap_or(-1)
+            }
+        };
+        self.last = Some((tp, offset + records));
+        offset
+    }
+}
+
+/// The outcome of one request. `refused` are records that were refused at the door: the request has
+/// them no more, its sender still counts them.
+fn outcome(
+    request: &AppendRequest,
+    left: &[LeftOut],
+    mut refused: Vec<RefusedRecord>,
+    offsets: &mut Offsets,
+) -> Result<Appended, Refused> {
+    if let Some(all) = left.first().filter(|part| part.item.is_none()) {
+        return Err(all.why.refusal().unwrap_or(Refused::Unknown));
+    }
+    let items = request.items.iter().map(|item| (item.partition, 1));
+    let batches = request.batches.iter();
+    let batches = batches.map(|(tp, batch)| (*tp, batch.next_offset() - batch.base_offset()));
+    let (mut found, mut gone) = (Vec::with_capacity(request.items.len()), Vec::new());
+    let mut left = left.iter().peekable();
+    for (number, (partition, records)) in items.chain(batches).enumerate() {
+        let part = left.next_if(|part| part.item == Some(number as u32));
+        found.push(match part.map(|part| part.why) {
+            None => offsets.give(partition, records),
+            Some(Why::Repeated(offset)) => offset,
+            Some(why) => {
+                let item = place_among(&refused, number);
+                let why = why.refusal().unwrap_or(Refused::Unknown);
+                gone.push(RefusedRecord::of(item, partition, why));
+                -1
+            }
+        });
+    }
+    let places = refused.iter().map(|one| one.item);
+    places.for_each(|place| found.insert(place.min(found.len()), -1));
+    refused.extend(gone);
+    appended(found, refused)
+}
+
+/// With no record left, a request is refused as a whole.
+fn appended(offsets: Vec<i64>, mut refused: Vec<RefusedRecord>) -> Result<Appended, Refused> {
+    refused.sort_unstable_by_key(|one| one.item);
+    match refused.first() {
+        Some(first) if refused.len() == offsets.len() => Err(first.why.clone()),
+        _ => Ok(Appended {
+            level: AckLevel::Disk,
+            offsets,
+            refused,
+        }),
+    }
+}
+
+/// The number that a record has for its sender, who counts the refused ones, too.
+fn place_among(refused: &[RefusedRecord], mut number: usize) -> usize {
+    for one in refused {
+        number += usize::from(one.item <= number);
+    }
+    number
+}

@@ -1,0 +1,155 @@
+//! Linger: how long appends wait for others that can share their frame and its sync.
+//!
+//! After a slow sync the next frame waits a moment for the senders that were just answered.
+//!
+//! A sender with a window sends more when it is answered. Without the wait it just misses the next
+//! sync, and the window stays split in two for ever. Five requests of a Kafka producer:
+//!
+//! ```text
+//! without   │ 1 │ 2 3 4 5 │ 6 │ 7 8 9 10 │          five in two syncs
+//! with      │ 1 │ 2 3 4 5 6 │ 7 8 9 10 11 │         five in each
+//! ```
+//! The wait ends when as many requests have come as were answered, so a sender alone never waits.
+//! Senders that do not come back cost the others half a sync, and at most 5 ms. A queue
+//! that fills `commit_bytes_max` waits for nobody.
+
+use super::Appender;
+use super::uncommitted::Next;
+use crate::core::{Disk, Replica};
+use crate::model::Now;
+
+/// A faster write is over before a sender is back.
+const SLOW_MS: u64 = 5;
+
+/// A Java client needs most of this to send its window again.
+const WAIT_MS_MAX: u64 = 5;
+
+/// The senders that are expected back. Times are milliseconds since boot.
+#[derive(Debug, Default)]
+pub(super) struct Linger {
+    wait_ms: u64,
+    /// Requests that were answered, less those that came since.
+    expected: usize,
+    until_ms: u64,
+}
+
+impl Linger {
+    /// A write took so long.
+    pub fn note_write(&mut self, took_ms: u64) {
+        self.wait_ms = match took_ms < SLOW_MS {
+            true => 0,
+            false => (took_ms / 2).min(WAIT_MS_MAX),
+        };
+    }
+
+    /// A sender hears that its request is in the log.
+    pub fn note_answer(&mut self, now_ms: u64) {
+        let until_ms = now_ms + self.wait_ms;
+        if until_ms != self.until_ms {
+            (self.expected, self.until_ms) = (0, until_ms);
+        }
+        self.expected += 1;
+    }
+
+    /// A request came whose sender waits for the log.
+    pub fn note_request(&mut self) {
+        self.expected = self.expected.saturating_sub(1);
+    }
+
+    /// When a request that waits since then may go.
+    pub fn ready_at_ms(&self, since_ms: u64) -> u64 {
+        match self.expected {
+            0 => since_ms,
+            _ => since_ms.max(self.until_ms),
+        }
+    }
+}
+
+/// The leader's work that waits for a frame, too. Times are milliseconds since boot.
+#[derive(Default)]
+pub struct Backlog {
+    pub leads: bool,
+    /// Something is under way, so that new appends can join the next frame at no cost.
+    pub is_busy: bool,
+    pub has_controls: bool,
+    /// The size of the proposals of other gateways.
+    pub bytes: usize,
+    pub submitted_since_ms: Option<u64>,
+    pub decided_since_ms: Option<u64>,
+}
+
+impl<T> Appender<T> {
+    /// A write of entries took so long.
+    pub fn note_write(&mut self, took_ms: u64) {
+        self.linger.note_write(took_ms);
+    }
+
+    /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
+    /// nothing waits, or what waits cannot go now.
+    pub fn commit_at_ms(
+        &self,
+        now: Now,
+        backlog: &Backlog,
+        replica: &Replica,
+        disk: &mut Disk,
+    ) -> Option<u64> {
+        if self.waits_for_spool(backlog) {
+            return None;
+        }
+        let room = !disk.no_room();
+        let bytes = self.pending.bytes + backlog.bytes;
+        if room && bytes >= replica.config.site.commit_bytes_max {
+            return Some(now.mono_ms);
+        }
+        if backlog.is_busy {
+            return None;
+        }
+        let records = room && !self.pending.queue.is_empty();
+
+        let waits = records || self.notes.since_ms.or(backlog.decided_since_ms).is_some();
+        let again = backlog.leads && self.uncommitted.has_next();
+        if backlog.has_controls || again || (replica.stopping && waits) {
+            return Some(now.mono_ms);
+        }
+        let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
+        let relaxed = self.pending.relaxed_since_ms.filter(|_| room);
+        let relaxed = relaxed.map(|since| since + relaxed_ms);
+        let notes = self.notes.since_ms.map(|at| at + relaxed_ms.max(1000));
+        let strict = self.strict_at_ms(now, bytes, backlog, replica, disk);
+        [relaxed, notes, strict].into_iter().flatten().min()
+    }
+
+    /// When requests go whose senders wait. The card's budget and senders that are expected back
+    /// hold them up to `commit_interval_ms_max`.
+    fn strict_at_ms(
+        &self,
+        now: Now,
+        bytes: usize,
+        backlog: &Backlog,
+        replica: &Replica,
+        disk: &mut Disk,
+    ) -> Option<u64> {
+        let room = !disk.no_room();
+        let own = self.pending.strict_since_ms.filter(|_| room);
+        let submitted = backlog.submitted_since_ms.filter(|_| room);
+        let others = submitted.into_iter().chain(backlog.decided_since_ms).min();
+        let since = own.into_iter().chain(others).min()?;
+        let lingered = match others {
+            Some(_) => since,
+            None => self.linger.ready_at_ms(since),
+        };
+        let ready = match backlog.leads {
+            true => lingered.max(disk.wear_mut().ready_at_ms(now.mono_ms, bytes)),
+            false => lingered,
+        };
+        Some(ready.min(since + replica.config.site.commit_interval_ms_max))
+    }
+
+    /// The leader has nothing to write before its spool is read, or a topic for it is created.
+    fn waits_for_spool(&self, backlog: &Backlog) -> bool {
+        let reads = self.spool.reads && matches!(self.uncommitted.next(), Next::Spooled(_));
+        let others = backlog.submitted_since_ms.or(backlog.decided_since_ms);
+        let binds = !backlog.has_controls && self.is_next_unbound();
+        backlog.leads && (reads || binds) && others.is_none()
+    }
+}

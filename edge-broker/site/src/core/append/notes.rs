@@ -1,0 +1,86 @@
+//! Notes: entries that nobody waits for, such as the progress of the forwarder or bytes on the
+//! link.
+//!
+//! They ride with the next frame, and ask for one of their own after a second. Nothing refuses
+//! them: while the log takes no writes they wait, and those that add up stay one entry.
+
+use super::Appender;
+use crate::core::{Outbox, Replica};
+use crate::model::{Control, Level, LossCause, Now};
+
+const ALARM: &str = "messages.dropped";
+
+const FIX: &str = "edge-broker ledger names each cause and its remedy; the alarm ends by itself 15 \
+                   minutes after the last drop";
+
+/// Notes that are in no frame yet.
+#[derive(Default)]
+pub(super) struct Notes {
+    entries: Vec<Control>,
+    /// Since when a frame is wanted for them.
+    pub(super) since_ms: Option<u64>,
+}
+
+impl Notes {
+    pub(super) fn push(&mut self, now: Now, entry: Control) {
+        entry.add_to(&mut self.entries);
+        self.since_ms.get_or_insert(now.mono_ms);
+    }
+}
+
+impl<T> Appender<T> {
+    /// Takes an entry that nobody waits for.
+    pub fn add_note(&mut self, now: Now, entry: Control, replica: &Replica) {
+        if let Control::Dropped { cause, count, .. } = entry {
+            self.note_unmarked(now, cause, count, replica);
+        }
+        self.notes.push(now, entry);
+    }
+
+    /// Takes entries of the other parts, none of which counts a drop.
+    pub fn add_notes(&mut self, now: Now, entries: impl IntoIterator<Item = Control>) {
+        entries
+            .into_iter()
+            .for_each(|entry| self.notes.push(now, entry));
+    }
+
+    pub fn has_notes(&self) -> bool {
+        self.notes.since_ms.is_some()
+    }
+
+    pub(super) fn take_notes(&mut self, replica: &Replica) -> Vec<Control> {
+        let entries = std::mem::take(&mut self.notes).entries.into_iter();
+        let level = replica.state.level;
+        entries.map(|entry| entry.counted_at(level)).collect()
+    }
+
+    /// Below level 7 only the gateway that dropped messages knows that they were acknowledged.
+    fn note_unmarked(&mut self, now: Now, cause: LossCause, count: u64, replica: &Replica) {
+        if replica.state.level < Level::SEVENTH {
+            self.unmarked_drops
+                .note_drops(cause, count, now.wall_ms, now.mono_ms);
+        }
+    }
+
+    /// Raises the alarm about recent drops of acknowledged messages, and ends it.
+    pub fn drop_alarm(&self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        let ran_ms = replica.state.ages.ran_ms(replica.moment(now));
+        let in_log = replica.state.ledger.recent.drops(ran_ms);
+        let drops: Vec<_> = in_log
+            .chain(self.unmarked_drops.drops(now.mono_ms))
+            .collect();
+        let Some(since_ms) = drops.iter().map(|(_, drops)| drops.first_ms).min() else {
+            return out.clear(ALARM);
+        };
+        let counts = drops
+            .iter()
+            .map(|(cause, drops)| format!("{} by {cause}", drops.count));
+        let counts = counts.collect::<Vec<_>>().join(", ");
+        let since = Now {
+            wall_ms: since_ms.min(now.wall_ms),
+            ..now
+        };
+        let text = format!("acknowledged messages were dropped: {counts}");
+        out.raise(since, ALARM, text, FIX);
+    }
+}

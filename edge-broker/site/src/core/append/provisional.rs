@@ -1,0 +1,153 @@
+//! Provisional topics take records while no leader can create the real ones.
+//!
+//! ```text
+//! door      wants "line-7"     ─▶ a topic that only this gateway knows
+//! proposal  its records, and a note with its name and settings          ─▶ spool
+//! a leader  creates "line-7"   ─▶ the proposal is bound to that topic   ─▶ log
+//! ```
+//! No leader ever sees a provisional topic: a proposal is bound before it is submitted, and those
+//! behind it wait, so the order stays. Where the leader refuses a topic, its records go to
+//! [`FALLBACK`], as they would have at the door.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use edge_log::TopicId;
+
+use super::Appender;
+use super::uncommitted::Next;
+use crate::core::{Consensus, Replica};
+use crate::model::{FALLBACK, Now, Proposal, Settings, Topic, TopicError};
+
+/// A topic that could not be asked for is asked for again after this time.
+const RETRY_MS: u64 = 1000;
+
+/// The provisional topics of this gateway, and the requests for the real ones.
+#[derive(Default)]
+pub(super) struct Provisional {
+    /// They stay until the process ends, because a door may still have one.
+    topics: BTreeMap<TopicId, (Arc<Topic>, Settings)>,
+    /// A proposal in memory may have records of one.
+    pub(super) may_be_unbound: bool,
+    /// Real topics that were asked for, each with the time at which to ask again.
+    asked: BTreeMap<String, u64>,
+    refused: BTreeSet<String>,
+    /// Refusals that the shell has not logged yet.
+    untold: Vec<(String, TopicError)>,
+}
+
+impl Provisional {
+    pub(super) fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(&id).map(|(topic, _)| topic)
+    }
+
+    /// Adds notes about the provisional topics that a new proposal has records of.
+    pub(super) fn describe(&mut self, proposal: &mut Proposal) {
+        if self.topics.is_empty() {
+            return;
+        }
+        let partitions = proposal.requests.iter().flat_map(|one| one.partitions());
+        let ids: BTreeSet<TopicId> = partitions.map(|tp| tp.topic).collect();
+        for (topic, settings) in ids.iter().filter_map(|id| self.topics.get(id)) {
+            proposal.add_provisional(topic, settings);
+            self.may_be_unbound = true;
+        }
+    }
+}
+
+impl<T> Appender<T> {
+    pub fn provisional_named(&self, name: &str) -> Option<&Arc<Topic>> {
+        let mut known = self.provisional.topics.values().map(|(topic, _)| topic);
+        known.find(|topic| *topic.name == *name)
+    }
+
+    pub fn provisional_count(&self) -> usize {
+        self.provisional.topics.len()
+    }
+
+    pub fn add_provisional(&mut self, topic: Arc<Topic>, settings: Settings) {
+        self.provisional.topics.insert(topic.id, (topic, settings));
+    }
+
+    /// The outcome of a request for a real topic that was made at this time.
+    pub fn handle_ensured(&mut self, name: String, since_ms: u64, error: Option<TopicError>) {
+        self.provisional
+            .asked
+            .insert(name.clone(), since_ms + RETRY_MS);
+        match error {
+            None | Some(TopicError::Refused(_) | TopicError::Exists(_)) => {}
+            Some(error) => {
+                self.provisional.refused.insert(name.clone());
+                self.provisional.untold.push((name, error));
+            }
+        }
+    }
+
+    /// The topics whose records go to the fallback since the last call, each with the reason.
+    pub fn take_refused_topics(&mut self) -> Vec<(String, TopicError)> {
+        std::mem::take(&mut self.provisional.untold)
+    }
+
+    /// Whether the next proposal for the leader has to wait for a topic.
+    pub fn is_next_unbound(&self) -> bool {
+        let next = self
+            .provisional
+            .may_be_unbound
+            .then(|| self.uncommitted.next());
+        matches!(next, Some(Next::Proposal(_, own)) if own.proposal.is_unbound())
+    }
+
+    /// Binds the proposals whose topics exist by now. Returns the topics to ask the leader for.
+    pub fn bind_topics(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &Consensus,
+    ) -> BTreeMap<String, Settings> {
+        if self.uncommitted.is_empty() {
+            self.provisional.refused.clear();
+        }
+        if !self.provisional.may_be_unbound || consensus.leader().is_none() {
+            return BTreeMap::new();
+        }
+        let mut missing = self.bind_proposals(replica);
+        self.provisional.may_be_unbound = !missing.is_empty();
+        let asked = &mut self.provisional.asked;
+        asked.retain(|_, again_ms| now.mono_ms < *again_ms);
+        missing.retain(|name, _| !asked.contains_key(name));
+        asked.extend(missing.keys().map(|name| (name.clone(), u64::MAX)));
+        missing
+    }
+
+    /// Returns the topics that keep proposals unbound.
+    fn bind_proposals(&mut self, replica: &Replica) -> BTreeMap<String, Settings> {
+        let (table, refused) = (&replica.table, &self.provisional.refused);
+        let mut missing = BTreeMap::new();
+        for own in self
+            .uncommitted
+            .all_mut()
+            .filter(|own| own.proposal.is_unbound())
+        {
+            let (mut real, mut is_complete) = (BTreeMap::new(), true);
+            for (id, name, settings) in own.proposal.provisional_topics() {
+                let choices = [(name, settings), (FALLBACK.to_owned(), Settings::new())];
+                let is_possible = |name: &str| table.get(name).is_some() || !refused.contains(name);
+                // Without either, the leader leaves the records out, and the ledger counts them.
+                let Some((name, settings)) = choices.into_iter().find(|one| is_possible(&one.0))
+                else {
+                    continue;
+                };
+                if let Some(topic) = table.get(&name) {
+                    real.insert(id, topic.clone());
+                } else {
+                    is_complete = false;
+                    missing.insert(name, settings);
+                }
+            }
+            if is_complete {
+                Arc::make_mut(&mut own.proposal).bind(&real);
+            }
+        }
+        missing
+    }
+}

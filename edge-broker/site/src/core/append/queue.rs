@@ -1,0 +1,68 @@
+//! The queue: appends that were let in and are in no frame yet.
+
+use std::collections::VecDeque;
+
+use super::uncommitted::Sender;
+use crate::model::AppendRequest;
+
+/// An append that is not in a frame yet.
+pub(super) struct QueuedAppend<T> {
+    /// Counts appends as they come.
+    pub(super) number: u64,
+    pub(super) request: AppendRequest,
+    pub(super) sender: Sender<T>,
+    pub(super) bytes: usize,
+    pub(super) since_ms: u64,
+}
+
+/// Appends that are not in a frame yet.
+pub(super) struct AppendQueue<T> {
+    pub(super) queue: VecDeque<QueuedAppend<T>>,
+    pub(super) bytes: usize,
+    pub(super) strict_since_ms: Option<u64>,
+    pub(super) relaxed_since_ms: Option<u64>,
+}
+
+impl<T> Default for AppendQueue<T> {
+    fn default() -> Self {
+        AppendQueue {
+            queue: Default::default(),
+            bytes: 0,
+            strict_since_ms: None,
+            relaxed_since_ms: None,
+        }
+    }
+}
+
+impl<T> AppendQueue<T> {
+    pub(super) fn push(&mut self, waiting: QueuedAppend<T>) {
+        let since = if waiting.request.relaxed {
+            &mut self.relaxed_since_ms
+        } else {
+            &mut self.strict_since_ms
+        };
+        since.get_or_insert(waiting.since_ms);
+        self.bytes += waiting.bytes;
+        self.queue.push_back(waiting);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<QueuedAppend<T>> {
+        let waiting = self.queue.pop_front()?;
+        self.bytes -= waiting.bytes;
+        Some(waiting)
+    }
+
+    /// After some left: who waits longest now.
+    pub(super) fn refresh(&mut self) {
+        let first = |relaxed| {
+            self.queue
+                .iter()
+                .find(|w| w.request.relaxed == relaxed)
+                .map(|w| w.since_ms)
+        };
+        (self.strict_since_ms, self.relaxed_since_ms) = match self.queue.is_empty() {
+            true => (None, None),
+            false => (first(false), first(true)),
+        };
+    }
+}

@@ -1,0 +1,191 @@
+//! Refusal of appends: their senders are told, or their records are counted as lost.
+//!
+//! A sender that waits for its ticket is told. One that has its answer already (level `memory`), or
+//! does not listen (QoS 0), cannot be told: its records are counted in the ledger.
+
+use edge_log::TopicId;
+
+use super::Appender;
+use crate::core::{Outbox, Output, Replica};
+use crate::model::{AckLevel, AppendRequest, Control, LossCause, Now, Refused, RefusedRecord};
+
+/// Records by topic; neighbours mostly are of one.
+#[derive(Default)]
+pub(super) struct Counts(Vec<(TopicId, u64)>);
+
+impl Counts {
+    fn add(&mut self, topic: TopicId, count: u64) {
+        match self.0.last_mut() {
+            Some((last, counted)) if *last == topic => *counted += count,
+            _ => self.0.push((topic, count)),
+        }
+    }
+
+    /// One record or batch of a request, or all of them.
+    pub(super) fn add_part(&mut self, request: &AppendRequest, part: Option<usize>) {
+        let items = request.items.iter().map(|item| (item.partition, 1));
+        let batches = request.batches.iter();
+        let batches = batches.map(|(tp, batch)| (*tp, u64::from(batch.record_count())));
+        let parts = items.chain(batches).enumerate();
+        let parts = parts.filter(|(number, _)| part.is_none_or(|part| part == *number));
+        parts.for_each(|(_, (tp, count))| self.add(tp.topic, count));
+    }
+}
+
+/// Why records are lost whose senders have their answer.
+pub(super) fn cause_of_loss(refused: &Refused) -> LossCause {
+    match refused {
+        Refused::Full { .. } => LossCause::StorageFull,
+        Refused::UnknownTopic => LossCause::TopicDeleted,
+        Refused::Poisoned { .. } | Refused::ReadOnly => LossCause::DiskLoss,
+        _ => LossCause::QueueLimit,
+    }
+}
+
+/// Nobody follows its ticket.
+fn is_unheard(request: &AppendRequest) -> bool {
+    request.relaxed && request.level == AckLevel::Memory
+}
+
+/// Why records are lost that were never taken.
+fn cause_at_the_door(refused: &Refused) -> LossCause {
+    match refused {
+        Refused::TooLarge { .. } => LossCause::TooLarge,
+        Refused::UnknownTopic => LossCause::TopicDeleted,
+        Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => {
+            LossCause::StorageFull
+        }
+        Refused::NoLeader | Refused::Unknown | Refused::Stopping => LossCause::QosZeroOverload,
+        Refused::OutOfOrder { .. } | Refused::Fenced | Refused::NoTransaction => {
+            LossCause::QueueLimit
+        }
+    }
+}
+
+impl<T> Appender<T> {
+    /// Refuses a request that was not let in.
+    pub(super) fn refuse(
+        &mut self,
+        now: Now,
+        ticket: T,
+        request: &AppendRequest,
+        bytes: usize,
+        refused: Refused,
+        out: &mut Outbox<T>,
+    ) {
+        if is_unheard(request) {
+            let mut all = Counts::default();
+            all.add_part(request, None);
+            self.count_lost(now, cause_at_the_door(&refused), all.0);
+        }
+        let outcome = Err(refused);
+        out.push(Output::Spent { ticket, outcome });
+        out.push(Output::Released { bytes, count: 1 });
+    }
+
+    /// Counts records that were refused by themselves and whose ticket nobody follows.
+    pub(super) fn count_refused(
+        &mut self,
+        now: Now,
+        request: &AppendRequest,
+        refused: &[RefusedRecord],
+    ) {
+        if is_unheard(request) {
+            for one in refused {
+                let cause = cause_at_the_door(&one.why);
+                self.count_lost(now, cause, [(one.partition.topic, 1)]);
+            }
+        }
+    }
+
+    /// Counts records of a request that had been taken: at the level `memory`, or at QoS 0.
+    pub(super) fn count_taken(
+        &mut self,
+        now: Now,
+        request: &AppendRequest,
+        cause: LossCause,
+        counts: Counts,
+        replica: &Replica,
+    ) {
+        if is_unheard(request) {
+            return self.count_lost(now, cause, counts.0);
+        }
+        for (topic, count) in counts.0 {
+            let topic = Some(topic);
+            self.add_note(
+                now,
+                Control::Dropped {
+                    cause,
+                    topic,
+                    count,
+                },
+                replica,
+            );
+        }
+    }
+
+    fn count_lost(
+        &mut self,
+        now: Now,
+        cause: LossCause,
+        counts: impl IntoIterator<Item = (TopicId, u64)>,
+    ) {
+        for (topic, count) in counts {
+            let topic = Some(topic);
+            self.notes.push(
+                now,
+                Control::Shed {
+                    cause,
+                    topic,
+                    count,
+                },
+            );
+        }
+    }
+
+    /// Refuses what waits but is in no proposal yet. With a ticket, the sender is told. Without one
+    /// it has its answer already (level `memory`), so the loss goes into the ledger.
+    pub fn refuse_pending(
+        &mut self,
+        now: Now,
+        refused: &Refused,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        while let Some(waiting) = self.pending.pop() {
+            match waiting.sender.ticket {
+                Some(ticket) => {
+                    let outcome = Err(refused.clone());
+                    out.push(Output::Spent { ticket, outcome });
+                }
+                None => {
+                    let mut lost = Counts::default();
+                    lost.add_part(&waiting.request, None);
+                    self.count_taken(now, &waiting.request, cause_of_loss(refused), lost, replica);
+                }
+            }
+            let (bytes, count) = (waiting.bytes, 1);
+            out.push(Output::Released { bytes, count });
+        }
+        self.pending.refresh();
+    }
+
+    /// Refuses the senders of proposals while the filesystem is read-only. The proposals stay: if
+    /// it takes writes again, their records are stored, and twice if they were sent again.
+    pub fn refuse_senders(&mut self, out: &mut Outbox<T>) {
+        let senders = self.uncommitted.all_mut().flat_map(|own| &mut own.senders);
+        let tickets = senders.filter_map(|sender| sender.ticket.take());
+        out.extend(tickets.map(|ticket| Output::Spent {
+            ticket,
+            outcome: Err(Refused::ReadOnly),
+        }));
+    }
+
+    /// Refuses the queue and gives up all proposals, because nothing is applied any more.
+    pub fn refuse_all(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        self.refuse_pending(now, &Refused::ReadOnly, replica, out);
+        for own in self.uncommitted.drain() {
+            self.give_up(own, &Refused::Unknown, out);
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The spool: proposals that the log does not take go to this gateway's own disk.
+//!
+//! ```text
+//! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` are spent
+//! somebody leads      ─▶ ReadSpool, in order ─▶ handed in like any other
+//! they are in the log ─▶ ForgetSpool
+//! ```
+//! A message that is acknowledged before it is committed is in the spool, and nowhere else: no
+//! gateway has to rescue what another leader's log overwrites.
+
+use bytes::Bytes;
+use edge_log::{PersistError, ReadError};
+
+use super::Appender;
+use super::uncommitted::OwnProposal;
+use crate::core::{AWAY_MS, Consensus, Disk, Outbox, Output, Replica};
+use crate::model::{AckLevel, Appended, ApplyError, Now, Proposal, SpoolEnd};
+
+/// A spool that takes nothing is tried again after so long.
+const RETRY_MS: u64 = 1000;
+
+/// The log's part that is in the spool, too, is forgotten in steps.
+const FORGET_MS: u64 = 1000;
+
+/// The core's part in the spool. One write and one read are out at a time.
+#[derive(Default)]
+pub(super) struct SpoolState {
+    writes: bool,
+    pub(super) reads: bool,
+    /// A read that failed counts as out until then.
+    pub(super) read_at_ms: Option<u64>,
+    /// Why the last write failed, and the last read.
+    pub(super) unwritable: Option<String>,
+    unreadable: Option<String>,
+    /// The log stands still, as far as this gateway sees: nothing waits a second any more.
+    pub(super) stands_still: bool,
+    retry_at_ms: u64,
+    forget_at_ms: u64,
+    forgotten: u64,
+    /// The last append that was written to the spool.
+    last_append: u64,
+}
+
+impl<T> Appender<T> {
+    /// Puts what waits for too long on this disk.
+    pub fn spool(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        disk: &Disk,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) {
+        let at = self.spool_at_ms(replica, disk, consensus);
+        if self.spool.writes || at.is_none_or(|at| now.mono_ms < at) {
+            return self.forget_spool(now, out);
+        }
+        while !self.pending.queue.is_empty() && !disk.no_room() {
+            self.cut_proposal(now, replica, disk);
+        }
+        let proposals = self
+            .uncommitted
+            .unspooled()
+            .map(|own| own.proposal.encode());
+        let proposals: Vec<Bytes> = proposals.collect();
+        if !proposals.is_empty() {
+            self.spool.writes = true;
+            out.push(Output::Spool(proposals));
+        }
+    }
+
+    /// When that is.
+    fn spool_at_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> Option<u64> {
+        // A gateway alone needs it only while older proposals of the spool go first.
+        let is_needed = !consensus.is_alone(replica) || self.uncommitted.has_next_in_spool();
+        if !is_needed || replica.halted.is_some() || !consensus.is_started() || self.spool.writes {
+            return None;
+        }
+        // Nobody waits for a proposal of notes, except a gateway that is about to stop.
+        let is_awaited =
+            |own: &&OwnProposal<T>| !own.senders.is_empty() || consensus.has_handed_over();
+        let oldest = self.uncommitted.unspooled().find(is_awaited);
+        let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
+        let relaxed_ms = if replica.stopping { 0 } else { relaxed_ms };
+        let relaxed = self.pending.relaxed_since_ms.map(|at| at + relaxed_ms);
+        // Behind a proposal that is under way, requests are in no proposal yet.
+        let waiting = self.pending.strict_since_ms.into_iter().chain(relaxed);
+        let waiting = waiting.filter(|_| !disk.no_room());
+        let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
+        Some((since_ms + self.timeout_ms(replica, disk, consensus)).max(self.spool.retry_at_ms))
+    }
+
+    /// Whether messages wait on this disk for a log that stands still.
+    pub fn spools(&self) -> bool {
+        self.spool.stands_still && !self.uncommitted.is_empty()
+    }
+
+    /// How far the spool goes.
+    pub fn spool_end(&self) -> SpoolEnd {
+        SpoolEnd {
+            parcel: self.uncommitted.last_spooled(),
+            append: self.spool.last_append,
+        }
+    }
+
+    /// The time that a request waits for the log.
+    fn timeout_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> u64 {
+        let site = &replica.config.site;
+        match self.spool.stands_still || consensus.cut_off_ms() >= site.spool_after_ms.max(AWAY_MS)
+        {
+            _ if replica.stopping => 0,
+            // The spool is on the same card as the log.
+            true if disk.wear().is_limited() => site.commit_interval_ms_max,
+            true => 0,
+            false => site.spool_after_ms,
+        }
+    }
+
+    /// The outcome of [`Output::Spool`]: the last proposal that is there.
+    pub fn handle_spooled(
+        &mut self,
+        now: Now,
+        outcome: Result<u64, PersistError>,
+        out: &mut Outbox<T>,
+    ) {
+        self.spool.writes = false;
+        match outcome {
+            Ok(number) => {
+                self.spool.unwritable = None;
+                // The log may have been faster than the spool.
+                self.spool.stands_still = !self.uncommitted.is_seen(number);
+                let written = self.uncommitted.unspooled();
+                let written = written.take_while(|own| own.proposal.number <= number);
+                let appends = written.map(|own| own.last_append);
+                self.spool.last_append = appends.fold(self.spool.last_append, u64::max);
+                for own in self
+                    .uncommitted
+                    .note_spooled(number, |own| answer(own, out))
+                {
+                    self.release(&own, out);
+                }
+            }
+            Err(error) => {
+                self.spool.retry_at_ms = now.mono_ms + RETRY_MS;
+                self.spool.unwritable = Some(error.to_string());
+            }
+        }
+    }
+
+    /// Frees the queue of spooled requests whose senders have given up on the log. They are still
+    /// handed in, but would keep out the requests that the spool can acknowledge.
+    pub fn forget_senders(
+        &mut self,
+        is_gone: impl Fn(&T) -> bool,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) {
+        if consensus.leader().is_none() || consensus.cut_off_ms() >= AWAY_MS {
+            for own in self.uncommitted.evict(0, is_gone) {
+                self.release(&own, out);
+            }
+        }
+    }
+
+    /// Asks for the proposals behind one.
+    pub(super) fn read_spool(&mut self, after: u64, out: &mut Outbox<T>) {
+        if !std::mem::replace(&mut self.spool.reads, true) {
+            out.push(Output::ReadSpool(after));
+        }
+    }
+
+    /// Proposals for [`Output::ReadSpool`], in order; none = there are no more. After an error they
+    /// are asked for again.
+    pub fn handle_spool_read(&mut self, now: Now, after: u64, read: Result<Vec<Bytes>, ReadError>) {
+        let read = read.map_err(|error| error.to_string());
+        let decode = |data| from_spool(now, data).map_err(|error| error.to_string());
+        match read.and_then(|proposals| proposals.into_iter().map(decode).collect()) {
+            Ok(proposals) => {
+                (self.spool.reads, self.spool.unreadable) = (false, None);
+                self.uncommitted.note_read(after, proposals);
+                self.provisional.may_be_unbound = true;
+            }
+            Err(why) => {
+                self.spool.read_at_ms = Some(now.mono_ms + RETRY_MS);
+                self.spool.unreadable = Some(why);
+            }
+        }
+    }
+
+    /// Lets a read that failed be tried again, and keeps the alarm of a spool that fails.
+    pub fn check_spool(&mut self, now: Now, out: &mut Outbox<T>) {
+        let spool = &mut self.spool;
+        if spool.read_at_ms.take_if(|at| now.mono_ms >= *at).is_some() {
+            spool.reads = false;
+        }
+        if self.uncommitted.is_empty() {
+            (spool.unwritable, spool.unreadable) = (None, None);
+        }
+        let trouble = match (&spool.unwritable, &spool.unreadable) {
+            (Some(why), _) => Some((
+                format!("messages cannot be kept until the site has a leader: {why}"),
+                "bring the other gateways back; or free space on the disk, or raise \
+                 site.spool_bytes_max and restart if the spool has reached it",
+            )),
+            (None, Some(why)) => Some((
+                format!("messages that wait in the spool cannot be read: {why}"),
+                "check the card; the gateway tries again by itself",
+            )),
+            (None, None) => None,
+        };
+        out.set_alarm(now, "site.spool", trouble);
+    }
+
+    fn forget_spool(&mut self, now: Now, out: &mut Outbox<T>) {
+        let Some(seen) = self.uncommitted.seen_in_spool() else {
+            return;
+        };
+        if seen > self.spool.forgotten && now.mono_ms >= self.spool.forget_at_ms {
+            self.spool.forgotten = seen;
+            self.spool.forget_at_ms = now.mono_ms + FORGET_MS;
+            out.push(Output::ForgetSpool(seen));
+        }
+    }
+
+    /// When the spool is to be written, or read again.
+    pub fn spool_deadline_ms(
+        &self,
+        replica: &Replica,
+        disk: &Disk,
+        consensus: &Consensus,
+    ) -> Option<u64> {
+        self.spool_at_ms(replica, disk, consensus)
+            .into_iter()
+            .chain(self.spool.read_at_ms)
+            .min()
+    }
+}
+
+/// A proposal as the spool has it: all its senders have their answers.
+fn from_spool<T>(now: Now, data: Bytes) -> Result<OwnProposal<T>, ApplyError> {
+    Ok(OwnProposal {
+        bytes: data.len(),
+        proposal: Proposal::decode(data)?.into(),
+        senders: Vec::new(),
+        last_append: 0,
+        since_ms: now.mono_ms,
+        no_frame: None,
+    })
+}
+
+/// Tells the senders that accept this disk.
+fn answer<T>(own: &mut OwnProposal<T>, out: &mut Outbox<T>) {
+    let requests = own.proposal.requests.iter();
+    for (request, sender) in requests.zip(&mut own.senders) {
+        let accepts = request.level <= AckLevel::Disk && !request.in_log;
+        if let Some(ticket) = sender.ticket.take_if(|_| accepts) {
+            let appended = Appended {
+                level: AckLevel::Disk,
+                offsets: Vec::new(),
+                refused: std::mem::take(&mut sender.refused),
+            };
+            let outcome = Ok(appended);
+            out.push(Output::Spent { ticket, outcome });
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! The uncommitted proposals of this gateway: those that it does not see in the log yet.
+//!
+//! ```text
+//! seen    17      18      19      20      21      22      23
+//!  …16    taken   taken   sent    on disk only    not yet sent
+//! ```
+//! A new leader gets all of them again, from the first: it knows which it has. So nobody who
+//! handed something in hears of elections. Proposals that wait for long go to the spool, and leave
+//! the memory until it is their turn.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::model::{LeftOut, Proposal, RefusedRecord};
+
+/// Bytes that the leader got, and that are not in the log yet.
+const SENT_BYTES_MAX: usize = 4 << 20;
+
+/// A smaller proposal counts as so much: at most 256 are under way.
+const PROPOSAL_BYTES_MIN: usize = 16 << 10;
+
+/// A proposal of this gateway, and who waits for it.
+pub(super) struct OwnProposal<T> {
+    pub(super) proposal: Arc<Proposal>,
+    /// One for each request of the proposal; none for a proposal that was read from the spool.
+    pub(super) senders: Vec<Sender<T>>,
+    pub(super) bytes: usize,
+    /// The last append in it.
+    pub(super) last_append: u64,
+    pub(super) since_ms: u64,
+    /// It needs no frame: all of it is in the log once that is applied up to this index.
+    pub(super) no_frame: Option<(u64, Vec<LeftOut>)>,
+}
+
+/// The sender of a request.
+pub(super) struct Sender<T> {
+    /// None = it has its answer already.
+    pub(super) ticket: Option<T>,
+    /// Records that were refused at the door.
+    pub(super) refused: Vec<RefusedRecord>,
+}
+
+impl<T> Sender<T> {
+    /// One that waits for nothing.
+    pub(super) fn answered() -> Self {
+        Sender {
+            ticket: None,
+            refused: Vec::new(),
+        }
+    }
+}
+
+/// Proposals by their numbers, and how far they got.
+pub struct Uncommitted<T> {
+    proposals: BTreeMap<u64, OwnProposal<T>>,
+    next_number: u64,
+    /// The last one that is in the log.
+    seen: u64,
+    /// The last ones that the leader got, and that it said to have.
+    sent: u64,
+    taken: u64,
+    /// The leader, and its term.
+    to: Option<(u64, u64)>,
+    /// The last one that is in the spool.
+    spooled: u64,
+    /// The first and last one that is only there.
+    away: Option<(u64, u64)>,
+}
+
+/// The next thing for the leader.
+pub(super) enum Next<'a, T> {
+    /// This proposal. It comes right behind the one of this number.
+    Proposal(u64, &'a OwnProposal<T>),
+    /// One that is only in the spool, behind the one of this number.
+    Spooled(u64),
+    Nothing,
+}
+
+impl<T> Uncommitted<T> {
+    /// Numbers begin behind all that this store ever gave. `spool` holds the first and last
+    /// proposal that an earlier process left.
+    pub(super) fn new(next_number: u64, seen: u64, spool: Option<(u64, u64)>) -> Self {
+        let spool = spool.map(|(first, last)| match last {
+            u64::MAX => (first, next_number.saturating_sub(1)),
+            last => (first, last),
+        });
+        Uncommitted {
+            proposals: BTreeMap::new(),
+            next_number: next_number.max(seen + 1),
+            seen,
+            sent: seen,
+            taken: seen,
+            to: None,
+            spooled: spool.map_or(0, |(_, last)| last),
+            // The spool forgets later than the log knows.
+            away: spool
+                .map(|(first, last)| (first.max(seen + 1), last))
+                .filter(|(first, last)| first <= last),
+        }
+    }
+
+    /// A number for the next proposal.
+    pub(super) fn number(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
+    pub(super) fn push(&mut self, own: OwnProposal<T>) {
+        self.proposals.insert(own.proposal.number, own);
+    }
+
+    /// Whether the log has this proposal.
+    pub(super) fn is_seen(&self, number: u64) -> bool {
+        number <= self.seen
+    }
+
+    /// Nothing waits for the log.
+    pub fn is_empty(&self) -> bool {
+        self.proposals.is_empty() && self.away.is_none()
+    }
+
+    /// The first proposal that the leader has not got.
+    pub(super) fn next(&self) -> Next<'_, T> {
+        let next = self.proposals.range(self.sent + 1..).next();
+        let number = next.map_or(u64::MAX, |(number, _)| *number);
+        match (self.away, next) {
+            (Some((first, last)), _) if first < number && last > self.sent => {
+                Next::Spooled(self.sent)
+            }
+            (_, Some((_, own))) => Next::Proposal(self.sent, own),
+            (_, None) => Next::Nothing,
+        }
+    }
+
+    pub fn has_next(&self) -> bool {
+        !matches!(self.next(), Next::Nothing)
+    }
+
+    /// Whether the spool has proposals that the leader has not got.
+    pub(super) fn has_next_in_spool(&self) -> bool {
+        self.sent < self.spooled && self.has_next()
+    }
+
+    /// Gives all of them up.
+    pub(super) fn drain(&mut self) -> Vec<OwnProposal<T>> {
+        std::mem::take(&mut self.proposals).into_values().collect()
+    }
+
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut OwnProposal<T>> {
+        self.proposals.values_mut()
+    }
+
+    /// This proposal needs no frame, and is complete once the log is applied up to `index`.
+    pub fn note_no_frame(&mut self, number: u64, index: u64, left_out: Vec<LeftOut>) {
+        if let Some(own) = self.proposals.get_mut(&number) {
+            own.no_frame = Some((index, left_out));
+        }
+    }
+
+    pub fn note_sent(&mut self, number: u64) {
+        self.sent = number;
+        self.read_behind(number);
+    }
+
+    /// None up to this one has to be read from the spool.
+    fn read_behind(&mut self, number: u64) {
+        let left = self.away.map(|(first, last)| (first.max(number + 1), last));
+        self.away = left.filter(|(first, last)| first <= last);
+    }
+
+    /// Whether the leader may get another one. Both keep it in memory until it is in the log.
+    pub fn may_send(&self) -> bool {
+        let sent = self.proposals.range(..=self.sent);
+        let bytes = sent.map(|(_, own)| own.bytes.max(PROPOSAL_BYTES_MIN));
+        bytes.sum::<usize>() < SENT_BYTES_MAX
+    }
+
+    /// Whether the leader said to have all that it got.
+    pub fn is_all_taken(&self) -> bool {
+        self.taken >= self.sent
+    }
+
+    /// There is another leader, or none.
+    pub fn turn_to(&mut self, leader: Option<(u64, u64)>) {
+        if self.to != leader {
+            (self.to, self.sent, self.taken) = (leader, self.seen, self.seen);
+            self.proposals
+                .values_mut()
+                .for_each(|own| own.no_frame = None);
+        }
+    }
+
+    /// The leader has all up to this one. False if that was known.
+    pub fn note_taken(&mut self, number: u64) -> bool {
+        let taken = number.clamp(self.taken, self.sent.max(self.taken));
+        std::mem::replace(&mut self.taken, taken) < taken
+    }
+
+    /// Some of it may not have arrived: the rest goes once more.
+    pub fn send_again(&mut self) {
+        self.sent = self.taken;
+    }
+
+    /// The next proposal that is in the log now, which goes up to this number.
+    pub(super) fn settled(&mut self, number: u64) -> Option<OwnProposal<T>> {
+        self.seen = number.max(self.seen);
+        (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
+        self.read_behind(number);
+        let first = self.proposals.first_entry()?;
+        (*first.key() <= number).then(|| first.remove())
+    }
+
+    /// The next proposal, if it needs no frame and everything before this index is applied.
+    pub(super) fn settled_without_frame(
+        &mut self,
+        applied: u64,
+    ) -> Option<(OwnProposal<T>, Vec<LeftOut>)> {
+        let first = self.proposals.first_entry()?;
+        let (index, _) = first.get().no_frame.as_ref()?;
+        if *index > applied || self.away.is_some_and(|(away, _)| away < *first.key()) {
+            return None;
+        }
+        let mut own = first.remove();
+        let (_, left_out) = own.no_frame.take()?;
+        Some((own, left_out))
+    }
+
+    pub(super) fn last_spooled(&self) -> u64 {
+        self.spooled
+    }
+
+    /// Proposals that are not in the spool, in order.
+    pub(super) fn unspooled(&self) -> impl Iterator<Item = &OwnProposal<T>> {
+        self.proposals.range(self.spooled + 1..).map(|(_, own)| own)
+    }
+
+    /// All up to this one are in the spool. Gives back those that leave the memory: nobody waits
+    /// for them any more, and the leader has not got them.
+    #[must_use]
+    pub(super) fn note_spooled(
+        &mut self,
+        number: u64,
+        answer: impl FnMut(&mut OwnProposal<T>),
+    ) -> Vec<OwnProposal<T>> {
+        let from = std::mem::replace(&mut self.spooled, number) + 1;
+        let new = self.proposals.range_mut(from..=number.max(from));
+        new.map(|(_, own)| own).for_each(answer);
+        self.evict(from, |_| false)
+    }
+
+    /// Takes the proposals from this number on out of memory that are in the spool, that the leader
+    /// has not got, and whose senders have their answers or are gone.
+    #[must_use]
+    pub(super) fn evict(&mut self, from: u64, is_gone: impl Fn(&T) -> bool) -> Vec<OwnProposal<T>> {
+        let is_answered = |sender: &Sender<T>| sender.ticket.as_ref().is_none_or(&is_gone);
+        let is_done = |own: &OwnProposal<T>| own.senders.iter().all(is_answered);
+        let unsent = from.max(self.sent + 1)..=self.spooled;
+        let done = |number: &u64, own: &mut OwnProposal<T>| unsent.contains(number) && is_done(own);
+        let gone: Vec<_> = self
+            .proposals
+            .extract_if(.., done)
+            .map(|(_, own)| own)
+            .collect();
+        for own in &gone {
+            let number = own.proposal.number;
+            let (first, last) = self.away.unwrap_or((number, number));
+            self.away = Some((first.min(number), last.max(number)));
+        }
+        gone
+    }
+
+    /// Proposals from the spool, behind the one of this number; none = there are no more.
+    pub(super) fn note_read(&mut self, after: u64, proposals: Vec<OwnProposal<T>>) {
+        let Some((first, last)) = self.away.filter(|(first, _)| after < *first) else {
+            return;
+        };
+        let read = proposals.last().map_or(last, |own| own.proposal.number);
+        self.away = (read < last).then_some((first.max(read + 1), last));
+        for own in proposals {
+            if own.proposal.number > self.seen {
+                self.proposals.entry(own.proposal.number).or_insert(own);
+            }
+        }
+    }
+
+    /// The log has what is in the spool up to this number.
+    pub(super) fn seen_in_spool(&self) -> Option<u64> {
+        (self.spooled > 0).then(|| self.seen.min(self.spooled))
+    }
+}

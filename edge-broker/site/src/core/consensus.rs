@@ -1,0 +1,233 @@
+//! The part of the core that takes part in Raft, and that knows the other gateways.
+//!
+//! ```text
+//! propose_to_raft ─▶ Raft's log ─▶ poll_ready ─▶ the disk's queue ─▶ handle_durable ─▶ committed
+//! ```
+//! Every `Ready` is taken at once: its entries go into the window (Raft may read them from there)
+//! and into the queue of the next write; messages that must not be sent before they are durable
+//! wait with it.
+
+mod alarms;
+mod bootstrap;
+mod catch_up;
+mod election;
+mod heartbeat;
+mod leadership_transfer;
+mod membership;
+mod pair;
+mod raft_messages;
+mod referee;
+mod repair;
+mod rollback_guard;
+
+use std::collections::VecDeque;
+
+use edge_log::HardState;
+use raft::eraftpb::{Message, MessageType};
+use raft::{GetEntriesContext, RawNode, StateRole, eraftpb};
+
+use self::catch_up::CatchUp;
+use self::election::Elections;
+use self::heartbeat::Heartbeats;
+pub use self::heartbeat::{AWAY_MS, Heard};
+use self::leadership_transfer::Transfer;
+pub use self::membership::changes_members;
+use self::pair::Pair;
+pub use self::pair::Step;
+use self::repair::Damage;
+use super::disk::Persisted;
+use super::{Disk, Outbox, Output, Replica};
+use crate::core::window::{Fetch, Window};
+use crate::model::referee::Line;
+use crate::model::{Applied, Control, Now};
+
+/// Raft, and the rules that this project adds to it.
+#[derive(Default)]
+pub struct Consensus {
+    /// The id of this gateway's store.
+    id: u64,
+    /// None until the core has started.
+    raw: Option<RawNode<Window>>,
+    /// Changes of members that are in the log and not applied yet, by index.
+    ahead: Vec<(u64, Control)>,
+    /// Entries that raft waits for; the first ones are being read.
+    fetching: VecDeque<(Fetch, GetEntriesContext)>,
+    elections: Elections,
+    heartbeats: Heartbeats,
+    transfer: Transfer,
+    pair: Pair,
+    catch_up: CatchUp,
+    /// The records that a copy is to bring back.
+    damage: Option<Damage>,
+}
+
+/// The facts about the other parts that heartbeats and the rules of a pair depend on.
+#[derive(Clone, Copy)]
+pub struct LocalState {
+    pub leads: bool,
+    /// This gateway leads, and no change of members is on its way.
+    pub may_change: bool,
+    /// Its disk has taken no write for long.
+    pub is_stuck: bool,
+    /// Messages wait in its spool for a log that stands still.
+    pub spools: bool,
+}
+
+impl Consensus {
+    pub fn new(id: u64) -> Consensus {
+        Consensus {
+            id,
+            ..Consensus::default()
+        }
+    }
+
+    pub fn is_started(&self) -> bool {
+        self.raw.is_some()
+    }
+
+    pub fn term(&self) -> u64 {
+        self.raw.as_ref().map_or(0, |raw| raw.raft.term)
+    }
+
+    pub fn last_index(&self) -> Option<u64> {
+        Some(self.raw.as_ref()?.raft.raft_log.last_index())
+    }
+
+    pub fn window_bytes(&self) -> usize {
+        self.raw.as_ref().map_or(0, |raw| raw.store().bytes())
+    }
+
+    /// The leader and its term, as far as this gateway knows.
+    pub fn leader(&self) -> Option<(u64, u64)> {
+        let raft = &self.raw.as_ref()?.raft;
+        (raft.leader_id != 0).then_some((raft.leader_id, raft.term))
+    }
+
+    /// The same, if that is another gateway.
+    pub fn remote_leader(&self) -> Option<(u64, u64)> {
+        self.leader().filter(|(id, _)| *id != self.id)
+    }
+
+    /// Whether Raft has made this gateway the leader. It may not take appends yet.
+    pub fn is_elected(&self) -> bool {
+        let raw = self.raw.as_ref();
+        raw.is_some_and(|raw| raw.raft.state == StateRole::Leader)
+    }
+
+    /// Hands one frame to raft: its index and term, or `None` if raft did not take it.
+    pub fn propose_to_raft(&mut self, data: bytes::Bytes) -> Option<(u64, u64)> {
+        let raw = self.raw.as_mut()?;
+        let before = raw.raft.raft_log.last_index();
+        let entry = eraftpb::Entry {
+            data,
+            ..Default::default()
+        };
+        let mut message = Message {
+            from: self.id,
+            ..Default::default()
+        };
+        message.set_msg_type(MessageType::MsgPropose);
+        message.set_entries(vec![entry].into());
+        raw.raft.step(message).ok()?;
+        let index = raw.raft.raft_log.last_index();
+        (index == before + 1).then_some((index, raw.raft.term))
+    }
+
+    /// Takes Raft's next `Ready`. Returns the new role, if any, and the entries to apply.
+    pub fn poll_ready<T>(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        disk: &mut Disk,
+        out: &mut Outbox<T>,
+    ) -> Option<(Option<StateRole>, Vec<eraftpb::Entry>)> {
+        let raw = self.raw.as_mut().filter(|_| replica.halted.is_none())?;
+        if !raw.has_ready() {
+            let persisted = disk.take_without_write()?;
+            self.handle_durable(persisted, out);
+            return None;
+        }
+        let mut ready = raw.ready();
+        let role = ready.ss().map(|soft| soft.raft_state);
+        let (messages, entries) = (ready.take_messages(), ready.take_entries());
+        let committed = ready.take_committed_entries();
+        disk.queue_entries(ready.number(), &entries, ready.take_persisted_messages());
+        if let Some((term, vote, commit)) = ready.hs().map(|hs| (hs.term, hs.vote, hs.commit)) {
+            let new = HardState { term, vote, commit };
+            disk.queue_hard_state(now, raw.store().hard_state(), new);
+            raw.mut_store().set_hard_state(new);
+        }
+        raw.mut_store().append(&entries);
+        raw.advance_append_async(ready);
+        self.follow_log(&entries, replica);
+        self.send_or_hold(messages, replica, disk, out);
+        Some((role, committed))
+    }
+
+    /// Sends the messages of a `Ready` that need not wait for its write.
+    fn send_or_hold<T>(
+        &mut self,
+        messages: Vec<Message>,
+        replica: &Replica,
+        disk: &mut Disk,
+        out: &mut Outbox<T>,
+    ) {
+        // A gateway that votes alone leads at once. After a power cut it would lead in the same
+        // term again, with other entries. And one that took the other's vote, and lost that
+        // entry, would need it again: from a gateway that has the entry and cannot vote for it.
+        let drops = self.is_alone(replica) && !self.ahead.is_empty();
+        match disk.term_waits() || drops {
+            true => disk.hold_messages(messages),
+            false => self.send(messages, out),
+        }
+        self.send(disk.take_signs_of_life(), out);
+    }
+
+    /// The entries of the last `Ready` are applied.
+    pub fn finish_ready(&mut self, replica: &Replica, disk: &Disk) {
+        let (applied, has_peers) = (replica.state.applied_index, self.has_peers());
+        if let Some(raw) = &mut self.raw {
+            let settled = applied.min(disk.durable_index());
+            raw.advance_apply_to(applied);
+            raw.mut_store().evict(settled, has_peers);
+        }
+        self.pin();
+    }
+
+    pub fn handle_durable<T>(&mut self, persisted: Persisted, out: &mut Outbox<T>) {
+        if let Some(raw) = &mut self.raw {
+            raw.on_persist_ready(persisted.ready_number);
+        }
+        self.send(persisted.messages, out);
+    }
+
+    /// An entry was applied. `line` is that of the state before it.
+    pub fn note_applied<T>(
+        &mut self,
+        applied: &Applied,
+        line: Line,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        self.ahead
+            .retain(|(index, _)| *index > replica.state.applied_index);
+        if applied.members_changed {
+            self.follow_line(line, replica);
+            out.push(Output::Members);
+        }
+    }
+
+    /// Keeps Raft from asking for entries that the store has removed.
+    pub fn follow_window(&mut self, replica: &Replica, disk: &Disk) {
+        // Before index 1 nothing has a term; elsewhere the first entry only gives its term.
+        let first = match disk.usage().first_index {
+            first @ ..=1 => first,
+            first => first + 1,
+        };
+        let has_peers = self.has_peers();
+        if let (Some(raw), true) = (&mut self.raw, has_peers) {
+            raw.mut_store()
+                .set_first(first.min(replica.state.applied_index));
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Alarms of a site of several gateways: messages that are on one disk only, and why.
+
+use super::heartbeat::AWAY_MS;
+use super::{Consensus, LocalState};
+use crate::core::{Outbox, Replica};
+use crate::model::Now;
+
+/// `docs/replication.md` has the same list.
+const SPOOLING: &str = "this gateway cannot reach the site's log, so it serves its own clients \
+    from its spool, and new messages are on this disk only. These wait for the site: QoS 2, Kafka \
+    producers and groups, routes with ack = \"site\" or \"central\", changes of users and topics, \
+    and shared subscriptions that another gateway serves";
+
+impl Consensus {
+    /// Raises and ends them.
+    pub fn member_alarms<T>(
+        &mut self,
+        now: Now,
+        local: LocalState,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        if !self.has_peers() && replica.state.members.list.len() < 2 {
+            let codes = ["site.single_copy", "site.spooling", "site.referee"];
+            return codes.iter().for_each(|code| out.clear(code));
+        }
+        match self.single_copy(replica) {
+            Some(text) => {
+                let fix = self.single_copy_fix(local, replica);
+                out.raise(now, "site.single_copy", text, &fix);
+            }
+            None => out.clear("site.single_copy"),
+        }
+        let spools = local.spools || self.cut_off_ms() >= AWAY_MS;
+        let fix = "bring the other gateways or their links back; then the spool enters the log";
+        let spool = spools.then(|| (SPOOLING.to_owned(), fix));
+        out.set_alarm(now, "site.spooling", spool);
+        let trouble = self.referee_trouble(now, local, replica);
+        out.set_alarm(now, "site.referee", trouble);
+    }
+
+    /// One gateway alone decides what is committed, though the site has more.
+    fn single_copy(&self, replica: &Replica) -> Option<String> {
+        // A second one has everything only once the entry that gives it its vote is committed.
+        let (voters, _) = self.newest_members(replica);
+        match (&voters[..], &replica.state.voters[..]) {
+            (&[only], _) | (_, &[only]) => {
+                let name = replica.name_of(only);
+                Some(format!("only {name} surely has all acknowledged messages"))
+            }
+            _ => None,
+        }
+    }
+
+    /// The remedy for a single copy. Only a gateway that leads can advise a removal.
+    fn single_copy_fix(&self, local: LocalState, replica: &Replica) -> String {
+        let mut ids = replica.state.members.list.keys().copied();
+        let away = ids.find(|id| *id != self.id && self.silent_ms(*id) >= AWAY_MS);
+        match away.map(|id| replica.name_of(id)) {
+            Some(name) if local.leads => format!(
+                "bring {name} back, and it catches up by itself; if it is gone for good: \
+                 edge-broker site remove {name}"
+            ),
+            Some(name) => format!("bring {name} or its link back"),
+            None => "wait until the others have caught up; if they do not, see their alarms".into(),
+        }
+    }
+}

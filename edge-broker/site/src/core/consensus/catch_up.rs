@@ -1,0 +1,167 @@
+//! Catch-up by a copy of the log: when this gateway needs one, and what it does for others that
+//! make one.
+//!
+//! ```text
+//! the leader's log    500 ─────────── 900     raft brings what is there
+//! here            … 120                       121 to 499 can only be copied
+//! ```
+//! The copy itself is the affair of [`crate::copy`]. While one is made, raft's log stands still
+//! here: with the next start another one takes its place.
+
+use super::Consensus;
+use super::heartbeat::AWAY_MS;
+use crate::core::{Disk, Lack, Outbox, Output, Replica};
+use crate::model::Now;
+
+/// A gateway that lacks what the leader has no more, and gets nothing for so long, is cut off.
+const CUT_OFF_MS: u64 = 5000;
+
+/// After the last question of a copier, time to start and to find the leader.
+const KEEP_MS: u64 = 60_000;
+
+const BEHIND_FIX: &str = "nothing: this gateway copies what is missing and starts again; if the \
+                          alarm stays, check the link and the free space on the disk";
+
+/// The core's part in copies.
+#[derive(Default)]
+pub(super) struct CatchUp {
+    /// The applied index at which nothing comes any more, and since when.
+    stuck: Option<(u64, u64)>,
+    is_behind: bool,
+    standstill: Standstill,
+    /// When somebody copied from here last.
+    served_at_ms: Option<u64>,
+    keeps: bool,
+    /// Until when all gateways got the log by raft, by the wall clock.
+    pub(super) all_there_ms: i64,
+}
+
+/// Raft's log stands still while another takes its place.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Standstill {
+    #[default]
+    No,
+    /// Once nothing is being written.
+    Soon,
+    Yes,
+}
+
+impl CatchUp {
+    pub(super) fn stands_still(&self) -> bool {
+        self.standstill != Standstill::No
+    }
+}
+
+impl Consensus {
+    /// Lets the log stand still for a copy. Returns false if this gateway needs none.
+    pub fn prepare_copy(&mut self, leads: bool, replica: &Replica) -> bool {
+        let is_served = self.remote_leader().is_some();
+        let needs = !leads && !self.is_alone(replica) && (is_served || self.catch_up.is_behind);
+        if needs {
+            self.catch_up.standstill = Standstill::Soon;
+        }
+        needs
+    }
+
+    /// Somebody copies the log from here.
+    pub fn handle_copy_served(&mut self, now: Now) {
+        self.catch_up.served_at_ms = Some(now.mono_ms);
+    }
+
+    /// The copy was given up.
+    pub fn handle_copy_over(&mut self) {
+        self.catch_up.standstill = Standstill::No;
+    }
+
+    /// Begins an import once nothing is being written: entries that came later would end it.
+    pub fn begin_import<T>(&mut self, replica: &Replica, disk: &Disk, out: &mut Outbox<T>) {
+        let writes = disk.is_writing() || disk.has_queued_entries();
+        let Some(raw) = &self.raw else { return };
+        if self.catch_up.standstill != Standstill::Soon || writes {
+            return;
+        }
+        self.catch_up.standstill = Standstill::Yes;
+        let committed_index = replica.state.applied_index;
+        let last_index = raw.raft.raft_log.last_index();
+        // The others may count on what is not committed here: a copy has to reach further.
+        let reach_index = match last_index > committed_index {
+            true => last_index + 1,
+            false => committed_index,
+        };
+        out.push(Output::Import {
+            committed_index,
+            reach_index,
+        });
+    }
+
+    /// Notices that raft cannot bring the next entry any more.
+    pub fn check_gap<T>(&mut self, now: Now, leads: bool, replica: &Replica, out: &mut Outbox<T>) {
+        let leader = self.leader().and_then(|(id, _)| self.heard(id));
+        let first = leader.map_or(0, |heard| heard.hello.first_index);
+        let applied = replica.state.applied_index;
+        if leads || first <= applied + 1 {
+            self.catch_up.stuck = None;
+            if std::mem::take(&mut self.catch_up.is_behind) {
+                out.clear("site.behind");
+                out.push(Output::Lacks(Lack::Nothing));
+            }
+            return;
+        }
+        let since = match self.catch_up.stuck {
+            Some((at, since)) if at == applied => since,
+            _ => self.catch_up.stuck.insert((applied, now.mono_ms)).1,
+        };
+        if now.mono_ms >= since + CUT_OFF_MS && !self.catch_up.is_behind {
+            self.catch_up.is_behind = true;
+            let text = format!(
+                "this gateway was away for too long: it has the log up to {applied}, and the \
+                 others from {first} on"
+            );
+            out.raise(now, "site.behind", text, BEHIND_FIX);
+            out.push(Output::Lacks(Lack::Entries));
+        }
+    }
+
+    /// Somebody copied from here a moment ago. It is told to the others: any of them may lead when
+    /// the copy is done.
+    pub(super) fn serves_copy(&self, now: Now) -> bool {
+        let served = self.catch_up.served_at_ms;
+        served.is_some_and(|at| now.mono_ms < at + KEEP_MS)
+    }
+
+    /// Keeps more of the log whole while somebody copies, wherever from.
+    pub fn keep_for_copies<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        let is_served = self.present(now).any(|(_, hello)| hello.serves_copy);
+        let keeps = self.serves_copy(now) || is_served;
+        if std::mem::replace(&mut self.catch_up.keeps, keeps) != keeps {
+            let bytes = match keeps {
+                true => replica.config.site.copy_keep_bytes_max,
+                false => 0,
+            };
+            out.push(Output::KeepWhole(bytes));
+        }
+    }
+
+    /// The time by which tombstones are judged. A gateway that copies what is left of the log must
+    /// find them there: else it would show again what was deleted while it was away.
+    pub fn tombstone_time_ms(&mut self, now: Now, replica: &Replica) -> i64 {
+        // Not the site's time: once a clock was ahead, that stays ahead, and no tombstone is young.
+        let first = self.first_index();
+        let gets_all = |id: &u64| {
+            let heard = self.heard(*id);
+            let heard = heard.filter(|heard| now.mono_ms < heard.at_ms + AWAY_MS);
+            heard.is_some_and(|heard| heard.hello.applied_index + 1 >= first)
+        };
+        let mut members = replica.state.members.list.keys();
+        if members.all(|id| *id == self.id || gets_all(id)) {
+            self.catch_up.all_there_ms = now.wall_ms;
+        }
+        now.wall_ms.min(self.catch_up.all_there_ms)
+    }
+
+    /// The first entry that raft can bring to others from here.
+    pub(super) fn first_index(&self) -> u64 {
+        let raw = self.raw.as_ref();
+        raw.map_or(0, |raw| raw.raft.raft_log.first_index())
+    }
+}

@@ -1,0 +1,260 @@
+//! Heartbeats ([`Hello`]): the signs of life of the gateways of a site, with the state of each.
+//!
+//! They go to every member three times a second, also without raft: a gateway that copies the log
+//! and a leader that dropped it have nothing else to say to each other. Times are by this gateway's
+//! own clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use edge_log::TopicPartition;
+
+use super::{Consensus, LocalState};
+use crate::core::{Disk, Hello, Outbox, Output, PeerMessage, Replica, Room};
+use crate::model::{Control, Level, Member, Now, Reached};
+
+const HELLO_MS: u64 = 250;
+
+/// A hello shares a packet with raft's heartbeat, or the answer. It waits so long for the next.
+const RIDE_MS: u64 = 330;
+
+/// A gateway is told this often what its log cannot bring it.
+const HELP_MS: u64 = 1000;
+
+/// A gateway that was not heard for so long is away.
+pub const AWAY_MS: u64 = 1000;
+
+/// The last hello of a gateway.
+#[derive(Clone, Debug)]
+pub struct Heard {
+    /// When it came: milliseconds since the boot.
+    pub at_ms: u64,
+    /// Its words.
+    pub hello: Hello,
+    /// The same moment, counted in time that this process lived.
+    pub(super) lived_ms: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Heartbeats {
+    pub(super) heard: BTreeMap<u64, Heard>,
+    /// How far the others said to be.
+    pub(super) reached: BTreeMap<u64, Reached>,
+    /// When the log was told the last time how far all are.
+    pub(super) written_ms: u64,
+    /// When another one was told what its log cannot bring.
+    helped_ms: u64,
+    /// The gateways by the word of another one, with the index of the last change.
+    gateways: (u64, BTreeMap<u64, Member>),
+    due_ms: u64,
+    /// The last sign of a leader, in time that this process lived.
+    led_at_ms: u64,
+    /// A heartbeat or its answer is about to leave.
+    pub(super) has_ride: bool,
+}
+
+impl Consensus {
+    /// Says hello to all others when it is time to. Returns notes for the log.
+    pub fn send_hellos<T>(
+        &mut self,
+        now: Now,
+        local: LocalState,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) -> Vec<Control> {
+        let rides = std::mem::take(&mut self.heartbeats.has_ride);
+        if now.mono_ms < self.heartbeats.due_ms && !rides || self.raw.is_none() {
+            return Vec::new();
+        }
+        self.heartbeats.due_ms = now.mono_ms + if rides { RIDE_MS } else { HELLO_MS };
+        let notes = self.write_reached(now, local, replica, disk);
+        let mut hello = self.hello(now, local, replica, disk);
+        // Also to those who came while this gateway was away: its log has not heard of them.
+        let heard = self.present(now);
+        let (voters, learners) = self.newest_members(replica);
+        let others = voters.into_iter().chain(learners);
+        let others: BTreeSet<u64> = others.chain(heard.map(|(id, _)| id)).collect();
+        for id in others.into_iter().filter(|id| *id != self.id) {
+            hello.known = self.known_of(id, replica);
+            out.send_to(id, PeerMessage::Hello(hello.clone()));
+        }
+        notes
+    }
+
+    /// A hello for everybody.
+    fn hello(&self, now: Now, local: LocalState, replica: &Replica, disk: &Disk) -> Hello {
+        Hello {
+            level: replica.config.site.level,
+            durable_index: disk.durable_index(),
+            applied_index: replica.state.applied_index,
+            is_full: disk.no_room(),
+            room: Room::of(disk.usage()),
+            first_index: self.first_index(),
+            serves_copy: self.serves_copy(now),
+            spools: local.spools,
+            is_stuck: local.is_stuck || replica.halted.is_some(),
+            is_whole: disk.is_checked() && self.damage.is_none(),
+            generation: self.generation(replica),
+            reign: replica.state.members.line.reign(),
+            reached: self.reached(replica, disk),
+            known: None,
+        }
+    }
+
+    /// Returns whether this gateway has to halt, because a person named another one to go on.
+    pub fn handle_hello(&mut self, now: Now, from: u64, hello: Hello, replica: &Replica) -> bool {
+        let is_overruled =
+            hello.reign > replica.state.members.line.reign() && self.is_alone(replica);
+        let heard = Heard {
+            at_ms: now.mono_ms,
+            hello,
+            lived_ms: self.elections.lived_ms,
+        };
+        self.heartbeats.heard.insert(from, heard);
+        is_overruled && replica.halted.is_none()
+    }
+
+    /// Tells a member what its log cannot bring it: who is in the site, as it would turn a leader
+    /// away that it does not know; and what may go, if it has no room for more.
+    pub fn help_out<T>(&mut self, now: Now, to: u64, replica: &Replica, out: &mut Outbox<T>) {
+        let (members, heard) = (&replica.state.members, self.heartbeats.heard.get(&to));
+        let is_due = now.mono_ms >= self.heartbeats.helped_ms + HELP_MS;
+        let heard = heard.filter(|_| is_due && members.list.contains_key(&to));
+        let Some(Heard { hello, .. }) = heard else {
+            return;
+        };
+        let lacks_members = hello.applied_index < members.changed_index;
+        let gateways = lacks_members.then(|| PeerMessage::Gateways {
+            changed_index: members.changed_index,
+            list: members.list.clone(),
+        });
+        let starts = hello
+            .is_full
+            .then(|| PeerMessage::Starts(replica.state.starts()));
+        for message in gateways.into_iter().chain(starts) {
+            self.heartbeats.helped_ms = now.mono_ms;
+            out.send_to(to, message);
+        }
+    }
+
+    /// Another member tells this follower what may go, in case its disk is full.
+    pub fn handle_starts<T>(
+        &self,
+        others: &BTreeMap<TopicPartition, i64>,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) {
+        if disk.no_room() {
+            let mut starts = replica.state.starts();
+            for (tp, start) in &mut starts {
+                *start = others.get(tp).copied().unwrap_or(0).max(*start);
+            }
+            out.push(Output::Starts(starts));
+        }
+    }
+
+    /// Another member says who is in the site.
+    pub fn handle_gateways<T>(
+        &mut self,
+        changed_index: u64,
+        list: BTreeMap<u64, Member>,
+        out: &mut Outbox<T>,
+    ) {
+        if changed_index > self.heartbeats.gateways.0 {
+            self.heartbeats.gateways = (changed_index, list);
+            out.push(Output::Members);
+        }
+    }
+
+    /// The gateways of the site, by this log or by the word of a member that knows more.
+    pub fn gateways<'a>(&'a self, replica: &'a Replica) -> &'a BTreeMap<u64, Member> {
+        let (members, (changed_index, list)) = (&replica.state.members, &self.heartbeats.gateways);
+        match *changed_index > members.changed_index {
+            true => list,
+            false => &members.list,
+        }
+    }
+
+    /// The last hello of a gateway.
+    pub fn heard(&self, id: u64) -> Option<&Heard> {
+        self.heartbeats.heard.get(&id)
+    }
+
+    /// The last index of this log that another member said to have.
+    pub fn copied_index(&self, replica: &Replica) -> u64 {
+        let members = &replica.state.members;
+        let heard = members.list.keys().filter_map(|id| self.heard(*id));
+        // After a person's word another gateway may have other entries at the same indexes.
+        let same = heard.filter(|heard| heard.hello.reign == members.line.reign());
+        same.map(|heard| heard.hello.applied_index)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Time since the last hello of a gateway. Time in which this process stood still does not
+    /// count: it could have heard nobody.
+    pub fn silent_ms(&self, id: u64) -> u64 {
+        let heard_ms = self.heard(id).map_or(0, |heard| heard.lived_ms);
+        self.elections.lived_ms - heard_ms
+    }
+
+    /// The level that all other gateways read, unless the site is at this program's already.
+    pub fn common_level(&self, replica: &Replica) -> Option<Level> {
+        if replica.state.level >= replica.config.site.level {
+            return None;
+        }
+        let members = replica.state.members.list.keys();
+        let others = members.filter(|id| **id != self.id);
+        // One that is away may come back with an older program.
+        let heard = others.map(|id| self.heard(*id).filter(|_| self.silent_ms(*id) < AWAY_MS));
+        let levels = heard.map(|heard| heard.map(|heard| heard.hello.level));
+        levels.min().flatten()
+    }
+
+    /// The gateways that were heard within the last second.
+    pub(super) fn present(&self, now: Now) -> impl Iterator<Item = (u64, &Hello)> {
+        let heard = self.heartbeats.heard.iter();
+        let present = heard.filter(move |(_, heard)| now.mono_ms < heard.at_ms + AWAY_MS);
+        present.map(|(id, heard)| (*id, &heard.hello))
+    }
+
+    /// The least space that any of them has.
+    pub fn least_room(&self, now: Now) -> Option<Room> {
+        self.present(now)
+            .map(|(_, hello)| hello.room)
+            .reduce(Room::min)
+    }
+
+    /// Whether the program of a gateway knows the notices of a stop and of a missing referee.
+    pub(super) fn reads_notices(&self, id: u64) -> bool {
+        let heard = self.heard(id);
+        heard.is_some_and(|heard| heard.hello.level >= Level::SEVENTH)
+    }
+
+    /// For how long this gateway has known no leader that could commit.
+    pub fn cut_off_ms(&self) -> u64 {
+        self.elections.lived_ms - self.heartbeats.led_at_ms
+    }
+
+    /// Notes the last sign of such a leader: its hello, or here those of most voters.
+    pub fn check_leader(&mut self, replica: &Replica) {
+        let silent_ms = |id: u64| match id == self.id {
+            true => 0,
+            false => self.silent_ms(id),
+        };
+        let silent_ms = match self.leader() {
+            _ if self.is_alone(replica) => 0,
+            Some((leader, _)) if leader != self.id => silent_ms(leader),
+            Some(_) => {
+                let (voters, _) = self.newest_members(replica);
+                let mut all: Vec<u64> = voters.into_iter().map(silent_ms).collect();
+                all.sort_unstable();
+                all.get(all.len() / 2).copied().unwrap_or(0)
+            }
+            None => return,
+        };
+        let at_ms = self.elections.lived_ms - silent_ms;
+        self.heartbeats.led_at_ms = at_ms.max(self.heartbeats.led_at_ms);
+    }
+}

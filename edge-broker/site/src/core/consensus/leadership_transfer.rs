@@ -1,0 +1,261 @@
+//! Leadership transfer: a gateway that stops on purpose lets the others go on without a pause.
+//!
+//! ```text
+//! A                                             B
+//! stop announced       ── Stopping ─────────▶   A gets no leadership any more
+//! clients are gone     ── leadership transfer ▶ B leads
+//! only in a pair       ── Stopping, leaves ─▶   B gets the line, and takes A's vote
+//! A has applied that, and stops
+//! ```
+//! No step is new to the pair rule. B does at once what it would do after a second of silence, so a
+//! notice that is lost, late or repeated can cost time, but never safety.
+//!
+//! A leader whose disk has no room transfers its leadership in the same way, and stays a member.
+
+use std::collections::BTreeMap;
+
+use raft::StateRole;
+
+use super::Consensus;
+use super::heartbeat::AWAY_MS;
+use crate::core::{Disk, Outbox, PeerMessage, Replica};
+use crate::model::Now;
+
+/// The notice is repeated this often, because it may get lost.
+const REPEAT_MS: u64 = 100;
+
+/// Gateways that are told to stop at the same moment hear of each other within this time.
+const GRACE_MS: u64 = 100;
+
+/// A notice counts for so long. That must outlast the last hello of its sender, or a gateway that
+/// has just stopped would get its vote back.
+const NOTICE_MS: u64 = 3 * AWAY_MS;
+
+/// A stop waits no longer for the others.
+const HANDOVER_MS_MAX: u64 = 1500;
+
+/// The same while the line is changing hands. Until that is committed, neither gateway holds it.
+const CHANGE_MS_MAX: u64 = 3000;
+
+/// A leader keeps its leadership for so long although its disk has no room.
+const NO_ROOM_MS: u64 = 1000;
+
+/// The stop of this gateway, and those of the others.
+#[derive(Default)]
+pub(super) struct Transfer {
+    announced_at_ms: Option<u64>,
+    /// When this gateway stopped taking requests.
+    begun_at_ms: Option<u64>,
+    /// When the last notice went out, and whether it said that this gateway leaves.
+    told: Option<(u64, bool)>,
+    /// It has asked another gateway to lead.
+    transferred: bool,
+    is_over: bool,
+    /// At most one for each member.
+    notices: BTreeMap<u64, Notice>,
+    no_room_since_ms: Option<u64>,
+}
+
+/// Another gateway has said that it stops.
+struct Notice {
+    boot_count: u64,
+    leaves: bool,
+    /// When it came, in time that this process lived.
+    lived_ms: u64,
+}
+
+impl Consensus {
+    /// This gateway is going to stop, and tells the others.
+    pub fn announce_stop<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        self.transfer.announced_at_ms.get_or_insert(now.mono_ms);
+        self.send_notice(now, replica, out);
+    }
+
+    /// Whether the leadership is being given away. Raft takes no proposals meanwhile.
+    pub fn is_transferring(&self) -> bool {
+        let raw = self.raw.as_ref();
+        raw.is_some_and(|raw| raw.raft.lead_transferee.is_some())
+    }
+
+    /// Begins the handover, or takes its next step.
+    pub fn hand_over_before_stop(&mut self, now: Now, is_flushed: bool, replica: &Replica) {
+        let begun_at_ms = *self.transfer.begun_at_ms.get_or_insert(now.mono_ms);
+        let limit_ms = match self.is_line_changing(replica) {
+            true => CHANGE_MS_MAX,
+            false => HANDOVER_MS_MAX,
+        };
+        self.transfer.is_over |=
+            now.mono_ms >= begun_at_ms + limit_ms || !self.waits_for_others(is_flushed, replica);
+        if let Some(raw) = self.raw.as_mut().filter(|_| self.transfer.is_over) {
+            raw.raft.abort_leader_transfer();
+        } else if self.is_past_grace(now) && self.has_successor(replica) {
+            self.transfer.transferred = true;
+            self.transfer_to_successor(replica);
+        }
+    }
+
+    /// Repeats the notice of a stop, and gives the leadership away if the disk has no room.
+    pub fn tick_transfer<T>(
+        &mut self,
+        now: Now,
+        leads: bool,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) {
+        self.send_notice(now, replica, out);
+        if !disk.is_filesystem_full() && !disk.is_stuck() {
+            self.transfer.no_room_since_ms = None;
+            return;
+        }
+        let since_ms = *self.transfer.no_room_since_ms.get_or_insert(now.mono_ms);
+        if leads && now.mono_ms >= since_ms + NO_ROOM_MS {
+            self.transfer_to_successor(replica);
+        }
+    }
+
+    /// Takes the notice of another gateway.
+    pub fn handle_stopping(&mut self, from: u64, boot_count: u64, leaves: bool, replica: &Replica) {
+        let members = &replica.state.members.list;
+        let notice = Notice {
+            boot_count,
+            leaves,
+            lived_ms: self.elections.lived_ms,
+        };
+        self.transfer.notices.insert(from, notice);
+        self.transfer
+            .notices
+            .retain(|id, _| members.contains_key(id));
+        if let Some(raw) = &mut self.raw
+            && raw.raft.lead_transferee == Some(from)
+        {
+            raw.raft.abort_leader_transfer();
+        }
+    }
+
+    /// Whether a gateway, this one or another, has announced its stop.
+    pub(super) fn is_stopping(&self, id: u64) -> bool {
+        match id == self.id {
+            true => self.transfer.announced_at_ms.is_some(),
+            false => self.notice_of(id).is_some(),
+        }
+    }
+
+    /// Whether another gateway waits for this one to go on without it.
+    pub(super) fn wants_to_leave(&self, id: u64) -> bool {
+        !self.is_stopping(self.id) && self.notice_of(id).is_some_and(|notice| notice.leaves)
+    }
+
+    /// Whether the others need nothing more from this gateway before it stops.
+    pub fn has_handed_over(&self) -> bool {
+        self.transfer.is_over
+    }
+
+    /// Whether this gateway takes no more entries or proposals from another one. Under load it
+    /// would otherwise never come to rest.
+    pub fn has_left(&self, other: u64, is_kept: bool) -> bool {
+        self.transfer.is_over && is_kept && !self.is_stopping(other)
+    }
+
+    /// The notice of a gateway, unless it is old or that gateway has started again.
+    fn notice_of(&self, id: u64) -> Option<&Notice> {
+        let notice = self.transfer.notices.get(&id)?;
+        let reached = self.heard(id).and_then(|heard| heard.hello.reached);
+        let has_started = reached.is_some_and(|reached| reached.boot_count > notice.boot_count);
+        (!has_started && self.elections.lived_ms < notice.lived_ms + NOTICE_MS).then_some(notice)
+    }
+
+    fn send_notice<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        if !self.is_stopping(self.id) {
+            return;
+        }
+        let is_led = self.remote_leader().is_some();
+        let leaves = replica.stopping && is_led && self.is_past_grace(now);
+        let is_told =
+            |(at_ms, told): (u64, bool)| told == leaves && now.mono_ms < at_ms + REPEAT_MS;
+        if self.transfer.told.is_some_and(is_told) {
+            return;
+        }
+        self.transfer.told = Some((now.mono_ms, leaves));
+        let boot_count = replica.boot_count;
+        for id in replica.state.members.list.keys().copied() {
+            if self.reads_notices(id) {
+                let notice = PeerMessage::Stopping { boot_count, leaves };
+                out.send_to(id, notice);
+            }
+        }
+    }
+
+    fn is_past_grace(&self, now: Now) -> bool {
+        let announced_at_ms = self.transfer.announced_at_ms;
+        announced_at_ms.is_some_and(|at_ms| now.mono_ms >= at_ms + GRACE_MS)
+    }
+
+    fn is_present(&self, id: u64) -> bool {
+        self.heard(id).is_some() && self.silent_ms(id) < AWAY_MS
+    }
+
+    fn is_line_changing(&self, replica: &Replica) -> bool {
+        let (voters, _) = self.newest_members(replica);
+        let is_pair = voters.len() == 2 && voters.iter().any(|id| self.is_present(*id));
+        is_pair && !self.ahead.is_empty()
+    }
+
+    /// Whether stopping now would make the others pause, or leave proposals of this gateway in its
+    /// spool although the log is about to take them.
+    fn waits_for_others(&self, is_flushed: bool, replica: &Replica) -> bool {
+        if replica.halted.is_some() || !self.has_peers() || self.is_alone(replica) {
+            return false;
+        }
+        if self.is_line_changing(replica) {
+            return true;
+        }
+        match self.leader() {
+            Some((id, _)) if id == self.id => self.has_successor(replica),
+            Some((id, _)) if !self.is_present(id) => false,
+            Some((id, _)) if !is_flushed || self.is_stopping(id) => !is_flushed,
+            Some((id, term)) => replica.state.applied_term < term || self.is_needed_by(id, replica),
+            // The successor needs the vote of this gateway.
+            None => self.transfer.transferred,
+        }
+    }
+
+    /// Whether the leader of a pair could not go on at once without this gateway.
+    fn is_needed_by(&self, leader: u64, replica: &Replica) -> bool {
+        let voters = &replica.state.voters;
+        if voters.len() != 2 || !voters.contains(&self.id) {
+            return false;
+        }
+        // An earlier version goes on after a second of silence, provided that it may.
+        self.reads_notices(leader)
+            || !replica.config.site.referee && !self.may_go_on(leader, replica)
+    }
+
+    /// Other voters that are present, have all commits, and can write more.
+    fn successors(&self, replica: &Replica) -> Vec<u64> {
+        let raft = self.raw.as_ref().map(|raw| &raw.raft);
+        let Some(raft) = raft.filter(|raft| raft.state == StateRole::Leader) else {
+            return Vec::new();
+        };
+        let is_fit = |id: &u64| {
+            let progress = raft.prs().get(*id);
+            let has_all =
+                progress.is_some_and(|other| other.matched >= replica.state.applied_index);
+            let hello = self.heard(*id).map(|heard| &heard.hello);
+            // A gateway on a read-only filesystem does not say how far it has come.
+            let writes = hello.is_some_and(|h| !h.is_full && !h.is_stuck && h.reached.is_some());
+            has_all && writes && self.is_present(*id) && !self.is_stopping(*id)
+        };
+        let (voters, _) = self.newest_members(replica);
+        voters.into_iter().filter(is_fit).collect()
+    }
+
+    fn has_successor(&self, replica: &Replica) -> bool {
+        !self.successors(replica).is_empty()
+    }
+
+    fn transfer_to_successor(&mut self, replica: &Replica) {
+        let successors = self.successors(replica);
+        self.hand_over_to(replica.state.applied_index, |id| successors.contains(&id));
+    }
+}

@@ -1,0 +1,190 @@
+//! The gateways of a site, as raft counts them.
+//!
+//! A change of members is a control entry like any other. It counts as soon as it is in the log,
+//! applied or not: so a gateway that finds itself among the voters there has all commits of before,
+//! and every later one needs the new voters. Nothing on the wire or on disk has raft's own form.
+//! One change at a time: the next one is proposed when the last one is applied.
+//!
+//! ```text
+//! site join ─▶ learner: copies the log, starts ─▶ has all of it ─▶ voter
+//! ```
+
+use bytes::Bytes;
+use edge_log::{Frame, Item};
+use raft::eraftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2};
+
+use super::heartbeat::AWAY_MS;
+use super::{Consensus, LocalState};
+use crate::core::Replica;
+use crate::model::{Control, Level, Now, Role, State};
+
+/// A gateway that lacks no more entries than these is told to vote: the rest comes by itself.
+const BEHIND_MAX: u64 = 16;
+
+impl Consensus {
+    /// Whether this gateway's word is enough for a commit.
+    pub fn is_alone(&self, replica: &Replica) -> bool {
+        match &self.raw {
+            Some(raw) => {
+                let voters = raw.raft.prs().conf().voters();
+                voters.contains(self.id) && voters.ids().len() == 1
+            }
+            None => votes_alone(&replica.state, self.id, replica.previous_id),
+        }
+    }
+
+    /// Whether others take part, be it that they only copy the log.
+    pub fn has_peers(&self) -> bool {
+        let raw = self.raw.as_ref();
+        raw.is_some_and(|raw| raw.raft.prs().iter().any(|(id, _)| *id != self.id))
+    }
+
+    /// Whether a change of members is in the log and not applied yet.
+    pub fn has_changes_ahead(&self) -> bool {
+        !self.ahead.is_empty()
+    }
+
+    /// Tells raft what new entries change, or what is as before because they overwrite a change.
+    pub(super) fn follow_log(&mut self, entries: &[eraftpb::Entry], replica: &Replica) {
+        let Some(first) = entries.first() else { return };
+        let before = self.ahead.len();
+        self.ahead.retain(|(index, _)| *index < first.index);
+        let mut changed = self.ahead.len() < before;
+        // A gateway that was never in a site has nobody to tell raft of.
+        let entries = entries.iter().filter(|_| !replica.state.voters.is_empty());
+        for entry in entries {
+            let changes = changes_in(entry.term, &entry.data);
+            let changes = changes.into_iter().map(|change| (entry.index, change));
+            let known = self.ahead.len();
+            self.ahead.extend(changes);
+            changed |= self.ahead.len() > known;
+        }
+        if changed {
+            self.tell_raft(replica);
+        }
+    }
+
+    fn tell_raft(&mut self, replica: &Replica) {
+        let (voters, learners) = self.newest_members(replica);
+        let Some(raw) = &mut self.raw else { return };
+        let (tracker, is_in) = (raw.raft.prs(), |list: &[u64], id| list.contains(&id));
+        let new_voters = voters
+            .iter()
+            .filter(|id| !tracker.conf().voters().contains(**id));
+        let new_voters = new_voters.map(|id| change(*id, Some(Role::Voter)));
+        let new_learners = learners
+            .iter()
+            .filter(|id| !tracker.conf().learners().contains(id));
+        let new_learners = new_learners.map(|id| change(*id, Some(Role::Learner)));
+        let known = tracker.iter().map(|(id, _)| *id);
+        let gone = known.filter(|id| !is_in(&voters, *id) && !is_in(&learners, *id));
+        let gone = gone.map(|id| change(id, None));
+        let changes: Vec<_> = new_voters.chain(new_learners).chain(gone).collect();
+        for change in changes {
+            // An error says that the last voter would go, and others vote always.
+            let _ = raw.raft.apply_conf_change(&change);
+        }
+    }
+
+    /// Voters and learners by all that is in the log.
+    pub fn newest_members(&self, replica: &Replica) -> (Vec<u64>, Vec<u64>) {
+        let mut voters = match votes_alone(&replica.state, self.id, replica.previous_id) {
+            true => vec![self.id],
+            false => replica.state.voters.clone(),
+        };
+        let mut learners: Vec<u64> = replica.state.learners().collect();
+        for (_, control) in &self.ahead {
+            let Control::Member { id, member } = control else {
+                continue;
+            };
+            voters.retain(|voter| voter != id);
+            learners.retain(|learner| learner != id);
+            match member {
+                Some((Role::Voter, _)) => voters.push(*id),
+                Some((Role::Learner, _)) => learners.push(*id),
+                None => {}
+            }
+        }
+        (voters, learners)
+    }
+
+    /// A gateway that copies the log, has all of it, and is there.
+    pub(super) fn ready_learner(&self, now: Now, replica: &Replica) -> Option<u64> {
+        let raw = self.raw.as_ref()?;
+        let last = raw.raft.raft_log.last_index();
+        let is_ready = |id: &u64| {
+            let progress = raw.raft.prs().get(*id);
+            let is_near = progress.is_some_and(|other| other.matched + BEHIND_MAX >= last);
+            let heard = self.heard(*id);
+            let is_well = heard.is_some_and(|heard| {
+                let hello = &heard.hello;
+                now.mono_ms < heard.at_ms + AWAY_MS && !hello.is_stuck
+            });
+            is_near && is_well && !self.leaves(now, *id)
+        };
+        replica.state.learners().find(is_ready)
+    }
+
+    /// The entry that gives a vote to a gateway that has all of the log.
+    pub fn promote(&self, now: Now, local: LocalState, replica: &Replica) -> Option<Control> {
+        if !local.may_change || !self.may_take_in(replica) {
+            return None;
+        }
+        let id = self.ready_learner(now, replica)?;
+        let member = Some((Role::Voter, replica.state.members.list.get(&id)?.clone()));
+        Some(Control::Member { id, member })
+    }
+}
+
+/// Whether an entry says who is in the site, or by which line it goes.
+pub fn changes_members(control: &Control) -> bool {
+    matches!(control, Control::Member { .. } | Control::Line { .. })
+}
+
+/// The changes of members in an entry's data.
+pub(super) fn changes_in(term: u64, data: &Bytes) -> Vec<Control> {
+    if data.is_empty() {
+        return Vec::new();
+    }
+    let Some(frame) = Frame::decode(data.clone()).ok() else {
+        return Vec::new();
+    };
+    let applies = frame.header().proposer_term == term;
+    let changes = frame.items().filter_map(|item| match item {
+        Item::Control(bytes) if applies && bytes.first() == Some(&Level::FOURTH.0) => {
+            Control::decode(&bytes).ok()
+        }
+        _ => None,
+    });
+    changes.filter(changes_members).collect()
+}
+
+/// Whether a store decides alone, by the state. `previous_id` is its id before it lost something;
+/// 0 = it lost that, too.
+fn votes_alone(state: &State, id: u64, previous_id: Option<u64>) -> bool {
+    let was_it = |voter| match previous_id {
+        Some(0) => state.members.list.len() == 1,
+        previous_id => previous_id == Some(voter),
+    };
+    match state.voters[..] {
+        [] => true,
+        [voter] => voter == id || was_it(voter),
+        _ => false,
+    }
+}
+
+/// Raft's word for a change; no role = away.
+pub(super) fn change(id: u64, role: Option<Role>) -> ConfChangeV2 {
+    let mut single = ConfChangeSingle {
+        node_id: id,
+        ..Default::default()
+    };
+    single.set_change_type(match role {
+        Some(Role::Voter) => ConfChangeType::AddNode,
+        Some(Role::Learner) => ConfChangeType::AddLearnerNode,
+        None => ConfChangeType::RemoveNode,
+    });
+    let mut change = ConfChangeV2::default();
+    change.set_changes(vec![single].into());
+    change
+}

@@ -1,0 +1,363 @@
+//! The line of a site of two: which gateway goes on when they do not hear each other.
+//!
+//! ```text
+//! A and B vote     each commit is on both disks        the line: nobody is alone
+//! B is silent      A asks the referee for the line     the line: A
+//!                  A takes B's vote, and goes on
+//! B is back        it copies the log, then it votes    A gives the line back: nobody is alone
+//! ```
+//! The log says which line both know: `Control::Line`. Only a gateway that finds the referee's line
+//! there may ask for it, so one that lacks commits never does. What the line should be:
+//!
+//! | voters | with a referee | without one |
+//! |---|---|---|
+//! | two, both there | nobody, and the log says so | the leader holds it |
+//! | two, one is gone | the other one | the same, or a person's word |
+//! | two, a third comes | the leader, until the third votes | nobody holds it |
+//! | three or more | nobody is asked | nobody is asked |
+//!
+//! The generation that the site has seen is part of the log, not of each disk: so a gateway that
+//! never asked, and a new card, know it as well. The shell decides which referee is asked.
+
+use raft::StateRole;
+
+use super::heartbeat::AWAY_MS;
+use super::membership::change;
+use super::referee::NoReferee;
+use super::{Consensus, LocalState};
+use crate::core::Replica;
+use crate::model::referee::{Line, Question, Wish};
+use crate::model::{Control, Now, Role};
+
+/// A follower that does not hear the other gateway for so long asks for the line. A leader comes
+/// first: it asks after [`AWAY_MS`].
+const FOLLOWER_TIMEOUT_MS: u64 = 1800;
+
+/// A gateway that is to leave loses its vote; if nobody asks again, it gets it back.
+const LEAVES_MS: u64 = 3000;
+
+/// The line, as far as a gateway knows it.
+#[derive(Default)]
+pub(super) struct Pair {
+    /// As the referee said last; none = perhaps it is another one by now.
+    pub(super) line: Option<Line>,
+    /// The highest generation that this process heard of.
+    pub(super) seen: u64,
+    /// The line names this gateway, and no question of an earlier process can change that.
+    pub(super) mine: bool,
+    /// The question that is out, if it is one, and since when.
+    pub(super) asked: Option<(Option<Question>, u64)>,
+    pub(super) asked_at_ms: Option<u64>,
+    pub(super) fails_since_ms: Option<u64>,
+    pub(super) trouble: String,
+    pub(super) no_referee: NoReferee,
+    /// A person said that the others are off.
+    pub(super) by_hand: bool,
+    /// The gateway that is to leave a site of two, and until when that counts.
+    pub(super) leaves: Option<(u64, u64)>,
+}
+
+/// The next thing that the line of a pair needs.
+pub enum Step {
+    Wait,
+    /// Look now and then whether the referee is there.
+    Look,
+    Ask(Wish),
+    /// The other gateway loses its vote.
+    GoOn,
+    /// The log gets to know the line.
+    Write(Line),
+}
+
+impl Consensus {
+    /// Notes that a person told this gateway to go on alone, or that the log has that now.
+    pub fn set_by_hand(&mut self, by_hand: bool) {
+        self.pair.by_hand = by_hand;
+    }
+
+    /// The log has a new line, instead of this one. An answer of before may be an old one.
+    pub(super) fn follow_line(&mut self, before: Line, replica: &Replica) {
+        let line = replica.state.members.line;
+        if line.generation < before.generation {
+            // Another referee begins anew.
+            self.pair.seen = line.generation;
+        }
+        let known = self.pair.line;
+        self.pair.line = known.filter(|known| known.generation >= line.generation);
+    }
+
+    /// Decides what the line of the site needs now.
+    pub fn next_step(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
+        let (own, referee) = (self.id, replica.config.site.referee);
+        let (voters, _) = self.newest_members(replica);
+        let others: Vec<u64> = voters.iter().copied().filter(|id| *id != own).collect();
+        if self.pair.by_hand {
+            return Step::GoOn;
+        }
+        if others.len() == voters.len() || local.is_stuck {
+            return Step::Wait;
+        }
+        if referee && self.must_tell_promotion(replica) {
+            return Step::Ask(Wish::Promoted);
+        }
+        match others[..] {
+            [other] => self.step_of_pair(now, other, local, replica),
+            [] if referee => self.step_of_one(now, local, replica),
+            [] => self.write_if_new(false, local, replica),
+            _ if referee && self.is_named(replica) && self.ahead.is_empty() => {
+                Step::Ask(Wish::Both)
+            }
+            _ if referee => Step::Look,
+            _ => Step::Wait,
+        }
+    }
+
+    /// Before another gateway votes, the line must name this one.
+    fn step_of_one(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
+        if self.ready_learner(now, replica).is_none() || self.may_take_in(replica) {
+            return Step::Look;
+        }
+        match self.pair.line {
+            // Another referee begins anew, and nobody else can have been named by it.
+            Some(known) if self.line(replica).is_none() && self.pair.mine => {
+                match local.may_change {
+                    true => Step::Write(known),
+                    false => Step::Wait,
+                }
+            }
+            _ => Step::Ask(Wish::Alone),
+        }
+    }
+
+    fn step_of_pair(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
+        let referee = replica.config.site.referee;
+        if self.leaves(now, other) || self.is_gone(other, local) {
+            return self.step_without(now, other, local, replica);
+        }
+        let third_waits = local.leads && self.ready_learner(now, replica).is_some();
+        if !referee {
+            return self.write_if_new(third_waits, local, replica);
+        }
+        let Some(known) = self.pair.line else {
+            return Step::Look;
+        };
+        let members = &replica.state.members;
+        let is_written = !members.held && members.line.both() == known.both();
+        match (self.line(replica), third_waits) {
+            (Some(_), true) if is_written && known.alone.is_none() => Step::Ask(Wish::Alone),
+            (Some(_), true) if !is_written && self.pair.mine => Step::Wait,
+            // Another referee begins anew: both gateways are there to take note of it.
+            (line, _) if !is_written && (line.is_some() || known.alone.is_none()) => {
+                match local.may_change {
+                    true => Step::Write(known),
+                    false => Step::Look,
+                }
+            }
+            _ if self.is_named(replica) && self.has_all_changes(other, replica) => {
+                Step::Ask(Wish::Both)
+            }
+            _ => Step::Look,
+        }
+    }
+
+    /// The other gateway of a pair is gone, or is to leave.
+    fn step_without(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
+        match self.holds_line(replica) {
+            true => Step::GoOn,
+            false if self.may_ask(local, replica) => Step::Ask(Wish::Alone),
+            false if replica.config.site.referee => Step::Look,
+            // The one that leaves has just given the lead away, and still holds the line.
+            false if self.leaves(now, other) => self.write_if_new(false, local, replica),
+            false => Step::Wait,
+        }
+    }
+
+    /// Without a referee the leader holds the line, but for the time in which a third one comes.
+    fn write_if_new(&self, third_waits: bool, local: LocalState, replica: &Replica) -> Step {
+        let members = &replica.state.members;
+        let alone = (!third_waits).then_some(self.id);
+        let is_written = members.held && members.line.alone == alone;
+        if !local.may_change || is_written || self.is_stopping(self.id) {
+            return Step::Wait;
+        }
+        let generation = members.line.generation + 1;
+        Step::Write(Line { generation, alone })
+    }
+
+    /// The entry by which the log gets to know a line.
+    pub fn write_line(&mut self, line: Line, replica: &Replica) -> Control {
+        let held = !replica.config.site.referee;
+        self.pair.seen = line.generation;
+        Control::Line { line, held }
+    }
+
+    /// The referee's line. One that is older than what the site has seen is not believed.
+    pub(super) fn line(&self, replica: &Replica) -> Option<Line> {
+        let seen = replica.state.members.line.generation.max(self.pair.seen);
+        self.pair.line.filter(|line| line.generation >= seen)
+    }
+
+    fn is_named(&self, replica: &Replica) -> bool {
+        self.line(replica)
+            .is_some_and(|line| line.alone == Some(self.id))
+    }
+
+    /// Whether this gateway may go on without the other one.
+    pub(super) fn holds_line(&self, replica: &Replica) -> bool {
+        let members = &replica.state.members;
+        let changes = |(_, control): &(u64, Control)| matches!(control, Control::Line { .. });
+        match replica.config.site.referee {
+            true => self.pair.mine && !members.held,
+            false => {
+                let holds = members.held && members.line.alone == Some(self.id);
+                holds && !self.ahead.iter().any(changes)
+            }
+        }
+    }
+
+    /// Whether a gateway of a pair goes on if the other one fails now, as far as is known here.
+    pub fn may_go_on(&self, id: u64, replica: &Replica) -> bool {
+        let members = &replica.state.members;
+        if !replica.config.site.referee {
+            return members.held && members.line.alone == Some(id);
+        }
+        let is_written = |line: &Line| !members.held && members.line.both() == line.both();
+        let line = self
+            .line(replica)
+            .filter(|_| !self.lacks_referee(id, replica));
+        let line = line.filter(is_written);
+        line.is_some_and(|line| line.alone.is_none_or(|alone| alone == id))
+    }
+
+    /// Whether this gateway surely has all commits, should the referee name it.
+    fn may_ask(&self, local: LocalState, replica: &Replica) -> bool {
+        let in_log = self
+            .ahead
+            .iter()
+            .rev()
+            .find_map(|(_, control)| match control {
+                Control::Line { line, held } => Some((*line, *held)),
+                _ => None,
+            });
+        let members = &replica.state.members;
+        let (written, held) = in_log.unwrap_or((members.line, members.held));
+        let has_all = local.leads && self.ahead.is_empty();
+        let may = |line: Line| match line.alone {
+            None => written.both() == line || has_all,
+            // The other one is asked after now and then: it may give the line back.
+            Some(_) => true,
+        };
+        let believed = self.pair.line.is_none() || self.line(replica).is_some();
+        replica.config.site.referee && !held && believed && self.pair.line.is_none_or(may)
+    }
+
+    /// Whether one more gateway may vote now.
+    pub(super) fn may_take_in(&self, replica: &Replica) -> bool {
+        let (voters, _) = self.newest_members(replica);
+        let members = &replica.state.members;
+        let of_others = |line: Line| line.alone.is_some_and(|alone| alone != self.id);
+        match (voters.len(), replica.config.site.referee) {
+            (1, true) => {
+                let line = self.line(replica);
+                line.is_some_and(|line| line.generation > 0 && !of_others(line))
+            }
+            (1, false) => self.holds_line(replica),
+            // One of the two may miss the change: then the referee's line must be new to it.
+            (2, true) => {
+                let line = self.line(replica).filter(|_| self.pair.mine);
+                line.is_some_and(|line| line.both() != members.line.both())
+            }
+            (2, false) => members.held && members.line.alone.is_none(),
+            _ => true,
+        }
+    }
+
+    /// The other one has the change that took it in, and knows the line.
+    fn has_all_changes(&self, other: u64, replica: &Replica) -> bool {
+        let index = replica.state.members.changed_index;
+        let heard = self.heard(other);
+        self.ahead.is_empty() && heard.is_some_and(|heard| heard.hello.applied_index >= index)
+    }
+
+    pub(super) fn is_gone(&self, other: u64, local: LocalState) -> bool {
+        let timeout_ms = match local.leads {
+            true => AWAY_MS,
+            false => FOLLOWER_TIMEOUT_MS,
+        };
+        let stuck = self.heard(other).is_some_and(|heard| heard.hello.is_stuck);
+        self.silent_ms(other) > timeout_ms || stuck && !local.is_stuck
+    }
+
+    /// A gateway that is to leave a site of two loses its vote first.
+    pub fn let_go(&mut self, id: u64) {
+        self.pair.leaves = Some((id, self.elections.ticked_at_ms + LEAVES_MS));
+    }
+
+    /// Whether a gateway is to leave a site of two, because it is removed or because it stops.
+    pub(super) fn leaves(&self, now: Now, id: u64) -> bool {
+        let leaves = self.pair.leaves;
+        let is_removed = leaves.is_some_and(|(other, until)| other == id && now.mono_ms < until);
+        is_removed || self.wants_to_leave(id)
+    }
+
+    /// The others lose their votes, in raft at once, in the log with the next frame. So this
+    /// gateway leads, and what is on its disk is committed. Returns those others, or none if it is
+    /// too early.
+    pub fn campaign_alone(&mut self, replica: &Replica) -> Option<Vec<u64>> {
+        let own = self.id;
+        let (voters, _) = self.newest_members(replica);
+        let others: Vec<u64> = voters.into_iter().filter(|id| *id != own).collect();
+        let raw = self.raw.as_mut()?;
+        if raw.raft.state != StateRole::Leader {
+            // Raft asserts that a new leader has its whole log on the disk.
+            if raw.raft.raft_log.persisted < raw.raft.raft_log.last_index() {
+                return None;
+            }
+            let dropped = others.iter().map(|id| change(*id, Some(Role::Learner)));
+            for change in std::iter::once(change(own, Some(Role::Voter))).chain(dropped) {
+                // An error says that it is so already.
+                let _ = raw.raft.apply_conf_change(&change);
+            }
+            let _ = raw.campaign();
+            self.pin();
+        }
+        Some(others)
+    }
+
+    /// The entries that take the votes of the others, and give this gateway the line.
+    pub fn entries_of_one_alone(&self, others: &[u64], replica: &Replica) -> Vec<Control> {
+        let list = &replica.state.members.list;
+        let member = |id: u64, role| Control::Member {
+            id,
+            member: Some((role, list.get(&id).cloned().unwrap_or_default())),
+        };
+        let own = std::iter::once(member(self.id, Role::Voter));
+        let others = others.iter().map(|id| member(*id, Role::Learner));
+        let seen = replica.state.members.line.generation.max(self.pair.seen);
+        let known = Line {
+            generation: seen,
+            alone: Some(self.id),
+        };
+        let line = match self.pair.by_hand {
+            true => known.promoted(self.id),
+            false => known,
+        };
+        let held = !replica.config.site.referee;
+        own.chain(others)
+            .chain([Control::Line { line, held }])
+            .collect()
+    }
+
+    /// A person named this gateway, and the referee has not heard of it.
+    fn must_tell_promotion(&self, replica: &Replica) -> bool {
+        let line = replica.state.members.line;
+        let known = self.pair.line.map(Line::reign);
+        let is_news = known.is_none_or(|reign| reign < line.reign());
+        line.reign() > 0 && line.alone == Some(self.id) && is_news
+    }
+
+    /// The highest generation that this gateway knows.
+    pub(super) fn generation(&self, replica: &Replica) -> u64 {
+        self.pair.seen.max(replica.state.members.line.generation)
+    }
+}

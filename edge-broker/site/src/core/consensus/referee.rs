@@ -1,0 +1,231 @@
+//! Questions for the referee, and the alarm if it does not help.
+//!
+//! One question is out at a time. An error says nothing about the line, and a question may arrive
+//! after its gateway gave it up; `pair` decides what is asked, and what an answer means.
+//!
+//! Each gateway of a pair reads the line twice a minute. One that gets no answer could not go on
+//! alone, and tells the other one, whose own route to the referee may still work.
+
+use super::{Consensus, LocalState};
+use crate::core::{Outbox, Output, PeerMessage, Replica};
+use crate::model::Now;
+use crate::model::referee::{Line, Question, Wish};
+
+/// Questions are at least so far apart.
+const PAUSE_MS: u64 = 200;
+
+/// After an error, or while the line names the other gateway, the next question waits so long.
+const AGAIN_MS: u64 = 1000;
+
+/// The same while both gateways are there.
+const CALM_AGAIN_MS: u64 = 20_000;
+
+/// The line is read this often, so that the status shows the loss of the referee within a minute.
+const LOOK_MS: u64 = 30_000;
+
+/// An answer that is missing for so long does not come.
+const ANSWER_MS_MAX: u64 = 30_000;
+
+/// After the first error the referee is asked every second for so long. Then an alarm is raised.
+const SILENT_MS_MAX: u64 = 15_000;
+
+/// A [`PeerMessage::NoReferee`] is sent every [`AGAIN_MS`], and counts for so long.
+const NO_REFEREE_MS: u64 = 3 * AGAIN_MS;
+
+/// The last [`PeerMessage::NoReferee`] in each direction, in time that this process lived.
+#[derive(Default)]
+pub(super) struct NoReferee {
+    sent_ms: u64,
+    heard_ms: Option<u64>,
+}
+
+const REFEREE_FIX: &str = "start the referee or repair the network to it, or correct site.referee \
+                           and restart the gateway";
+
+const FORGOT_FIX: &str = "keep both gateways running: they take note of the new line";
+
+const PROMOTE_FIX: &str = "bring the other gateway or its link back; only if it is off: \
+                           edge-broker site promote --the-other-is-off";
+
+const ALONE_FIX: &str = "bring the referee or the other gateway back; only if that gateway is off: \
+                         edge-broker site promote --the-other-is-off";
+
+impl Consensus {
+    /// Takes the answer of the referee. Returns false if no question was out.
+    pub fn handle_referee(
+        &mut self,
+        now: Now,
+        answer: Result<Line, String>,
+        replica: &Replica,
+    ) -> bool {
+        let Some((question, _)) = self.pair.asked.take() else {
+            return false;
+        };
+        match answer {
+            Ok(line) => {
+                self.pair.fails_since_ms = None;
+                let given = question.is_some_and(|question| {
+                    let mine = line.alone == Some(question.who);
+                    mine && question.wish != Wish::Both && line.generation > question.generation
+                });
+                self.pair.mine = given || self.pair.mine && self.pair.line == Some(line);
+                self.pair.line = Some(line);
+                if let Some(line) = self.line(replica) {
+                    self.pair.seen = line.generation;
+                }
+            }
+            Err(why) => {
+                self.pair.fails_since_ms.get_or_insert(now.mono_ms);
+                self.pair.trouble = why;
+            }
+        }
+        true
+    }
+
+    /// Reads the line now and then: so a referee that is gone is noticed before it is needed.
+    pub fn read_line<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        let others = self.heartbeats.heard.values();
+        let news =
+            others.map(|heard| heard.hello.generation).max() > Some(self.generation(replica));
+        let pause_ms = match (self.pair.fails_since_ms, self.pair.line) {
+            (Some(since), _) if now.mono_ms < since + SILENT_MS_MAX => AGAIN_MS,
+            (Some(_), _) => CALM_AGAIN_MS,
+            (None, Some(_)) if self.line(replica).is_none() => CALM_AGAIN_MS,
+            (None, Some(_)) if !news => LOOK_MS,
+            _ => AGAIN_MS,
+        };
+        self.ask_after(now, pause_ms, None, out);
+    }
+
+    /// Asks for a change of the line, and reads it first if it is not known.
+    pub fn ask_referee<T>(&mut self, now: Now, wish: Wish, replica: &Replica, out: &mut Outbox<T>) {
+        let who = self.id;
+        let named = self.line(replica).and_then(|line| line.alone);
+        let of_other = named.is_some_and(|id| id != who);
+        let is_vain = of_other && wish != Wish::Promoted;
+        let pause_ms = match self.pair.fails_since_ms.is_some() || is_vain {
+            true => AGAIN_MS,
+            false => PAUSE_MS,
+        };
+        let question = self.pair.line.filter(|_| !is_vain).map(|line| Question {
+            who,
+            generation: line.generation,
+            wish,
+        });
+        if self.ask_after(now, pause_ms, question, out) && question.is_some() && wish == Wish::Both
+        {
+            // Until the answer comes, the line may be the one or the other.
+            (self.pair.line, self.pair.mine) = (None, false);
+        }
+    }
+
+    /// Without a question the line is only read.
+    fn ask_after<T>(
+        &mut self,
+        now: Now,
+        pause_ms: u64,
+        question: Option<Question>,
+        out: &mut Outbox<T>,
+    ) -> bool {
+        let pair = &mut self.pair;
+        let waits = |(_, at): &(Option<Question>, u64)| now.mono_ms < at + ANSWER_MS_MAX;
+        let early = |at: u64| now.mono_ms < at + pause_ms;
+        if pair.asked.as_ref().is_some_and(waits) || pair.asked_at_ms.is_some_and(early) {
+            return false;
+        }
+        pair.asked = Some((question, now.mono_ms));
+        pair.asked_at_ms = Some(now.mono_ms);
+        out.push(Output::AskReferee(question));
+        true
+    }
+
+    /// Whether a gateway of a pair would need the referee to go on alone, and cannot ask it.
+    pub(super) fn lacks_referee(&self, id: u64, replica: &Replica) -> bool {
+        let fails = self.pair.fails_since_ms.is_some();
+        if id == self.id {
+            return match replica.config.site.referee {
+                true => fails && !self.holds_line(replica),
+                false => !replica.state.members.held,
+            };
+        }
+        let is_fresh = |at_ms: u64| self.elections.lived_ms < at_ms + NO_REFEREE_MS;
+        match self.reads_notices(id) {
+            true => self.pair.no_referee.heard_ms.is_some_and(is_fresh),
+            false => fails,
+        }
+    }
+
+    /// Tells the other gateway of a pair that this one could not go on without it.
+    pub fn report_missing_referee<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
+        let lived_ms = self.elections.lived_ms;
+        let is_due = lived_ms >= self.pair.no_referee.sent_ms + AGAIN_MS;
+        if !is_due || replica.state.voters.len() != 2 || !self.lacks_referee(self.id, replica) {
+            return;
+        }
+        self.pair.no_referee.sent_ms = lived_ms;
+        let mut others = replica.state.voters.iter().filter(|id| **id != self.id);
+        if let Some(&other) = others.find(|id| self.reads_notices(**id)) {
+            let report = Output::Send(other, PeerMessage::NoReferee);
+            out.push(report);
+        }
+    }
+
+    pub fn handle_no_referee(&mut self) {
+        self.pair.no_referee.heard_ms = Some(self.elections.lived_ms);
+    }
+
+    /// Why nobody says which of two gateways goes on, and the remedy.
+    pub(super) fn referee_trouble(
+        &self,
+        now: Now,
+        local: LocalState,
+        replica: &Replica,
+    ) -> Option<(String, &'static str)> {
+        let (voters, _) = self.newest_members(replica);
+        let other = voters.iter().copied().find(|id| *id != self.id);
+        match (voters.len(), other) {
+            (2, Some(other)) => self.trouble_of_pair(now, other, local, replica),
+            // A second gateway gets its vote only with the help of the referee.
+            (1, None) => Some((self.referee_silence(now)?, REFEREE_FIX)),
+            _ => None,
+        }
+    }
+
+    fn trouble_of_pair(
+        &self,
+        now: Now,
+        other: u64,
+        local: LocalState,
+        replica: &Replica,
+    ) -> Option<(String, &'static str)> {
+        let gone = self.is_gone(other, local);
+        let name = replica.name_of(other);
+        if !replica.config.site.referee {
+            let text = format!("{name} is away, and no referee says that this gateway may go on");
+            return (gone && !self.holds_line(replica)).then_some((text, PROMOTE_FIX));
+        }
+        if self.pair.line.is_some() && self.line(replica).is_none() {
+            let (here, there) = (self.generation(replica), self.pair.line.unwrap_or_default());
+            let there = there.generation;
+            let text = format!("the referee forgot changes: {here} known, {there} there");
+            return Some((text, if gone { PROMOTE_FIX } else { FORGOT_FIX }));
+        }
+        if gone
+            && self
+                .line(replica)
+                .is_some_and(|line| line.alone == Some(other))
+        {
+            let text = format!("{name} went on alone, and has messages that are not here");
+            return Some((text, PROMOTE_FIX));
+        }
+        let fix = if gone { ALONE_FIX } else { REFEREE_FIX };
+        Some((self.referee_silence(now)?, fix))
+    }
+
+    /// The last error of a referee that has not answered for a while.
+    fn referee_silence(&self, now: Now) -> Option<String> {
+        let since_ms = self.pair.fails_since_ms?;
+        let is_long = now.mono_ms >= since_ms + SILENT_MS_MAX;
+        is_long.then(|| format!("no answer from the referee: {}", self.pair.trouble))
+    }
+}

@@ -1,0 +1,125 @@
+//! The repair of a disk that lost records, from the other gateways.
+//!
+//! The gateway copies the log anew. If several are damaged, they do it in
+//! turn, the leader last. Only records that the copy lacks as well go into the ledger.
+
+use super::Consensus;
+use super::heartbeat::AWAY_MS;
+use crate::core::{Disk, Lack, Outbox, Output, Replica};
+use crate::model::holes::Span;
+use crate::model::{Control, Now};
+
+/// A leader waits so long for a gateway that has its lost records. Then they count as lost: newer
+/// ones wait behind them for central. The time begins anew with each start.
+const TIMEOUT_MS: u64 = 3_600_000;
+
+/// A gateway leaves once it could be spared for so long: by then it knows who left before it.
+const SPARED_MS: u64 = 2 * AWAY_MS;
+
+/// Records that this disk lost, and that other gateways may have.
+pub(super) struct Damage {
+    since_ms: u64,
+    /// Those that are not in the ledger.
+    uncounted: Vec<Span>,
+    /// When the site needed this gateway last, in time that this process lived.
+    needed_ms: u64,
+    /// The shell was told to copy.
+    has_asked: bool,
+}
+
+impl Consensus {
+    /// Waits for a copy of lost records. Returns false if no other gateway can have them.
+    pub fn expect_repair(
+        &mut self,
+        now: Now,
+        lost: &[Span],
+        replica: &Replica,
+        disk: &Disk,
+    ) -> bool {
+        let (voters, learners) = self.newest_members(replica);
+        if voters.iter().chain(&learners).all(|id| *id == self.id) || disk.is_fresh_copy() {
+            return false;
+        }
+        let damage = self.damage.get_or_insert(Damage {
+            since_ms: now.mono_ms,
+            uncounted: Vec::new(),
+            needed_ms: self.elections.lived_ms,
+            has_asked: false,
+        });
+        damage.uncounted.retain(|span| !lost.contains(span));
+        damage.uncounted.extend(lost);
+        true
+    }
+
+    /// Whether the state knows all that was deleted on purpose before this start.
+    pub fn is_up_to_date(&self, leads: bool, replica: &Replica) -> bool {
+        let leader = self.leader();
+        let leader = leader.filter(|(_, term)| *term == replica.state.applied_term);
+        let heard = leader.and_then(|(id, _)| self.heard(id));
+        leads || heard.is_some_and(|it| it.hello.applied_index <= replica.state.applied_index)
+    }
+
+    /// Asks for a copy of what the disk lost, while the site goes on without this gateway. Returns
+    /// a note for the log if it gives the records up.
+    pub fn ask_for_copy<T>(
+        &mut self,
+        now: Now,
+        leads: bool,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) -> Option<Control> {
+        let is_running = replica.halted.is_none();
+        let mut damage = self.damage.take_if(|_| is_running)?;
+        if !self.can_be_spared(replica) {
+            damage.needed_ms = self.elections.lived_ms;
+        }
+        let asks = self.elections.lived_ms >= damage.needed_ms + SPARED_MS
+            && self.is_up_to_date(leads, replica);
+        if std::mem::replace(&mut damage.has_asked, asks) != asks {
+            let own_index = replica.state.applied_index.min(disk.durable_index());
+            let lack = asks.then_some(Lack::Records { own_index });
+            out.push(Output::Lacks(lack.unwrap_or_default()));
+        }
+        let lost = leads.then(|| self.make_way(now, &mut damage, replica));
+        self.damage = (!leads || self.has_peers()).then_some(damage);
+        lost.flatten()
+    }
+
+    /// Gives the lead to a gateway with a whole disk. If none comes, the records are lost.
+    fn make_way(&mut self, now: Now, damage: &mut Damage, replica: &Replica) -> Option<Control> {
+        let whole = self
+            .voters_in_sight(replica)
+            .filter(|(_, is_whole)| *is_whole);
+        let whole: Vec<u64> = whole.map(|(id, _)| id).collect();
+        self.hand_over_to(replica.state.applied_index, |id| whole.contains(&id));
+        let gives_up = !self.has_peers() || now.mono_ms >= damage.since_ms + TIMEOUT_MS;
+        let is_lost = gives_up && whole.is_empty() && !damage.uncounted.is_empty();
+        let lost = is_lost.then(|| std::mem::take(&mut damage.uncounted))?;
+        Some(Control::Lost { lost })
+    }
+
+    /// Whether the site goes on without this follower. Damaged ones with a lower id leave first.
+    fn can_be_spared(&self, replica: &Replica) -> bool {
+        let (own, (voters, learners)) = (self.id, self.newest_members(replica));
+        let Some((leader, _)) = self.remote_leader() else {
+            return false;
+        };
+        let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own;
+        match voters.len() {
+            _ if !voters.contains(&own) => true,
+            // One that copies knows the others by the stores that they have now.
+            _ if !learners.is_empty() => false,
+            2 => self.may_go_on(leader, replica),
+            count => 2 * self.voters_in_sight(replica).filter(stays).count() > count,
+        }
+    }
+
+    /// The other voters that run, each with whether its disk is whole.
+    fn voters_in_sight(&self, replica: &Replica) -> impl Iterator<Item = (u64, bool)> {
+        self.newest_members(replica).0.into_iter().filter_map(|id| {
+            let hello = &self.heard(id)?.hello;
+            (self.silent_ms(id) < AWAY_MS && !hello.is_stuck).then_some((id, hello.is_whole))
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! The rollback guard: how far each gateway surely was, so that none takes part with an older disk.
+//!
+//! ```text
+//! hello of B ─▶ A: opened 7 times, the log up to 900    A keeps it, and the leader writes it down
+//! B's card is replaced by an image of last month
+//! hello of A ─▶ B: you were at 7 and 900                B is at 5 and 400: it stops at once
+//! ```
+//! A gateway hears nothing of raft from another one before its first hello. So an old image votes
+//! for nobody, and cannot lead, before it knows that it is one. What nobody else saw is not known:
+//! an image of the same hour beside gateways that were all away.
+
+use raft::eraftpb::{Message, MessageType};
+
+use super::{Consensus, LocalState};
+use crate::core::{Disk, Replica};
+use crate::model::{ApplyError, Control, Level, Now, Reached};
+
+/// The log gets to know so often how far all gateways are.
+const NOTE_MS: u64 = 3_600_000;
+
+impl Consensus {
+    /// How far this gateway is; none if its disk cannot keep that.
+    pub(super) fn reached(&self, replica: &Replica, disk: &Disk) -> Option<Reached> {
+        let reached = Reached {
+            boot_count: replica.boot_count,
+            boot_number: replica.config.seed as u64,
+            index: replica.state.applied_index,
+        };
+        (!disk.is_read_only()).then_some(reached)
+    }
+
+    /// How far another gateway surely was, by its own words or by the log.
+    pub(super) fn known_of(&self, id: u64, replica: &Replica) -> Option<Reached> {
+        let heard = self.heartbeats.reached.get(&id);
+        let written = replica.state.members.reached.get(&id);
+        heard.into_iter().chain(written).copied().max()
+    }
+
+    /// Takes the word of another gateway, unless it is behind what is known.
+    pub fn note_reached(&mut self, id: u64, reached: Reached, replica: &Replica) {
+        if self
+            .known_of(id, replica)
+            .is_none_or(|known| !reached.misses(known))
+        {
+            self.heartbeats.reached.insert(id, reached);
+        }
+    }
+
+    /// The leader writes down how far all are: after each start of a gateway, and now and then.
+    pub(super) fn write_reached(
+        &mut self,
+        now: Now,
+        local: LocalState,
+        replica: &Replica,
+        disk: &Disk,
+    ) -> Vec<Control> {
+        if replica.state.level < Level::FIFTH {
+            return Vec::new();
+        }
+        let is_due = now.mono_ms >= self.heartbeats.written_ms + NOTE_MS;
+        if is_due {
+            self.heartbeats.written_ms = now.mono_ms;
+        }
+        let members = &replica.state.members;
+        let is_new = |(id, reached): &(u64, Reached)| {
+            let is_later = |written: &Reached| {
+                let has_started = written.boot_count != reached.boot_count;
+                has_started || is_due && written.index < reached.index
+            };
+            members.list.contains_key(id) && members.reached.get(id).is_none_or(is_later)
+        };
+        let own = self
+            .reached(replica, disk)
+            .map(|reached| (self.id, reached));
+        let others = self.heartbeats.reached.iter();
+        let all = others.map(|(id, reached)| (*id, *reached)).chain(own);
+        let new = all.filter(|one| local.leads && is_new(one));
+        new.map(|(id, reached)| Control::Reached { id, reached })
+            .collect()
+    }
+
+    /// Another gateway says how far this one was. If it is not there, somebody put an older image
+    /// of its disk back.
+    pub fn check_rollback(
+        &self,
+        known: Reached,
+        replica: &Replica,
+        disk: &Disk,
+    ) -> Option<ApplyError> {
+        let last_index = self.last_index()?;
+        let here = self.reached(replica, disk).map(|reached| Reached {
+            index: last_index,
+            ..reached
+        });
+        let went_back = replica.halted.is_none() && here.is_some_and(|here| here.misses(known));
+        went_back.then_some(ApplyError::WentBack { last_index })
+    }
+
+    /// A leader counts only on what this store acknowledged. If that is not there, somebody put an
+    /// older image of the disk back: taking part would change records that were read already.
+    pub fn check_heartbeat(&self, message: &Message) -> Option<ApplyError> {
+        let raw = self.raw.as_ref()?;
+        let last_index = raw.raft.raft_log.last_index();
+        let counts = message.get_msg_type() == MessageType::MsgHeartbeat;
+        let went_back = counts && message.term >= raw.raft.term && message.commit > last_index;
+        went_back.then_some(ApplyError::WentBack { last_index })
+    }
+}

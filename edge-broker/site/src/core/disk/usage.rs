@@ -1,0 +1,163 @@
+//! The store's report of its usage, and what follows from it: retention, compaction and alarms.
+
+use edge_log::Usage;
+
+use super::Disk;
+use crate::core::retention::{Plan, Situation, plan};
+use crate::core::{Outbox, Output, Replica, Room, compaction};
+use crate::model::Now;
+
+pub const STORE_FULL_FIX: &str = "lower retention, let central catch up, or raise \
+                                  storage.bytes_max while the filesystem has room";
+
+pub const FILESYSTEM_FULL_FIX: &str =
+    "free space on the filesystem (df -h), lower retention, or set storage.bytes_max to what fits";
+
+/// Another gateway needs about so long to free what goes, and to say so.
+const FREEING_MS: u64 = 1000;
+
+impl Disk {
+    /// Takes a report, and returns what retention may remove by it.
+    pub fn handle_usage<T>(
+        &mut self,
+        now: Now,
+        usage: Usage,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) -> Plan {
+        self.note_room(now, usage.append_bytes_left, out);
+        self.usage = usage;
+        self.report_wanted = false;
+        self.bytes_since_report = 0;
+        self.checkpoints.cooled = true;
+        self.filesystem_full = self.usage.filesystem_full;
+        let wanted_bytes = replica.config.site.store.wanted_bytes();
+        let planned = self.plan(now, &self.usage, wanted_bytes, replica);
+        self.full = planned.refuse;
+        (self.harms, self.kept_bytes) = (planned.harms, planned.kept_bytes);
+        planned
+    }
+
+    fn plan(&self, now: Now, usage: &Usage, wanted_bytes: u64, replica: &Replica) -> Plan {
+        plan(&Situation {
+            state: &replica.state,
+            usage,
+            now: replica.moment(now),
+            when_full: replica.config.site.when_full,
+            forwarding: replica.config.site.forwarding,
+            wanted_bytes,
+            waited: self.room.has_waited(now),
+        })
+    }
+
+    /// The log of a site has to fit on each of its disks: the plan as if this disk were the
+    /// smallest one and the fullest one. `tightest` is the least that the other gateways have.
+    pub fn plan_for_tightest<T>(
+        &mut self,
+        now: Now,
+        tightest: Room,
+
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) -> Option<Plan> {
+        let wanted_bytes = replica.config.site.store.wanted_bytes();
+        let own = &self.usage;
+        let lacks = |bytes_max: u64| own.bytes_max.saturating_sub(bytes_max);
+        let lacks_now = lacks(tightest.now_bytes_max);
+        let mut append_bytes_left = own.append_bytes_left.saturating_sub(lacks_now);
+        let mut own_bytes_left = own.own_bytes_left.saturating_sub(lacks(tightest.bytes_max));
+        // The same log takes a little more there, or much, if that disk does not let go of it: then
+        // half of what fits there stays.
+        if own.bytes_used > tightest.bytes_max / 2
+            && now.mono_ms >= self.tightened_at_ms + FREEING_MS
+        {
+            append_bytes_left = append_bytes_left.min(tightest.append_bytes_left);
+            own_bytes_left = own_bytes_left.min(tightest.own_bytes_left);
+        }
+        if append_bytes_left >= wanted_bytes.min(own.append_bytes_left) {
+            return None;
+        }
+        self.tightened_at_ms = now.mono_ms;
+        self.cover_slices(replica, out);
+        let mut usage = self.usage.clone();
+        (usage.append_bytes_left, usage.own_bytes_left) = (append_bytes_left, own_bytes_left);
+        Some(self.plan(now, &usage, 2 * wanted_bytes, replica))
+    }
+
+    /// How old the oldest record is, by the running time that retention counts: a clock that was
+    /// wrong when it was stamped does not make it older.
+    pub fn oldest_age_ms(&self, now: Now, replica: &Replica) -> Option<u64> {
+        let mut slices = self.usage.slices.iter();
+        let oldest = slices.find(|slice| !slice.partitions.is_empty())?;
+        let ages = &replica.state.ages;
+        Some(ages.age_ms(oldest.first_index, replica.moment(now)))
+    }
+
+    /// Tells the store what it may compact, and up to where. Tombstones are judged by `time_ms`.
+    pub fn tell_compaction<T>(&mut self, time_ms: i64, replica: &Replica, out: &mut Outbox<T>) {
+        let forwarding = replica.config.site.forwarding;
+        let to = compaction::plan(&replica.state, time_ms, forwarding);
+        if self.compaction != to {
+            self.compaction.clone_from(&to);
+            out.push(Output::Compaction(to));
+        }
+    }
+
+    /// Raises and clears the alarms that follow from the usage.
+    pub fn storage_alarms<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        self.alarm_full(now, replica, out);
+        let (kept, bytes_max) = (self.kept_bytes, self.usage.bytes_max);
+        if bytes_max > 0 && kept >= bytes_max / 5 * 4 {
+            let percent = kept * 100 / bytes_max;
+            let days = self.days_left(now);
+            let text = format!("{percent} % of storage.bytes_max used by what must stay{days}");
+            let fix = "raise storage.bytes_max, lower retention, or let central catch up";
+            out.raise(now, "storage.filling", text, fix);
+        } else {
+            out.clear("storage.filling");
+        }
+        self.damage_alarm(now, out);
+    }
+
+    /// Two things that are full, and two remedies.
+    fn alarm_full<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        if self.filesystem_full {
+            let text = format!(
+                "the filesystem is full: {} MB free, {} MB are left to other programs",
+                megabytes(self.usage.free_bytes),
+                megabytes(replica.config.site.store.free_bytes_min)
+            );
+            out.raise(now, "storage.full", text, FILESYSTEM_FULL_FIX);
+        } else if self.is_stuck() || self.harms {
+            let text = format!(
+                "the store is full: {} of {} MB used, {} MB free on the filesystem",
+                megabytes(self.usage.bytes_used),
+                megabytes(self.usage.bytes_max),
+                megabytes(self.usage.free_bytes)
+            );
+            out.raise(now, "storage.full", text, STORE_FULL_FIX);
+        } else {
+            out.clear("storage.full");
+        }
+    }
+
+    fn days_left(&mut self, now: Now) -> String {
+        let kept = self.kept_bytes;
+        let (first_kept, since_ms) = *self.first_report.get_or_insert((kept, now.mono_ms));
+        let elapsed_ms = now.mono_ms.saturating_sub(since_ms) as f64;
+        let grown = kept.saturating_sub(first_kept) as f64;
+        let left = self.usage.bytes_max.saturating_sub(kept) as f64;
+        if elapsed_ms < 60_000.0 || grown < 1.0 {
+            return String::new();
+        }
+        format!(
+            ", full in {:.1} days at this rate",
+            left / (grown / elapsed_ms) / 86_400_000.0
+        )
+    }
+}
+
+/// As the program shows sizes: powers of ten.
+fn megabytes(bytes: u64) -> u64 {
+    bytes / 1_000_000
+}

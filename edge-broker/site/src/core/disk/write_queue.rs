@@ -1,0 +1,315 @@
+//! The queue of writes: the entries that Raft wants on disk, and the messages that wait for them.
+//!
+//! One write is out at a time, and one that fails is repeated until it works.
+//!
+//! The kernel turns the filesystem of a failing card read-only. Then a write is tried each second.
+//! Readers, live QoS 0 and the forwarder go on with what is there, also after a restart.
+
+use std::sync::Arc;
+
+use edge_log::{Durable, Entry, HardState, PersistError};
+use raft::eraftpb::{self, Message, MessageType};
+
+use super::Disk;
+use super::usage::FILESYSTEM_FULL_FIX;
+use crate::core::window::to_log;
+use crate::core::{Outbox, Output, PersistJob, Replica};
+use crate::model::Now;
+
+/// How long a commit index may wait to be written, if nothing else is.
+pub(super) const LAZY_MS: u64 = 1000;
+
+/// A write that takes longer makes a gateway give the lead away.
+const STALL_MS: u64 = 5000;
+
+/// A write that failed may work a second later, on a new slice.
+const FAILING_MS: u64 = 1000;
+
+/// A disk that takes no write for so long is as good as gone.
+const STUCK_MS: u64 = 20_000;
+
+/// The same for a filesystem that is full. The gateway has given up its ballast by then.
+const STUCK_FULL_MS: u64 = 3000;
+
+const FAILING_FIX: &str = "check the card and its power supply; replace the card if it goes on";
+
+const READ_ONLY: &str = "the filesystem is read-only; what is there is served";
+
+const READ_ONLY_FIX: &str = "copy the data folder to another disk now: the system does this when a \
+                             card fails; then replace the card, or check the filesystem (fsck) \
+                             before it is mounted for writing";
+
+/// A disk that is full or read-only is asked again this often.
+const FULL_RETRY_MS: u64 = 1000;
+
+/// Entries that raft wants on disk, and messages that wait for them.
+#[derive(Default)]
+pub(super) struct WriteQueue {
+    number: u64,
+    active: Option<ActiveWrite>,
+    active_since_ms: u64,
+    pub(super) queued: NextWrite,
+    pub(super) failures: u32,
+    pub(super) retry_at_ms: Option<u64>,
+}
+
+struct ActiveWrite {
+    job: Arc<PersistJob>,
+    ready_number: u64,
+    messages: Vec<Message>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+pub(super) struct NextWrite {
+    entries: Vec<Entry>,
+    hard_state: Option<HardState>,
+    must_sync: bool,
+    ready_number: u64,
+    messages: Vec<Message>,
+    bytes: usize,
+    pub(super) lazy_since_ms: Option<u64>,
+}
+
+/// The part of Raft's work that is durable now.
+pub struct Persisted {
+    pub ready_number: u64,
+    /// The messages that waited for it.
+    pub messages: Vec<Message>,
+    /// The duration of the write, if it had entries.
+    pub took_ms: Option<u64>,
+}
+
+impl Disk {
+    /// Queues the entries of one `Ready` of Raft, and the messages that must wait for them.
+    pub fn queue_entries(
+        &mut self,
+        number: u64,
+        entries: &[eraftpb::Entry],
+        messages: Vec<Message>,
+    ) {
+        let queued = &mut self.writes.queued;
+        if let Some(first) = entries.first() {
+            queued.entries.retain(|entry| entry.index < first.index);
+            queued.entries.extend(entries.iter().map(to_log));
+            queued.bytes += entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+        }
+        queued.messages.extend(messages);
+        queued.ready_number = number;
+    }
+
+    /// Queues a new hard state. A new commit index alone can wait for other writes.
+    pub fn queue_hard_state(&mut self, now: Now, old: HardState, new: HardState) {
+        let queued = &mut self.writes.queued;
+        queued.must_sync |= (old.term, old.vote) != (new.term, new.vote);
+        queued.hard_state = Some(new);
+        queued.lazy_since_ms.get_or_insert(now.mono_ms);
+    }
+
+    /// Queues a sync even though nothing has changed.
+    pub fn queue_sync(&mut self, hard_state: HardState) {
+        self.writes.queued.hard_state = Some(hard_state);
+        self.writes.queued.must_sync = true;
+    }
+
+    /// Keeps messages back until the next write is done.
+    pub fn hold_messages(&mut self, messages: Vec<Message>) {
+        self.writes.queued.messages.extend(messages);
+    }
+
+    /// Takes the answers that promise nothing about this disk out of the queue.
+    pub fn take_signs_of_life(&mut self) -> Vec<Message> {
+        let term_waits = self.term_waits();
+        let needs_no_disk = |message: &mut Message| match message.get_msg_type() {
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
+            MessageType::MsgHeartbeatResponse => !term_waits,
+            _ => false,
+        };
+        let waiting = &mut self.writes.queued.messages;
+        waiting.extract_if(.., needs_no_disk).collect()
+    }
+
+    /// Answers that need no write and wait for none leave at once; a new commit index can wait.
+    pub fn take_without_write(&mut self) -> Option<Persisted> {
+        let queued = &mut self.writes.queued;
+        let writes = !queued.entries.is_empty() || queued.must_sync;
+        let is_free = self.writes.active.is_none() && !writes && queued.ready_number != 0;
+        is_free.then(|| Persisted {
+            ready_number: std::mem::take(&mut queued.ready_number),
+            messages: std::mem::take(&mut queued.messages),
+            took_ms: None,
+        })
+    }
+
+    /// Whether a new term or vote is not on the disk yet.
+    pub fn term_waits(&self) -> bool {
+        let WriteQueue { active, queued, .. } = &self.writes;
+        queued.must_sync
+            || active
+                .as_ref()
+                .is_some_and(|one| one.job.must_sync_hard_state)
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.writes.active.is_some()
+    }
+
+    pub fn has_queued_entries(&self) -> bool {
+        !self.writes.queued.entries.is_empty()
+    }
+
+    /// Whether the write that is out takes so long that another gateway should lead.
+    pub fn stalls(&self, now: Now) -> bool {
+        let since = self.writes.active_since_ms;
+        self.writes.active.is_some() && now.mono_ms >= since + STALL_MS
+    }
+
+    /// Whether it has failed for so long that another gateway should lead.
+    pub fn fails(&self, now: Now) -> bool {
+        let since = self.writes.active_since_ms;
+        self.writes.retry_at_ms.is_some() && now.mono_ms >= since + FAILING_MS
+    }
+
+    /// Whether the disk of this gateway has taken nothing for long.
+    pub fn is_write_stuck(&self, now: Now) -> bool {
+        let since = self.writes.active_since_ms;
+        let limit_ms = match self.filesystem_full {
+            true => STUCK_FULL_MS,
+            false => STUCK_MS,
+        };
+        self.writes.active.is_some() && now.mono_ms >= since + limit_ms
+    }
+
+    /// Hands the next write out, if none is out and there is something to write.
+    pub fn start_persist<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        if self.writes.active.is_some() || replica.halted.is_some() {
+            return;
+        }
+        let queued = &self.writes.queued;
+        let lazy = queued
+            .lazy_since_ms
+            .is_some_and(|since| now.mono_ms >= since + LAZY_MS);
+        if queued.entries.is_empty() && !queued.must_sync && !lazy && !replica.stopping {
+            return;
+        }
+        if queued.entries.is_empty() && queued.hard_state.is_none() {
+            return;
+        }
+        let queued = std::mem::take(&mut self.writes.queued);
+        self.writes.number += 1;
+        self.writes.active_since_ms = now.mono_ms;
+        let job = Arc::new(PersistJob {
+            number: self.writes.number,
+            entries: queued.entries,
+            hard_state: queued.hard_state,
+            must_sync_hard_state: queued.must_sync,
+        });
+        self.writes.active = Some(ActiveWrite {
+            job: job.clone(),
+            ready_number: queued.ready_number,
+            messages: queued.messages,
+            bytes: queued.bytes,
+        });
+        out.push(Output::Persist(job));
+    }
+
+    /// Whether the write that is out has this number.
+    pub fn awaits_write(&self, number: u64) -> bool {
+        let active = self.writes.active.as_ref();
+        active.is_some_and(|active| active.job.number == number)
+    }
+
+    pub fn persisted<T>(
+        &mut self,
+        now: Now,
+        durable: Durable,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) -> Option<Persisted> {
+        let active = self.writes.active.take()?;
+        self.writes.failures = 0;
+        out.clear("storage.poisoned");
+        self.note_writable(replica, out);
+        // The disk counts everything since it was opened, maintenance too.
+        let written = durable.device_bytes.saturating_sub(self.device_bytes);
+        self.device_bytes += written;
+        self.note_room(now, durable.append_bytes_left, out);
+        if let Some(last) = active.job.entries.last() {
+            self.durable_index = last.index;
+            self.commits += 1;
+            self.note_growth(written.max(active.bytes as u64), replica, out);
+            self.wear.spend(now.mono_ms, active.bytes, written);
+        } else {
+            self.durable_index = self.durable_index.max(durable.last_index);
+            self.wear.charge(now.mono_ms, written);
+        }
+        let took_ms = now.mono_ms.saturating_sub(self.writes.active_since_ms);
+        Some(Persisted {
+            ready_number: active.ready_number,
+            messages: active.messages,
+            took_ms: active.job.entries.last().map(|_| took_ms),
+        })
+    }
+
+    /// The filesystem takes writes, or says that something else is the matter with it.
+    fn note_writable<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
+        // The same alarm stands for a log that cannot be applied.
+        if std::mem::take(&mut self.read_only) && replica.halted.is_none() {
+            out.clear("storage.readonly");
+        }
+    }
+
+    pub fn persist_failed<T>(
+        &mut self,
+        now: Now,
+        error: PersistError,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        if error != PersistError::ReadOnly {
+            self.note_writable(replica, out);
+        }
+        let mut after_ms = FULL_RETRY_MS;
+        match error {
+            PersistError::Full { cause } => self.note_filesystem_full(now, &cause, out),
+            PersistError::Poisoned {
+                retry_after_ms,
+                cause,
+                remedy,
+            } => {
+                self.writes.failures += 1;
+                let fix = remedy.as_deref().unwrap_or(FAILING_FIX);
+                let text = format!("the disk fails to write, tried again by itself: {cause}");
+                out.raise(now, "storage.poisoned", text, fix);
+                after_ms = retry_after_ms;
+            }
+            PersistError::ReadOnly => self.note_read_only(now, replica, out),
+        }
+        self.writes.retry_at_ms = Some(now.mono_ms + after_ms);
+    }
+
+    fn note_filesystem_full<T>(&mut self, now: Now, cause: &str, out: &mut Outbox<T>) {
+        self.filesystem_full = true;
+        let text = format!("the filesystem is full: {cause}");
+        out.raise(now, "storage.full", text, FILESYSTEM_FULL_FIX);
+        self.ask_for_report(out);
+    }
+
+    /// Nothing can be written until a persist works again; each second one is tried.
+    pub fn note_read_only<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        self.read_only = true;
+        if replica.halted.is_none() {
+            out.raise(now, "storage.readonly", READ_ONLY.into(), READ_ONLY_FIX);
+        }
+    }
+
+    pub fn retry_persist<T>(&mut self, now: Now, out: &mut Outbox<T>) {
+        if self.writes.retry_at_ms.is_none_or(|at| now.mono_ms < at) {
+            return;
+        }
+        self.writes.retry_at_ms = None;
+        if let Some(active) = &self.writes.active {
+            out.push(Output::Persist(active.job.clone()));
+        }
+    }
+}

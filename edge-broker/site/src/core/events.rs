@@ -1,0 +1,14 @@
+//! The inputs of the core, and the order in which its parts hear of each.
+//!
+//! ```text
+//! requests ─▶ proposals ─▶ storage, peers ─▶ apply
+//! ```
+
+mod apply;
+mod peers;
+mod proposals;
+mod requests;
+mod startup;
+mod storage;
+
+pub use self::startup::Opened;

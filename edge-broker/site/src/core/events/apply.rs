@@ -1,0 +1,142 @@
+//! Applies committed entries, and follows Raft into the leadership and out of it.
+
+use raft::{StateRole, eraftpb};
+
+use crate::core::rpc::Asker;
+use crate::core::{Lack, Leader, Output, SiteCore};
+use crate::model::{Applied, ApplyError, Control, Level, Now, UnknownControl};
+
+impl<T> SiteCore<T> {
+    /// Takes all that Raft has ready.
+    pub(super) fn pump(&mut self, now: Now) {
+        while let Some((role, committed)) =
+            self.consensus
+                .poll_ready(now, &self.replica, &mut self.disk, &mut self.out)
+        {
+            if role.is_some_and(|role| role != StateRole::Leader) {
+                let askers = self.step_down().into_iter();
+                askers.for_each(|asker| self.rpc.ask_again(asker));
+                self.appender.uncommitted_mut().turn_to(None);
+            }
+            for entry in committed {
+                self.apply(now, &entry);
+            }
+            self.consensus.finish_ready(&self.replica, &self.disk);
+        }
+    }
+
+    fn apply(&mut self, now: Now, entry: &eraftpb::Entry) {
+        if self.replica.halted.is_some() {
+            return;
+        }
+        let (line, state) = (self.replica.state.members.line, &mut self.replica.state);
+        let applied = match state.apply(entry.index, entry.term, &entry.data) {
+            Ok(applied) => applied,
+            Err(error) => return self.halt(error, now),
+        };
+        self.disk.note_log_bytes(entry.data.len());
+        if !entry.data.is_empty() {
+            self.proposer.note_frame(now);
+        }
+        let (replica, out) = (&self.replica, &mut self.out);
+        self.consensus.note_applied(&applied, line, replica, out);
+        self.publish(&applied);
+        let last_append = self.complete(now, &applied);
+        self.out
+            .show(self.replica.store_id, entry, applied, last_append);
+        self.lead_if_ready();
+        self.check_level(now);
+    }
+
+    /// Answers all who waited for an entry. Returns the number of the last append among them.
+    fn complete(&mut self, now: Now, applied: &Applied) -> u64 {
+        let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
+        rpc.complete_operations(replica, out);
+        rpc.complete_calls(replica, out);
+        if let Some(leader) = &mut self.leader {
+            leader.handle_applied(applied, replica, out);
+        }
+        self.proposer.complete_frames(applied, replica, rpc, out);
+        self.appender
+            .complete_proposals(now, applied, replica, &self.consensus, out)
+    }
+
+    /// Tells the shell which sessions, marks and topics an entry has changed.
+    fn publish(&mut self, applied: &Applied) {
+        let moves = applied.moves.iter();
+        let own = moves.filter(|one| one.gateway == self.replica.store_id);
+        let own: Vec<_> = own.map(|one| (one.client.clone(), one.what)).collect();
+        if !own.is_empty() {
+            self.out.push(Output::Sessions(own));
+        }
+        self.out.touch(applied.batches.iter().map(|(tp, _)| *tp));
+        self.out.touch(applied.touched.iter().copied());
+        self.reported.handle_applied(applied, &self.replica.state);
+        self.out.note_mends(applied.mends_changed);
+        if applied.topics_changed {
+            self.out.push(Output::Topics(self.replica.refresh_table()));
+        }
+        if applied.starts_changed {
+            self.out.push(Output::Starts(self.replica.state.starts()));
+        }
+    }
+
+    /// Appends are taken only once an entry of the leader's own term is applied.
+    fn lead_if_ready(&mut self) {
+        let (leads, replica, consensus) = (self.leads(), &self.replica, &mut self.consensus);
+        let term = consensus.term();
+        let is_due = !leads && consensus.is_elected() && replica.state.applied_term == term;
+        // Applying the news leads back here.
+        if is_due && !self.proposer.announce_news(replica, consensus) {
+            let leader = self.leader.get_or_insert_with(Leader::new);
+            leader.begin(!consensus.is_alone(replica));
+            self.appender
+                .uncommitted_mut()
+                .turn_to(Some((replica.store_id, term)));
+        }
+    }
+
+    /// Drops the leader. Returns those whose operations it had not proposed.
+    fn step_down(&mut self) -> Vec<Asker<T>> {
+        let leader = self.leader.take();
+        leader.map_or_else(Vec::new, |leader| {
+            leader.resign(&self.replica, &mut self.out)
+        })
+    }
+
+    /// All gateways of the site read entries up to this level: the leader says so in the log.
+    pub fn handle_level(&mut self, now: Now, level: Level) {
+        let level = level.min(self.replica.config.site.level);
+        if self.leads() && level > self.replica.state.level {
+            let (entries, consensus) = ([Control::Level { level }], &mut self.consensus);
+            self.proposer.announce(&entries, &self.replica, consensus);
+            self.advance(now);
+        }
+    }
+
+    /// Stops if the site writes entries that this program does not read.
+    pub(super) fn check_level(&mut self, now: Now) {
+        let Level(level) = self.replica.state.level;
+        if self.replica.state.level > self.replica.config.site.level
+            && self.replica.halted.is_none()
+        {
+            self.halt(ApplyError::Control(UnknownControl { level }), now);
+        }
+    }
+
+    /// Apply stops here: nothing is skipped, nothing more is taken, what is there can be read.
+    pub(super) fn halt(&mut self, error: ApplyError, now: Now) {
+        self.out
+            .raise(now, "storage.readonly", error.to_string(), error.fix());
+        if error.costs_place() {
+            self.out.push(Output::Lacks(Lack::Place));
+        }
+        self.replica.halted = Some(error);
+        let unproposed = self.step_down();
+        self.appender.refuse_all(now, &self.replica, &mut self.out);
+        let mut askers = self.proposer.take_frame_waiters();
+        askers.extend(unproposed);
+        self.rpc.refuse_askers(askers, &self.replica, &mut self.out);
+        self.proposer.forget_frames();
+    }
+}

@@ -1,0 +1,199 @@
+//! Events from the other gateways and from the referee, and the timers that concern them.
+
+use raft::eraftpb::Message;
+
+use crate::core::consensus::{LocalState, Step};
+use crate::core::rpc::Requester;
+use crate::core::{Hello, Leader, PeerMessage, SiteCore};
+use crate::model::referee::Line;
+use crate::model::{ApplyError, Now};
+
+impl<T> SiteCore<T> {
+    /// A message of another gateway.
+    pub fn handle_message(&mut self, now: Now, from: u64, message: PeerMessage) {
+        let (leads, replica, out) = (self.leads(), &self.replica, &mut self.out);
+        let (consensus, appender, rpc) = (&mut self.consensus, &mut self.appender, &mut self.rpc);
+        match message {
+            PeerMessage::Raft(message) if !consensus.listens_to(from, &message, replica) => {}
+            PeerMessage::Raft(message) => return self.handle_raft(now, message),
+            PeerMessage::Hello(hello) => self.hear_hello(now, from, hello),
+            PeerMessage::Gateways {
+                changed_index,
+                list,
+            } => consensus.handle_gateways(changed_index, list, out),
+            PeerMessage::Starts(_) if leads => {}
+            PeerMessage::Starts(starts) => {
+                consensus.handle_starts(&starts, replica, &self.disk, out)
+            }
+            PeerMessage::Stopping { boot_count, leaves } => {
+                consensus.handle_stopping(from, boot_count, leaves, replica);
+            }
+            PeerMessage::HandIn { .. } if consensus.has_left(from, appender.is_kept()) => {}
+            PeerMessage::HandIn { .. } if !leads && !consensus.is_elected() => {}
+            PeerMessage::HandIn { after, parcel } => {
+                let leader = self.leader.get_or_insert_with(Leader::new);
+                leader.handle_submission(now, from, (after, parcel), replica, consensus, out);
+            }
+            PeerMessage::Taken { term, number } => {
+                rpc.handle_taken(now, from, term, number, consensus, appender);
+            }
+            PeerMessage::Call { id, term, call } => self.handle_called(now, (from, id), term, call),
+            PeerMessage::Replied { id, index, outcome } => {
+                rpc.handle_replied(now, id, index, outcome, replica, out);
+            }
+            PeerMessage::NoReferee => consensus.handle_no_referee(),
+            // The asker notices by itself that somebody else leads.
+            PeerMessage::Ask { .. } if !leads => {}
+            PeerMessage::Ask { id, op } => self.operate(Requester::Remote(from, id), op),
+            PeerMessage::Answered { id, index, outcome } => {
+                rpc.handle_answered(id, index, outcome, replica, out);
+            }
+        }
+        self.advance(now);
+    }
+
+    fn handle_raft(&mut self, now: Now, message: Message) {
+        let (replica, consensus, out) = (&self.replica, &mut self.consensus, &mut self.out);
+        if replica.halted.is_some() {
+            return;
+        }
+        if let Some(error) = consensus.check_heartbeat(&message) {
+            self.halt(error, now);
+        } else if consensus.step(message, self.appender.is_kept(), replica, &self.disk, out) {
+            self.advance(now);
+        }
+    }
+
+    fn hear_hello(&mut self, now: Now, from: u64, hello: Hello) {
+        let (replica, consensus) = (&self.replica, &mut self.consensus);
+        let (reached, known) = (hello.reached, hello.known);
+        if consensus.handle_hello(now, from, hello, replica) {
+            return self.halt(ApplyError::Overruled, now);
+        }
+        let rollback = known.and_then(|known| consensus.check_rollback(known, replica, &self.disk));
+        if let Some(error) = rollback {
+            self.halt(error, now);
+        }
+        let (replica, consensus) = (&self.replica, &mut self.consensus);
+        if let Some(reached) = reached {
+            consensus.note_reached(from, reached, replica);
+        }
+        consensus.help_out(now, from, replica, &mut self.out);
+        if let Some(level) = consensus.common_level(replica) {
+            self.handle_level(now, level);
+        }
+    }
+
+    pub(in crate::core) fn tick_peers(&mut self, now: Now) {
+        let (local, replica, disk) = (self.local_state(now), &self.replica, &self.disk);
+        let (consensus, out) = (&mut self.consensus, &mut self.out);
+        consensus.check_gap(now, local.leads, replica, out);
+        let lost = consensus.ask_for_copy(now, local.leads, replica, disk, out);
+        consensus.keep_for_copies(now, replica, out);
+        let reached = consensus.send_hellos(now, local, replica, disk, out);
+        self.appender
+            .add_notes(now, lost.into_iter().chain(reached));
+        consensus.tick_transfer(now, local.leads, replica, disk, out);
+        if let Some(leader) = self.leader.as_mut().filter(|_| local.leads) {
+            leader.take_early_proposals(now, replica, consensus, out);
+            if let Some(promotion) = consensus.promote(now, local, replica) {
+                leader.push_control(promotion);
+            }
+        }
+        self.keep_line(now);
+    }
+
+    fn local_state(&self, now: Now) -> LocalState {
+        let leader = self.leader.as_ref().filter(|leader| leader.is_ready());
+        LocalState {
+            leads: leader.is_some(),
+            may_change: leader.is_some_and(|leader| !leader.members_change(&self.consensus)),
+            is_stuck: self.disk.is_write_stuck(now),
+            spools: self.spools(),
+        }
+    }
+
+    /// Does what the line of the site needs now.
+    fn keep_line(&mut self, now: Now) {
+        let (mut local, replica) = (self.local_state(now), &self.replica);
+        let (consensus, out) = (&mut self.consensus, &mut self.out);
+        if replica.halted.is_none() && consensus.has_peers() {
+            match consensus.next_step(now, local, replica) {
+                Step::Look => consensus.read_line(now, replica, out),
+                Step::Ask(wish) => consensus.ask_referee(now, wish, replica, out),
+                Step::GoOn => self.go_on_alone(now),
+                Step::Write(line) if let Some(leader) = &mut self.leader => {
+                    leader.push_control(consensus.write_line(line, replica));
+                }
+                Step::Wait | Step::Write(_) => {}
+            }
+            self.consensus
+                .report_missing_referee(&self.replica, &mut self.out);
+            local = self.local_state(now);
+        }
+        self.consensus
+            .member_alarms(now, local, &self.replica, &mut self.out);
+    }
+
+    fn go_on_alone(&mut self, now: Now) {
+        let (replica, consensus) = (&self.replica, &mut self.consensus);
+        let Some(others) = consensus.campaign_alone(replica) else {
+            return;
+        };
+        let entries = consensus.entries_of_one_alone(&others, replica);
+        if consensus.is_elected() && self.proposer.announce(&entries, replica, consensus) {
+            consensus.set_by_hand(false);
+        }
+        self.advance(now);
+    }
+
+    /// Lets this gateway go on alone, because a person says that all others are off. If they are
+    /// not, and go on as well, they stop once they hear of it. What only they have is not here.
+    pub fn promote_by_hand(&mut self, now: Now) {
+        self.consensus.set_by_hand(self.consensus.has_peers());
+        self.keep_line(now);
+    }
+
+    /// The answer to [`Output::AskReferee`](crate::core::Output::AskReferee): the line, or why
+    /// there is none.
+    pub fn handle_referee(&mut self, now: Now, answer: Result<Line, String>) {
+        if self.consensus.handle_referee(now, answer, &self.replica) {
+            self.keep_line(now);
+        }
+    }
+
+    /// This gateway is going to stop. It works as before, but takes nothing over from the others.
+    pub fn handle_stop_announced(&mut self, now: Now) {
+        if let Some(leader) = &mut self.leader {
+            leader.withdraw_line(&self.replica, &self.consensus);
+        }
+        self.consensus
+            .announce_stop(now, &self.replica, &mut self.out);
+    }
+
+    /// Another log is to take the place of this one. False if this gateway needs none; otherwise
+    /// [`Output::Import`](crate::core::Output::Import) follows, and the log stands still from then
+    /// on.
+    pub fn handle_copy_wanted(&mut self, now: Now) -> bool {
+        let needs = self.consensus.prepare_copy(self.leads(), &self.replica);
+        if needs {
+            self.advance(now);
+        }
+        needs
+    }
+
+    /// Somebody copies the log from here.
+    pub fn handle_copy_served(&mut self, now: Now) {
+        self.consensus.handle_copy_served(now);
+    }
+
+    /// The copy was given up.
+    pub fn handle_copy_over(&mut self) {
+        self.consensus.handle_copy_over();
+    }
+
+    /// Pins the election timeout in ticks, which the raft crate would draw at random.
+    pub fn pin_election_ticks(&mut self, ticks: Option<usize>) {
+        self.consensus.pin_election_ticks(ticks);
+    }
+}

@@ -1,0 +1,223 @@
+//! Requests from the doors: appends, notes, operations on topics, and calls for the coordinator.
+
+use std::sync::Arc;
+
+use edge_log::{TopicId, TopicPartition};
+
+use crate::core::coordinator::Call;
+use crate::core::leader::{PendingTopics, Planned};
+use crate::core::rpc::{Asker, Requester, UNAVAILABLE};
+use crate::core::{Leader, SiteCore, SiteOp};
+use crate::model::{
+    AppendRequest, ClockTrust, Control, LinkUse, LossCause, Now, Refused, Settings, Topic,
+    TopicError,
+};
+
+impl<T> SiteCore<T> {
+    /// Takes records. The ticket is spent when they reached their level, or are refused.
+    pub fn handle_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
+        self.appender.count_append();
+        self.admit(now, ticket, request);
+    }
+
+    /// The same without a number of its own, for a request that overtakes some that have theirs.
+    pub(crate) fn admit(&mut self, now: Now, ticket: T, request: AppendRequest) {
+        let topics = self.leader.as_ref().map(Leader::pending_topics);
+        let deleting = topics.map_or(&[][..], PendingTopics::deleting);
+        let (bytes, appender, disk) = (request.bytes(), &mut self.appender, &mut self.disk);
+        let verdict = appender.judge(&request, bytes, deleting, &self.replica, disk);
+        appender.enqueue(now, ticket, request, (bytes, verdict), disk, &mut self.out);
+    }
+
+    /// Takes an entry that nobody waits for.
+    pub fn handle_note(&mut self, now: Now, entry: Control) {
+        if let Control::Forwarded { progress } = &entry {
+            self.reported.note(progress);
+            // Progress shows at once where the log cannot take it.
+            if self.is_read_only() {
+                self.out.touch(progress.iter().map(|(tp, _)| *tp));
+            }
+        }
+        self.appender.add_note(now, entry, &self.replica);
+    }
+
+    /// Notes the first offset of each partition that central does not have.
+    pub fn handle_progress(&mut self, now: Now, progress: Vec<(TopicPartition, i64)>) {
+        self.handle_note(now, Control::Forwarded { progress });
+    }
+
+    /// Notes bytes that went over the link to central.
+    pub fn handle_link(&mut self, now: Now, used: LinkUse) {
+        self.handle_note(now, Control::Link { used });
+    }
+
+    /// Notes records that were shed before they got an offset.
+    pub fn handle_shed(&mut self, now: Now, cause: LossCause, topic: Option<TopicId>, count: u64) {
+        self.handle_note(
+            now,
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            },
+        );
+    }
+
+    /// How far the wall clock can be believed; called now and then, and when it leapt.
+    ///
+    /// Without this call nothing is said, and no stamp is ever mended.
+    pub fn handle_clock(&mut self, now: Now, trust: ClockTrust) {
+        let (replica, consensus) = (&self.replica, &self.consensus);
+        if self.appender.note_trust(now, trust, replica, consensus) {
+            self.advance(now);
+        }
+    }
+
+    /// Does something with topics; answered by
+    /// [`Output::TopicDone`](crate::core::Output::TopicDone).
+    pub fn handle_topic(&mut self, now: Now, ticket: T, op: SiteOp) {
+        self.operate(Asker::new(now, Some(ticket), op.clone()), op);
+    }
+
+    /// Carries an operation out, or leaves it to the leader.
+    pub(super) fn operate(&mut self, asker: Asker<T>, op: SiteOp) {
+        let planned = self.plan(op);
+        let (replica, rpc, out) = (&self.replica, &mut self.rpc, &mut self.out);
+        match (planned, &mut self.leader) {
+            (Ok(Planned::Done(topic)), _) => rpc.answer(asker, Ok(topic), replica, out),
+            (Ok(Planned::Control(entry)), Some(leader)) => leader.push_awaited(entry, asker),
+            (Ok(Planned::Join(id)), Some(leader)) => {
+                if let Some(asker) = leader.join_creation(asker, id, &mut self.proposer) {
+                    rpc.ask_again(asker);
+                }
+            }
+            (Ok(_) | Err(TopicError::Refused(Refused::NoLeader)), _) => rpc.ask_again(asker),
+            (Err(error), _) => rpc.answer(asker, Err(error), replica, out),
+        }
+    }
+
+    fn plan(&mut self, op: SiteOp) -> Result<Planned, TopicError> {
+        if let SiteOp::Ensure { name, .. } = &op {
+            if let Some(topic) = self.replica.table.get(name) {
+                return Ok(Planned::Done(Some(topic.clone())));
+            }
+            let topics = self.leader.as_ref().map(Leader::pending_topics);
+            if let Some(id) = topics.and_then(|topics| topics.creating(name)) {
+                return Ok(Planned::Join(id));
+            }
+        }
+        if self.replica.stopping {
+            return Err(Refused::Stopping.into());
+        }
+        if self.replica.halted.is_some() || self.is_read_only() {
+            return Err(Refused::ReadOnly.into());
+        }
+        if !self.leads() && !self.is_alone() {
+            return Err(Refused::NoLeader.into());
+        }
+        let leader = self.leader.get_or_insert_with(Leader::new);
+        leader.plan_operation(op, &mut self.ids, &self.replica, &mut self.consensus)
+    }
+
+    /// The topic of this name, or a provisional one in its place.
+    pub(crate) fn provisional_topic(
+        &mut self,
+        name: &str,
+        settings: &Settings,
+    ) -> Result<Arc<Topic>, TopicError> {
+        let known = self.appender.provisional_named(name);
+        if let Some(topic) = self.replica.table.get(name).or(known) {
+            return Ok(topic.clone());
+        }
+        self.replica.check_auto_create(name)?;
+        if self.appender.provisional_count() >= self.replica.config.site.topics_count_max {
+            return Err(Refused::NoLeader.into());
+        }
+        let (none, ids) = (PendingTopics::default(), &mut self.ids);
+        let pending = self.leader.as_ref().map_or(&none, Leader::pending_topics);
+        let topic = pending.plan(name, (None, settings), ids, &self.replica, &self.consensus)?;
+        let topic = Arc::new(topic);
+        self.appender
+            .add_provisional(topic.clone(), settings.clone());
+        Ok(topic)
+    }
+
+    /// The topics whose records go to the fallback since the last call, each with the reason.
+    pub(crate) fn take_refused_topics(&mut self) -> Vec<(String, TopicError)> {
+        self.pass_on_ensured();
+        self.appender.take_refused_topics()
+    }
+
+    fn pass_on_ensured(&mut self) {
+        for (name, since_ms, error) in self.rpc.take_ensured() {
+            self.appender.handle_ensured(name, since_ms, error);
+        }
+    }
+
+    /// Takes a call for the coordinator; answered by
+    /// [`Output::Replied`](crate::core::Output::Replied).
+    pub fn handle_call(&mut self, now: Now, ticket: T, call: Call) {
+        let (replica, out) = (&self.replica, &mut self.out);
+        match self.rpc.leader_for_call(replica, &self.consensus) {
+            Some(to) => self.rpc.send_call(now, to, ticket, call, replica, out),
+            None => self.serve_call(now, Requester::Local(ticket), call),
+        }
+    }
+
+    /// A call of another gateway; without one it asks whether its call is still known here.
+    pub(super) fn handle_called(
+        &mut self,
+        now: Now,
+        (from, id): (u64, u64),
+        term: u64,
+        call: Option<Call>,
+    ) {
+        let (is_new, caller) = (self.rpc.note_call(from, id), Requester::Remote(from, id));
+        match call.filter(|_| is_new && term == self.term()) {
+            Some(call) => self.serve_call(now, caller, call),
+            None if self.leader.iter().any(|leader| leader.has_call(from, id)) => {}
+            None => caller.reply(UNAVAILABLE, &self.replica, &mut self.out),
+        }
+    }
+
+    fn serve_call(&mut self, now: Now, caller: Requester<T>, call: Call) {
+        self.tick_coordinator(now);
+        let (replica, out) = (&self.replica, &mut self.out);
+        match &mut self.leader {
+            Some(leader) => leader.carry_out_call(now, caller, call, replica, &self.disk, out),
+            None => caller.reply(UNAVAILABLE, replica, out),
+        }
+    }
+
+    fn tick_coordinator(&mut self, now: Now) {
+        if let Some(leader) = &mut self.leader {
+            let (replica, out) = (&self.replica, &mut self.out);
+            leader.coordinate(now, &self.kafka_memory, replica, &self.disk, out);
+        }
+    }
+
+    /// Takes the size of the budget for what clients keep, and what is left of it.
+    pub(crate) fn handle_budget(&mut self, now: Now, bytes_max: usize, left: usize) {
+        self.kafka_memory
+            .update(now, (bytes_max, left), &self.replica.state);
+    }
+
+    /// Takes the open requests to the gateway that leads now, which may be this one.
+    pub(in crate::core) fn tick_requests(&mut self, now: Now) {
+        self.pass_on_ensured();
+        let (replica, consensus) = (&self.replica, &self.consensus);
+        for (name, settings) in self.appender.bind_topics(now, replica, consensus) {
+            let op = SiteOp::Ensure { name, settings };
+            self.operate(Asker::new(now, None, op.clone()), op);
+        }
+        if self.leads() {
+            let open = self.rpc.take_operations().into_iter();
+            open.for_each(|(op, asker)| self.operate(asker, op));
+        } else {
+            self.rpc
+                .retry_operations(now, &self.consensus, &mut self.out);
+        }
+        self.rpc.retry_calls(now, &self.consensus, &mut self.out);
+        self.tick_coordinator(now);
+    }
+}

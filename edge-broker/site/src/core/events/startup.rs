@@ -1,0 +1,171 @@
+//! The way from what the store found to a core that takes part.
+//!
+//! ```text
+//! open ─▶ replay, until nothing is wanted ─▶ start
+//! ```
+
+use edge_log::{Entry, Recovery};
+
+use crate::core::disk::Loss;
+use crate::core::progress::ReportedProgress;
+use crate::core::{
+    Appender, Consensus, CoreConfig, Disk, KafkaMemory, Outbox, Output, Proposer, Replica, Rpc,
+    SiteCore, TopicIds,
+};
+use crate::model::{ApplyError, Now, State};
+
+/// How the store was found, until `start`.
+pub struct Opened {
+    recovery: Recovery,
+    /// Surely on this disk.
+    proven: u64,
+    /// Committed, as far as this store knows.
+    replay_to: u64,
+    next: u64,
+    tail: Vec<Entry>,
+    frames: u64,
+}
+
+impl Opened {
+    fn new(recovery: Recovery, proven: u64, next: u64) -> Opened {
+        Opened {
+            proven,
+            replay_to: 0,
+            recovery,
+            next,
+            tail: Vec::new(),
+            frames: 0,
+        }
+    }
+}
+
+impl<T> SiteCore<T> {
+    /// Begins with what the store found; then `replay`, then `start`.
+    pub fn open(config: CoreConfig, recovery: Recovery, now: Now) -> SiteCore<T> {
+        let saved = recovery.checkpoint.as_ref();
+        let decoded = saved.map_or(Ok(State::default()), |c| State::decode(&c.data));
+        let unknown = decoded.as_ref().err().copied();
+        let state = decoded.unwrap_or_default();
+        let last = recovery.last_index.max(state.applied_index);
+        let proven = recovery.proven_index.clamp(state.applied_index, last);
+        let next = (state.applied_index + 1).max(recovery.first_index);
+        let replica = Replica::new(config, &recovery, state);
+        let mut core = SiteCore {
+            disk: Disk::new(now, proven, saved.map_or(0, |c| c.data.len()), &replica),
+            consensus: Consensus::new(replica.store_id),
+            appender: Appender::new(replica.boot_count),
+            rpc: Rpc::new(now, replica.boot_count),
+            leader: None,
+            proposer: Proposer::new(now, replica.state.site_time_ms),
+            ids: TopicIds::new(replica.config.seed),
+            kafka_memory: KafkaMemory::default(),
+            reported: ReportedProgress::default(),
+            opened: Some(Opened::new(recovery, proven, next)),
+            out: Outbox::new(),
+            replica,
+        };
+        if let Some(unknown) = unknown {
+            core.halt(ApplyError::Checkpoint(unknown), now);
+        }
+        core.replay_as_member(0);
+        core
+    }
+
+    /// The entries wanted next before `start`: `from..to`, as many as suit the caller.
+    pub fn replay_wants(&self) -> Option<(u64, u64)> {
+        let opened = self.opened.as_ref()?;
+        let to = opened.recovery.last_index + 1;
+        (opened.next < to && self.replica.halted.is_none()).then_some((opened.next, to))
+    }
+
+    /// Takes entries of the log, in order; those that were lost may be missing or empty.
+    pub fn replay(&mut self, entries: Vec<Entry>, now: Now) {
+        if let Some(opened) = &mut self.opened
+            && entries.is_empty()
+        {
+            opened.next = opened.recovery.last_index + 1;
+        }
+        for entry in entries {
+            if let Err(error) = self.replay_one(entry) {
+                return self.halt(error, now);
+            }
+        }
+    }
+
+    fn replay_one(&mut self, entry: Entry) -> Result<(), ApplyError> {
+        let Some(opened) = &mut self.opened else {
+            return Ok(());
+        };
+        opened.next = opened.next.max(entry.index + 1);
+        self.disk.note_log_bytes(entry.data.len());
+        if entry.index > opened.replay_to {
+            opened.tail.push(entry);
+        } else if entry.index > self.replica.state.applied_index {
+            opened.frames += 1;
+            let state = &mut self.replica.state;
+            let applied = state.apply(entry.index, entry.term, &entry.data)?;
+            if applied.members_changed {
+                self.replay_as_member(entry.index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Alone, everything that is surely on this disk is committed: nobody else had to agree. That
+    /// goes for the entry that takes somebody in, too. From there on raft's word counts, which is
+    /// written now and then.
+    fn replay_as_member(&mut self, changed_index: u64) {
+        let alone = self.is_alone();
+        if let Some(opened) = &mut self.opened {
+            let known = opened.recovery.hard_state.commit.min(opened.proven);
+            opened.replay_to = match alone {
+                true => opened.proven,
+                false => known.max(changed_index),
+            };
+        }
+    }
+
+    /// Frames applied by `replay`.
+    pub fn frames_replayed(&self) -> u64 {
+        self.opened.as_ref().map_or(0, |opened| opened.frames)
+    }
+
+    /// Begins to take part; alone, the gateway leads at once.
+    pub fn start(&mut self, now: Now) {
+        let Some(Opened { recovery, tail, .. }) = self.opened.take() else {
+            return;
+        };
+        self.appender.begin_numbers(&self.replica);
+        self.out.push(Output::Members);
+        self.out.push(Output::Topics(self.replica.refresh_table()));
+        self.out.note_mends(true);
+        self.report_damage(now, &recovery);
+        if recovery.read_only {
+            self.disk.note_read_only(now, &self.replica, &mut self.out);
+            self.refuse_unwritten();
+        }
+        self.disk.begin_hole_check(&self.replica);
+        self.check_level(now);
+        if self.replica.halted.is_some() {
+            // No starts: a state that is not complete would call other topics' records dead.
+            return;
+        }
+        self.out.push(Output::Starts(self.replica.state.starts()));
+        let (replica, disk) = (&self.replica, &mut self.disk);
+        match self.consensus.start_raft(&recovery, &tail, replica, disk) {
+            Ok(()) => self.advance(now),
+            Err(error) => self.halt(error, now),
+        }
+    }
+
+    /// Findings of the opening; lost records go into the ledger with the new incarnation.
+    fn report_damage(&mut self, now: Now, recovery: &Recovery) {
+        for lost in &recovery.lost {
+            let mut loss = Loss::of_entries(lost, &self.replica.state);
+            if recovery.previous_store_id.is_some() {
+                self.proposer.note_lost(std::mem::take(&mut loss.spans));
+            }
+            self.lose(now, loss);
+        }
+    }
+}

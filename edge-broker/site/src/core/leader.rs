@@ -1,0 +1,155 @@
+//! The part of the core that only a leader has: it orders the proposals of all gateways, gives
+//! offsets to their records, and decides about topics, members, groups and transactions.
+//!
+//! ```text
+//! submissions, control entries ─▶ frame_builder ─▶ proposer ─▶ Raft
+//!             dedup and fences leave records out ─┘
+//! ```
+//! [`Leader`] is dropped with the leadership. [`Proposer`] has the little that must outlast it.
+
+mod batch_accumulator;
+mod coordinator;
+mod dedup;
+mod fences;
+mod frame_builder;
+mod membership;
+mod proposer;
+mod retention;
+mod submissions;
+mod topics;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use edge_log::TopicPartition;
+
+use self::coordinator::CoordinatorState;
+pub use self::coordinator::KafkaMemory;
+use self::fences::Fences;
+pub use self::frame_builder::Proposed;
+pub use self::proposer::Proposer;
+use self::submissions::Submissions;
+pub use self::topics::{PendingTopics, Planned, TopicIds};
+use super::append::Backlog;
+use super::rpc::{Asker, UNAVAILABLE};
+use super::{Outbox, Replica};
+use crate::model::{Applied, Control, Writer, Written};
+
+/// All that a gateway has planned or proposed as the leader, and that is not applied yet.
+///
+/// It exists a moment before the gateway takes appends: proposals of the others may come early,
+/// and a gateway alone takes operations on topics from its start.
+pub struct Leader<T> {
+    /// An entry of its own term is applied, so it knows all that earlier leaders wrote.
+    is_ready: bool,
+    /// The next frame is the first one of this leader.
+    resumes: bool,
+    submissions: Submissions,
+    coordination: CoordinatorState<T>,
+    controls: VecDeque<PendingControl<T>>,
+    topics: PendingTopics,
+    /// Retention has moved starts, and the log does not show that yet.
+    moves_proposed: bool,
+    /// The next offset of each partition, behind the frames in flight.
+    ends: HashMap<TopicPartition, i64>,
+    /// Writers of the frames in flight, each with the index of its last one.
+    proposed: BTreeMap<Writer, (u64, Written)>,
+    /// The same for the sessions of MQTT clients.
+    fences: Fences,
+}
+
+/// A control entry that is not in a frame yet, and those who wait for it.
+struct PendingControl<T> {
+    control: Control,
+    waiters: Vec<Asker<T>>,
+}
+
+impl<T> Leader<T> {
+    pub fn new() -> Self {
+        Leader {
+            is_ready: false,
+            resumes: false,
+            submissions: Submissions::default(),
+            coordination: CoordinatorState::default(),
+            controls: VecDeque::new(),
+            topics: PendingTopics::default(),
+            moves_proposed: false,
+            ends: HashMap::new(),
+            proposed: BTreeMap::new(),
+            fences: Fences::default(),
+        }
+    }
+
+    /// Takes appends from now on. `resumes` says that another gateway may have led before.
+    pub fn begin(&mut self, resumes: bool) {
+        (self.is_ready, self.resumes) = (true, resumes);
+    }
+
+    /// Ends the leadership. Decisions of the coordinator may or may not be in the next leader's
+    /// log, so its callers ask again. Returns those whose operations are in no frame.
+    pub fn resign(self, replica: &Replica, out: &mut Outbox<T>) -> Vec<Asker<T>> {
+        for (caller, _) in self.coordination.callers.into_values() {
+            caller.reply(UNAVAILABLE, replica, out);
+        }
+        self.controls
+            .into_iter()
+            .flat_map(|one| one.waiters)
+            .collect()
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    pub fn pending_topics(&self) -> &PendingTopics {
+        &self.topics
+    }
+
+    /// The next offset of a partition that this leader has written to.
+    pub fn end_of(&self, tp: TopicPartition) -> Option<i64> {
+        self.ends.get(&tp).copied()
+    }
+
+    /// The work that waits for a frame.
+    pub fn backlog(&self) -> Backlog {
+        let (bytes, submitted_since_ms) = self.submissions.waiting();
+        Backlog {
+            leads: self.is_ready,
+            is_busy: false,
+            has_controls: self.has_controls(),
+            bytes,
+            submitted_since_ms,
+            decided_since_ms: self.coordination.since_ms,
+        }
+    }
+
+    pub fn has_controls(&self) -> bool {
+        !self.controls.is_empty()
+    }
+
+    /// Queues an entry that nobody waits for.
+    pub fn push_control(&mut self, control: Control) {
+        let waiters = Vec::new();
+        self.controls.push_back(PendingControl { control, waiters });
+    }
+
+    /// Takes those who wait for queued entries. The entries stay.
+    pub fn take_waiters(&mut self) -> Vec<Asker<T>> {
+        let queued = self.controls.iter_mut();
+        queued.flat_map(|one| one.waiters.drain(..)).collect()
+    }
+
+    /// Forgets what the state shows now, and tells the replies that waited for that.
+    pub fn handle_applied(&mut self, applied: &Applied, replica: &Replica, out: &mut Outbox<T>) {
+        let (state, index) = (&replica.state, replica.state.applied_index);
+        self.topics.handle_applied(applied, state);
+        if applied.topics_changed
+            && let Some((coordinator, ..)) = &mut self.coordination.coordinator
+        {
+            coordinator.handle_topics(|tp| state.partition(tp).is_some());
+        }
+        self.moves_proposed &= !applied.starts_changed;
+        self.proposed.retain(|_, (last, _)| *last > index);
+        self.fences.forget_up_to(index);
+        self.release_replies(replica, out);
+    }
+}

@@ -1,0 +1,185 @@
+//! Collects the records of one frame into batches, and gives them their offsets.
+
+use std::collections::HashMap;
+
+use edge_log::TopicPartition;
+use kafka_wire::{BatchBuilder, Compression, RecordBatch};
+
+use super::dedup::{Omitted, WriterRows};
+use super::fences::FrameFences;
+use crate::model::items::Item;
+use crate::model::{AppendRequest, Control, Writer};
+
+/// A frame's batches while they are formed: records of one partition share a batch.
+pub(super) struct BatchAccumulator {
+    open: Vec<OpenBatch>,
+    by_partition: HashMap<TopicPartition, usize>,
+    last: Option<(TopicPartition, usize)>,
+    /// Ready, in the order they were closed in.
+    pub(super) batches: Vec<(TopicPartition, RecordBatch)>,
+    /// Next offset of every partition that got something.
+    pub(super) ends: HashMap<TopicPartition, i64>,
+    /// Bytes of the records' values, as they came, by partition.
+    pub(super) payload_bytes: HashMap<TopicPartition, u64>,
+    /// Changes that come with the records.
+    pub(super) changes: Vec<Control>,
+    /// Of those who number their records: what they have written, this frame included.
+    pub(super) writers: WriterRows,
+    /// The sessions of MQTT clients that this frame changes.
+    pub(super) fences: FrameFences,
+    /// To be used again.
+    builders: Vec<BatchBuilder>,
+    epoch: i32,
+    compression: Compression,
+}
+
+struct OpenBatch {
+    tp: TopicPartition,
+    builder: BatchBuilder,
+    base: i64,
+    next: i64,
+    bytes_max: usize,
+    payload_bytes: u64,
+}
+
+impl BatchAccumulator {
+    /// For the frame at this index, with the builders of earlier frames.
+    pub(super) fn new(
+        builders: Vec<BatchBuilder>,
+        index: u64,
+        epoch: i32,
+        compression: Compression,
+    ) -> Self {
+        BatchAccumulator {
+            open: Vec::new(),
+            by_partition: HashMap::new(),
+            last: None,
+            batches: Vec::new(),
+            ends: HashMap::new(),
+            payload_bytes: HashMap::new(),
+            changes: Vec::new(),
+            writers: WriterRows::new(),
+            fences: FrameFences::at(index),
+            builders,
+            epoch,
+            compression,
+        }
+    }
+
+    /// Adds one request without what is left out; `spot` gives a partition's next offset and batch
+    /// limit.
+    pub(super) fn take(
+        &mut self,
+        request: &AppendRequest,
+        left: &Omitted,
+        spot: impl Fn(TopicPartition) -> (i64, usize),
+    ) {
+        for (number, (item, parts)) in request.items.written().enumerate() {
+            if !left.has(number) {
+                let at = self.find(item.partition, &spot);
+                self.push(at, item, parts);
+            }
+        }
+        for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
+            if !left.has(number) {
+                let at = self.find(*tp, &spot);
+                self.push_batch(at, batch.clone());
+            }
+        }
+    }
+
+    /// Adds a client's own batch.
+    fn push_batch(&mut self, at: usize, batch: RecordBatch) {
+        self.close(at);
+        let open = &mut self.open[at];
+        let batch = batch.with_base_offset(open.next, self.epoch).of_client();
+        open.next = batch.next_offset();
+        open.base = open.next;
+        // It is not unpacked here, so it counts as it came.
+        open.payload_bytes += batch.bytes().len() as u64;
+        let (tp, header) = (open.tp, batch.header());
+        let writer = Writer::Producer(header.producer_id, tp);
+        if let Some(written) = self.writers.get_mut(&writer) {
+            written.note_batch(&header);
+        }
+        self.batches.push((tp, batch));
+    }
+
+    /// Records that a device sent one behind the other are one entry.
+    pub(super) fn change_all(&mut self, entries: Vec<Control>) {
+        for entry in entries {
+            let last = self.changes.last_mut();
+            if !last.is_some_and(|last| last.join(&entry)) {
+                self.changes.push(entry);
+            }
+        }
+    }
+
+    /// Whether nothing of the frame is worth a write.
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.changes.is_empty()
+    }
+
+    fn find(&mut self, tp: TopicPartition, spot: impl Fn(TopicPartition) -> (i64, usize)) -> usize {
+        if let Some((last, at)) = self.last
+            && last == tp
+        {
+            return at;
+        }
+        let at = match self.by_partition.get(&tp) {
+            Some(&at) => at,
+            None => {
+                let (base, bytes_max) = spot(tp);
+                let compression = self.compression;
+                let builder = self.builders.pop();
+                let builder = builder.unwrap_or_else(|| BatchBuilder::new(compression));
+                self.open.push(OpenBatch {
+                    tp,
+                    builder,
+                    base,
+                    next: base,
+                    bytes_max,
+                    payload_bytes: 0,
+                });
+                self.by_partition.insert(tp, self.open.len() - 1);
+                self.open.len() - 1
+            }
+        };
+        self.last = Some((tp, at));
+        at
+    }
+
+    fn push(&mut self, at: usize, item: &Item, parts: &[u8]) {
+        let open = &self.open[at];
+        let bytes = open.builder.bytes_estimate() + item.bytes();
+        if !open.builder.is_empty() && bytes > open.bytes_max {
+            self.close(at);
+        }
+        let open = &mut self.open[at];
+        open.builder.push_written(item.timestamp_ms, parts);
+        open.payload_bytes += item.payload_bytes as u64;
+        open.next += 1;
+    }
+
+    fn close(&mut self, at: usize) {
+        let open = &mut self.open[at];
+        if !open.builder.is_empty() {
+            let batch = open.builder.build(open.base, self.epoch);
+            open.base = open.next;
+            self.batches.push((open.tp, batch));
+        }
+    }
+
+    /// No more requests: every batch is ready. Returns the builders for the next frame.
+    pub(super) fn close_all(&mut self) -> Vec<BatchBuilder> {
+        for at in 0..self.open.len() {
+            self.close(at);
+        }
+        for open in self.open.drain(..) {
+            self.ends.insert(open.tp, open.next);
+            self.payload_bytes.insert(open.tp, open.payload_bytes);
+            self.builders.push(open.builder);
+        }
+        std::mem::take(&mut self.builders)
+    }
+}

@@ -1,0 +1,290 @@
+//! The coordinator at the leader: its decisions go into frames, its replies wait for them.
+//!
+//! ```text
+//! call ─▶ coordinator ─▶ decided ─▶ frame 812 ─▶ applied ─▶ replies that were made since frame 807
+//! ```
+//! Decisions are proposed before any proposal that comes later. So a batch of a transaction is
+//! judged by the coordinator as the log will show it, and never lands behind the marker of its
+//! transaction. `rpc::coordinator` is the other end, at the gateway of the client.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use edge_log::TopicPartition;
+use kafka_wire::{BatchHeader, RecordBatch};
+
+use super::Leader;
+use super::proposer::Proposer;
+use crate::core::coordinator::{Call, Coordinator, Decided, Outcome};
+use crate::core::rpc::{CALLS_MAX, Requester, UNAVAILABLE};
+use crate::core::{Consensus, Disk, FRAME_BYTES_MAX, Outbox, Replica};
+use crate::model::{Aborted, Control, Level, Now, ProducerEpoch, Refused, State};
+
+/// The memory of the state is counted no more often.
+const COUNT_MS: u64 = 1000;
+
+/// A marker with its place in a frame, about.
+const MARKER_BYTES: usize = 128;
+
+/// The memory that Kafka clients take in the state. Every gateway counts it, leader or not.
+#[derive(Default)]
+pub struct KafkaMemory {
+    /// The gateway's budget for what clients keep, and what is left of it.
+    budget: Option<(usize, usize)>,
+    /// The time since boot and the applied index at the last count.
+    at: (u64, u64),
+    groups_bytes: usize,
+    producers_bytes: usize,
+}
+
+impl KafkaMemory {
+    /// Takes the budget, and counts again if it is time to.
+    pub fn update(&mut self, now: Now, budget: (usize, usize), state: &State) {
+        self.budget = Some(budget);
+        if now.mono_ms >= self.at.0 + COUNT_MS && self.at.1 != state.applied_index {
+            // Readers have a copy of the aborted transactions.
+            let aborted = 2 * state.transactions.aborted_count() * size_of::<Aborted>();
+            self.at = (now.mono_ms, state.applied_index);
+            self.groups_bytes = state.coordinated.charges().map(|(_, bytes)| bytes).sum();
+            self.producers_bytes = state.writers.heap_bytes() + aborted;
+        }
+    }
+
+    /// The memory of groups, transactions and producers. A coordinator knows its own exactly.
+    pub fn bytes<T>(&self, leader: Option<&Leader<T>>) -> usize {
+        let coordinator = leader.and_then(|leader| leader.coordination.coordinator.as_ref());
+        coordinator.map_or(self.groups_bytes, |(one, ..)| one.bytes()) + self.producers_bytes
+    }
+}
+
+/// The leader's part in calls.
+pub(super) struct CoordinatorState<T> {
+    /// With the time that the site had run at its start, and the time since boot then.
+    pub(super) coordinator: Option<(Coordinator, u64, u64)>,
+    /// By the number that the coordinator has for each; true = the reply waits for nothing.
+    pub(super) callers: BTreeMap<u64, (Requester<T>, bool)>,
+    next: u64,
+    /// Decisions that are in no frame yet, and since when.
+    decided: VecDeque<Decided>,
+    pub(super) since_ms: Option<u64>,
+    /// Index of the last frame with decisions.
+    index: u64,
+    /// Replies with the index that they wait for; none = their frame is not made yet.
+    held: VecDeque<(Option<u64>, u64, Outcome)>,
+}
+
+impl<T> Default for CoordinatorState<T> {
+    fn default() -> Self {
+        CoordinatorState {
+            coordinator: None,
+            callers: BTreeMap::new(),
+            next: 0,
+            decided: VecDeque::new(),
+            since_ms: None,
+            index: 0,
+            held: VecDeque::new(),
+        }
+    }
+}
+
+impl<T> CoordinatorState<T> {
+    /// The coordinator, and its time.
+    fn at(&mut self, now: Now) -> Option<(&mut Coordinator, u64)> {
+        let (coordinator, ran_ms, mono_ms) = self.coordinator.as_mut()?;
+        Some((coordinator, *ran_ms + now.mono_ms.saturating_sub(*mono_ms)))
+    }
+
+    /// As many decisions as one frame takes.
+    fn take_decided(&mut self) -> Vec<Decided> {
+        let mut bytes = 0;
+        let fit = self.decided.iter().take_while(|one| {
+            let fits = bytes < FRAME_BYTES_MAX / 2;
+            bytes += one.markers.len() * MARKER_BYTES;
+            bytes += entry_of(one).map_or(0, |entry| entry.encoded_bytes());
+            fits
+        });
+        let count = fit.count();
+        self.decided.drain(..count).collect()
+    }
+}
+
+fn entry_of(decided: &Decided) -> Option<Control> {
+    let (at_ms, decision) = decided.decision.clone()?;
+    Some(Control::Decided { at_ms, decision })
+}
+
+impl<T> Leader<T> {
+    /// Whether the coordinator still has this call of another gateway.
+    pub fn has_call(&self, from: u64, id: u64) -> bool {
+        let mut callers = self.coordination.callers.values();
+        callers
+            .any(|one| matches!(one.0, Requester::Remote(gateway, n) if (gateway, n) == (from, id)))
+    }
+
+    /// Lets the coordinator begin, and its time pass.
+    pub fn coordinate(
+        &mut self,
+        now: Now,
+        memory: &KafkaMemory,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) {
+        if !self.is_ready || replica.state.level < Level::SIXTH {
+            return;
+        }
+        let (state, moment, is_broken) = (&replica.state, replica.moment(now), disk.is_broken());
+        self.coordination.coordinator.get_or_insert_with(|| {
+            let ran_ms = state.ages.ran_ms(moment).max(state.coordinated.at_ms);
+            let decided = state.coordinated.clone();
+            let coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
+            (coordinator, ran_ms, now.mono_ms)
+        });
+        if let Some((coordinator, now_ms)) = self.coordination.at(now) {
+            if let Some(budget) = memory.budget {
+                coordinator.handle_budget(budget, state.level >= Level::SEVENTH);
+            }
+            if is_broken {
+                coordinator.handle_standstill(now_ms);
+            }
+            coordinator.handle_tick(now_ms, &state.transactions);
+        }
+        self.collect_decided(now, replica, out);
+    }
+
+    /// Hands a call to the coordinator, if it is here and can do it.
+    pub fn carry_out_call(
+        &mut self,
+        now: Now,
+        caller: Requester<T>,
+        call: Call,
+        replica: &Replica,
+        disk: &Disk,
+        out: &mut Outbox<T>,
+    ) {
+        let refuses = replica.stopping || disk.is_broken() && call.writes();
+        let coordination = &mut self.coordination;
+        let is_full = coordination.callers.len() >= CALLS_MAX;
+        if coordination.coordinator.is_none() || refuses || is_full {
+            return caller.reply(UNAVAILABLE, replica, out);
+        }
+        coordination.next += 1;
+        let number = coordination.next;
+        let waits = (caller, call.is_passing());
+        coordination.callers.insert(number, waits);
+        if let Some((coordinator, now_ms)) = coordination.at(now) {
+            coordinator.handle_call(now_ms, number, call);
+        }
+        self.collect_decided(now, replica, out);
+    }
+
+    /// Takes over what the coordinator wants written and told.
+    fn collect_decided(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+        let coordination = &mut self.coordination;
+        let Some((coordinator, _)) = coordination.at(now) else {
+            return;
+        };
+        let outputs = coordinator.poll_outputs();
+        coordination.decided.extend(outputs.decided);
+        if !coordination.decided.is_empty() {
+            coordination.since_ms.get_or_insert(now.mono_ms);
+        }
+        let index = Some(coordination.index).filter(|_| coordination.decided.is_empty());
+        for (number, outcome) in outputs.replies {
+            match self.coordination.callers.get(&number) {
+                Some((_, true)) => self.reply_to(number, outcome, replica, out),
+                _ => self.coordination.held.push_back((index, number, outcome)),
+            }
+        }
+        self.release_replies(replica, out);
+    }
+
+    /// Proposes all that is decided. False if raft did not take all of it.
+    pub(super) fn propose_decided(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &mut Consensus,
+        proposer: &mut Proposer<T>,
+        out: &mut Outbox<T>,
+    ) -> bool {
+        while !self.coordination.decided.is_empty() {
+            let decided = self.coordination.take_decided();
+            let entries: Vec<Control> = decided.iter().filter_map(entry_of).collect();
+            let markers = self.markers(now, &decided, replica);
+            let frame = (&entries[..], markers);
+            let Some(index) = self.propose_with(now, frame, replica, consensus, proposer, out)
+            else {
+                for one in decided.into_iter().rev() {
+                    self.coordination.decided.push_front(one);
+                }
+                return false;
+            };
+            self.coordination.index = index;
+        }
+        let coordination = &mut self.coordination;
+        coordination.since_ms = None;
+        if let Some((coordinator, _)) = coordination.at(now) {
+            coordinator.handle_proposed();
+        }
+        for (index, ..) in &mut coordination.held {
+            index.get_or_insert(coordination.index);
+        }
+        true
+    }
+
+    /// The markers of decisions, for partitions that are still there.
+    fn markers(
+        &self,
+        now: Now,
+        decided: &[Decided],
+        replica: &Replica,
+    ) -> Vec<(TopicPartition, RecordBatch)> {
+        let markers = decided.iter().flat_map(|one| &one.markers);
+        let exists = |tp: TopicPartition| {
+            replica.state.partition(tp).is_some() && !self.topics.deleting.contains(&tp.topic)
+        };
+        let batch = |&(tp, producer, commits): &(_, ProducerEpoch, _)| {
+            let marker = RecordBatch::marker(producer.id, producer.epoch, commits, now.wall_ms);
+            (tp, marker)
+        };
+        markers.filter(|one| exists(one.0)).map(batch).collect()
+    }
+
+    /// Tells the replies whose decisions are committed.
+    pub(super) fn release_replies(&mut self, replica: &Replica, out: &mut Outbox<T>) {
+        let applied = replica.state.applied_index;
+        let is_due =
+            |held: &mut (Option<u64>, u64, Outcome)| held.0.is_some_and(|at| at <= applied);
+        while let Some((_, number, outcome)) = self.coordination.held.pop_front_if(is_due) {
+            self.reply_to(number, outcome, replica, out);
+        }
+    }
+
+    /// Whether a batch of a transaction may be written: its producer has named the partition.
+    pub(super) fn check_transaction(
+        &self,
+        tp: TopicPartition,
+        batch: &BatchHeader,
+        replica: &Replica,
+    ) -> Result<(), Refused> {
+        if replica.state.level < Level::SIXTH {
+            // An older gateway knows no other reason.
+            return Err(Refused::Fenced);
+        }
+        let decided = match &self.coordination.coordinator {
+            Some((coordinator, ..)) => coordinator.decided(),
+            None => &replica.state.coordinated,
+        };
+        match decided.transaction_of(batch.producer_id) {
+            Some(known) if known.producer.epoch != batch.producer_epoch => Err(Refused::Fenced),
+            Some(known) if known.writes_to(tp) => Ok(()),
+            _ => Err(Refused::NoTransaction),
+        }
+    }
+
+    fn reply_to(&mut self, number: u64, outcome: Outcome, replica: &Replica, out: &mut Outbox<T>) {
+        if let Some((caller, _)) = self.coordination.callers.remove(&number) {
+            caller.reply(outcome, replica, out);
+        }
+    }
+}

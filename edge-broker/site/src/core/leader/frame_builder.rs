@@ -1,0 +1,266 @@
+//! Builds the frame of a proposal: which of its records go in, and at which offsets.
+//!
+//! ```text
+//! requests ─▶ proposal ─▶ frame        the leader's own, and those that others submit
+//! ```
+//! Offsets are given here, before raft has the frame, from speculative ends that only the leader
+//! keeps. Records of one partition share a batch.
+//!
+//! ```text
+//! applied end 30 │ frame 7: 30..34 │ frame 8: 34..35 │ speculative end 35
+//! ```
+
+use std::collections::VecDeque;
+
+use edge_log::{TopicId, TopicPartition};
+use kafka_wire::RecordBatch;
+
+use super::batch_accumulator::BatchAccumulator;
+use super::dedup::Omitted;
+use super::proposer::Proposer;
+use super::{Leader, PendingControl};
+use crate::core::rpc::Asker;
+use crate::core::{Consensus, Outbox, Replica};
+use crate::model::{AckLevel, AppendRequest, Control, LeftOut, Now, Proposal, Refused, Why};
+
+/// The outcome of a proposal.
+#[derive(PartialEq)]
+pub enum Proposed {
+    /// Raft has the frame.
+    Frame,
+    /// There is nothing to write.
+    Nothing(Vec<LeftOut>),
+    /// Raft took nothing.
+    Refused,
+}
+
+impl<T> Leader<T> {
+    /// Proposes the coordinator's decisions, and then the proposals of the other gateways. Returns
+    /// whether there were any, or none if Raft did not take one.
+    pub fn propose_backlog(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &mut Consensus,
+        proposer: &mut Proposer<T>,
+        out: &mut Outbox<T>,
+    ) -> Option<bool> {
+        let mut proposed = self.coordination.since_ms.is_some();
+        if proposed && !self.propose_decided(now, replica, consensus, proposer, out) {
+            return None;
+        }
+        while proposer.has_room(replica, consensus)
+            && let Some(proposal) = self.submissions.pop()
+        {
+            let outcome = self.propose(now, &proposal, replica, consensus, proposer, out);
+            if outcome != Proposed::Frame {
+                self.submissions.take_back(now.mono_ms, proposal);
+                return None;
+            }
+            proposed = true;
+        }
+        Some(proposed)
+    }
+
+    /// Gives offsets to what a proposal holds, and hands the frame to raft.
+    pub fn propose(
+        &mut self,
+        now: Now,
+        proposal: &Proposal,
+        replica: &Replica,
+        consensus: &mut Consensus,
+        proposer: &mut Proposer<T>,
+        out: &mut Outbox<T>,
+    ) -> Proposed {
+        let fill = |draft: &mut _| self.fill(draft, proposal, replica);
+        let (draft, left_out) = proposer.accumulate(fill, replica, consensus);
+        let is_own = proposal.store_id == replica.store_id;
+        let count = if is_own { self.controls.len() } else { 0 };
+        let controls: VecDeque<_> = self.controls.drain(..count).collect();
+        if is_own && controls.is_empty() && proposal.notes.is_empty() && draft.is_empty() {
+            return Proposed::Nothing(left_out);
+        }
+        let about = self.about(now, proposal, left_out, replica, proposer);
+
+        let entries = controls.iter().map(|pending| &pending.control);
+        let entries = entries.chain(&proposal.notes).chain(&draft.changes);
+        let is_readable = |entry: &&Control| entry.level() <= replica.state.level;
+        let entries = entries.chain(&about).filter(is_readable);
+        let data = proposer.encode(now, proposal, entries, &draft.batches, consensus);
+        let Some(frame) = proposer.propose_tracked(data, consensus) else {
+            self.controls = controls;
+            return Proposed::Refused;
+        };
+        self.note_proposed(frame.0, draft, replica, proposer, out);
+        proposer.add_waiters(frame, controls.into_iter().flat_map(waiters_of));
+        Proposed::Frame
+    }
+
+    /// Proposes entries and batches of the leader itself. Returns the index of their frame.
+    pub(super) fn propose_with(
+        &mut self,
+        now: Now,
+        (entries, batches): (&[Control], Vec<(TopicPartition, RecordBatch)>),
+        replica: &Replica,
+        consensus: &mut Consensus,
+        proposer: &mut Proposer<T>,
+        out: &mut Outbox<T>,
+    ) -> Option<u64> {
+        let request = AppendRequest::batches(batches, AckLevel::Disk);
+        let spot = |tp| self.spot(tp, replica);
+        let fill = |draft: &mut BatchAccumulator| draft.take(&request, &Omitted::default(), spot);
+        let (draft, ()) = proposer.accumulate(fill, replica, consensus);
+        let proposal = replica.empty_proposal(0, now.mono_ms);
+        let about = self.about(now, &proposal, Vec::new(), replica, proposer);
+        let entries = entries.iter().chain(&about);
+        let data = proposer.encode(now, &proposal, entries, &draft.batches, consensus);
+        let (index, _) = proposer.propose_tracked(data, consensus)?;
+        self.note_proposed(index, draft, replica, proposer, out);
+        Some(index)
+    }
+
+    /// The leader's own words about the frame of a proposal.
+    fn about(
+        &self,
+        now: Now,
+        proposal: &Proposal,
+        left_out: Vec<LeftOut>,
+        replica: &Replica,
+        proposer: &Proposer<T>,
+    ) -> Vec<Control> {
+        let at = replica.moment(now);
+        let handed_in = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
+        let resumed = self.resumes.then(|| Control::Resumed {
+            idle_ms: proposer.idle_ms(now),
+        });
+        let parts = (!left_out.is_empty()).then_some(Control::LeftOut { parts: left_out });
+        [handed_in, resumed, parts].into_iter().flatten().collect()
+    }
+
+    /// Puts a proposal's records into batches, but for some.
+    fn fill(
+        &self,
+        draft: &mut BatchAccumulator,
+        proposal: &Proposal,
+        replica: &Replica,
+    ) -> Vec<LeftOut> {
+        let (by, mut left_out) = (proposal.store_id, Vec::new());
+        self.follow_notes(by, &proposal.notes, &mut draft.fences, replica);
+        for (number, request) in (0..).zip(&proposal.requests) {
+            match self.leave_out(by, request, draft, replica) {
+                Ok(left) => {
+                    draft.take(request, &left, |tp| self.spot(tp, replica));
+                    left_out.extend(left.items.iter().map(|&(item, why)| LeftOut {
+                        request: number,
+                        item: Some(item as u32),
+                        why,
+                    }));
+                    draft.change_all(left.changes);
+                }
+                Err(refused) => left_out.push(LeftOut {
+                    request: number,
+                    item: None,
+                    why: Why::of(&refused),
+                }),
+            }
+        }
+        left_out
+    }
+
+    /// Finds what of a request of the gateway `by` will not be in the frame: repeats, records of
+    /// outdated connections, and those whose topic has gone. An error if that is all of it.
+    fn leave_out(
+        &self,
+        by: u64,
+        request: &AppendRequest,
+        draft: &mut BatchAccumulator,
+        replica: &Replica,
+    ) -> Result<Omitted, Refused> {
+        let mut left = Omitted {
+            items: self.gone(request, replica),
+            changes: Vec::new(),
+        };
+        if !left.items.is_empty() && !request.apart {
+            return Err(Refused::UnknownTopic);
+        }
+        self.fence(by, request, &mut draft.fences, &mut left.items, replica)?;
+        self.leave_out_repeats(request, &mut draft.writers, &mut left, replica)?;
+        left.items.sort_unstable_by_key(|&(item, _)| item);
+        Ok(left)
+    }
+
+    /// Records of topics that do not exist any more.
+    fn gone(&self, request: &AppendRequest, replica: &Replica) -> Vec<(usize, Why)> {
+        let mut there = None;
+        let mut is_gone = |tp: TopicPartition| {
+            // Neighbours mostly go to one partition: it is looked up once.
+            if there != Some(tp) && !self.topics.deleting.contains(&tp.topic) {
+                there = replica.state.partition(tp).map(|_| tp);
+            }
+            there != Some(tp)
+        };
+        let partitions = request.partitions().copied().enumerate();
+        let gone = partitions.filter(|&(_, tp)| is_gone(tp));
+        gone.map(|(item, _)| (item, Why::TopicGone)).collect()
+    }
+
+    /// Raft took the frame at this index: what it holds counts, until this leader steps down.
+    fn note_proposed(
+        &mut self,
+        index: u64,
+        draft: BatchAccumulator,
+        replica: &Replica,
+        proposer: &mut Proposer<T>,
+        out: &mut Outbox<T>,
+    ) {
+        let records = draft.batches.iter().map(|(_, batch)| batch.record_count());
+        let payload_bytes = self.payload_of_clients(&draft, replica);
+        proposer.count_records(records.map(u64::from).sum(), payload_bytes);
+        self.resumes = false;
+        out.touch(draft.ends.keys().copied());
+        self.ends.extend(draft.ends);
+        self.fences.add(draft.fences);
+        let writers = draft.writers.into_iter();
+        self.proposed
+            .extend(writers.map(|(writer, written)| (writer, (index, written))));
+    }
+
+    /// Payload without the gateway's own topics: `_retained` is a cost of the payload.
+    fn payload_of_clients(&self, draft: &BatchAccumulator, replica: &Replica) -> u64 {
+        let bytes = draft.payload_bytes.iter();
+        let of_clients = bytes.filter(|(tp, _)| {
+            let topic = replica.table.by_id(tp.topic);
+            topic.is_none_or(|topic| !topic.is_internal())
+        });
+        of_clients.map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Next offset of a partition and the size a batch of it may have.
+    pub(super) fn spot(&self, tp: TopicPartition, replica: &Replica) -> (i64, usize) {
+        let applied = replica.state.partition(tp).map_or(0, |marks| marks.end);
+        let end = self.ends.get(&tp).copied().unwrap_or(applied).max(applied);
+        let bytes_max = replica
+            .table
+            .by_id(tp.topic)
+            .map_or(0, |t| t.config.max_message_bytes);
+        (end, bytes_max as usize)
+    }
+}
+
+/// Those who wait for an entry, with the topic that it is about.
+fn waiters_of<T>(pending: PendingControl<T>) -> Vec<(Asker<T>, TopicId)> {
+    let id = match &pending.control {
+        Control::TopicCreated { id, .. }
+        | Control::TopicAltered { id, .. }
+        | Control::TopicDeleted { id, .. } => *id,
+        Control::StartsMoved { starts, .. } => starts
+            .first()
+            .map_or_else(Default::default, |(tp, _)| tp.topic),
+        _ => Default::default(),
+    };
+    pending
+        .waiters
+        .into_iter()
+        .map(|waiter| (waiter, id))
+        .collect()
+}

@@ -1,0 +1,161 @@
+//! Operations on the members of a site: founding it, joining it and leaving it.
+//!
+//! One change is on its way at a time. `consensus::membership` tells Raft of each.
+
+use super::topics::Planned;
+use super::{Leader, PendingControl};
+use crate::core::consensus::changes_members;
+use crate::core::{Consensus, Replica};
+use crate::model::{Control, Member, Refused, Role, TopicError};
+
+/// Gateways of a site.
+const MEMBERS_MAX: usize = 5;
+
+impl<T> Leader<T> {
+    pub(super) fn found(
+        &mut self,
+        site_id: u128,
+        name: String,
+        member: Member,
+        replica: &Replica,
+    ) -> Planned {
+        if replica.state.members.site_id != 0 {
+            return Planned::Done(None);
+        }
+        let founded = Control::Founded { site_id, name };
+        self.push_control(founded);
+        Planned::Control(Control::Member {
+            id: replica.store_id,
+            member: Some((Role::Voter, member)),
+        })
+    }
+
+    pub(super) fn let_join(
+        &mut self,
+        id: u64,
+        member: Member,
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> Result<Planned, TopicError> {
+        let members = &replica.state.members.list;
+        if let Some(known) = members.get(&id).filter(|known| known.key == member.key) {
+            let name = known.name.clone();
+            if known.addresses == member.addresses {
+                return Ok(Planned::Done(None));
+            }
+            let moved = Some((self.role(id, replica), Member { name, ..member }));
+            return self.change_member(id, moved, consensus);
+        }
+        let mut known = members.iter();
+        let itself = known.find(|(_, known)| known.key == member.key);
+        let itself = itself.map(|(id, _)| *id);
+        self.check_place(&member.name, itself, replica)?;
+        let joins = self.change_member(id, Some((Role::Learner, member)), consensus)?;
+        // Its old store goes with the same frame.
+        if let Some(itself) = itself
+            && let Planned::Control(leaves) = self.remove(itself, replica, consensus)?
+        {
+            self.push_control(leaves);
+        }
+        Ok(joins)
+    }
+
+    /// Refuses a name that is taken, or a sixth gateway. `itself` is the former id of the new one.
+    fn check_place(
+        &self,
+        name: &str,
+        itself: Option<u64>,
+        replica: &Replica,
+    ) -> Result<(), TopicError> {
+        let (named, count) = (
+            self.member_named(name, replica),
+            replica.state.members.list.len(),
+        );
+        let why = match named.is_some() && named != itself {
+            true => "a member has this name; give another one (site.name), or join with --replaces",
+            false if count < MEMBERS_MAX || itself.is_some() => return Ok(()),
+            false => "a site has at most five gateways",
+        };
+        let (name, why) = (name.to_owned(), why.into());
+        Err(TopicError::Member { name, why })
+    }
+
+    fn role(&self, id: u64, replica: &Replica) -> Role {
+        match replica.state.voters.contains(&id) {
+            true => Role::Voter,
+            false => Role::Learner,
+        }
+    }
+
+    pub(super) fn let_leave(
+        &mut self,
+        name: &str,
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> Result<Planned, TopicError> {
+        match self.member_named(name, replica) {
+            Some(id) => self.remove(id, replica, consensus),
+            None => Err(TopicError::Member {
+                name: name.to_owned(),
+                why: "no such member; see edge-broker site status".into(),
+            }),
+        }
+    }
+
+    fn remove(
+        &mut self,
+        id: u64,
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> Result<Planned, TopicError> {
+        if id == replica.store_id {
+            // The others are asked again, once one of them leads.
+            consensus.hand_over(replica.state.applied_index);
+            return Err(Refused::NoLeader.into());
+        }
+        let (voters, _) = consensus.newest_members(replica);
+        if voters.len() == 2 && voters.contains(&id) {
+            consensus.let_go(id);
+            return Err(Refused::NoLeader.into());
+        }
+        self.change_member(id, None, consensus)
+    }
+
+    fn change_member(
+        &mut self,
+        id: u64,
+        member: Option<(Role, Member)>,
+        consensus: &Consensus,
+    ) -> Result<Planned, TopicError> {
+        if self.members_change(consensus) {
+            return Err(Refused::NoLeader.into());
+        }
+        Ok(Planned::Control(Control::Member { id, member }))
+    }
+
+    fn member_named(&self, name: &str, replica: &Replica) -> Option<u64> {
+        let mut members = replica.state.members.list.iter();
+        members
+            .find(|(_, member)| member.name == name)
+            .map(|(id, _)| *id)
+    }
+
+    /// Whether a change of members is on its way.
+    pub fn members_change(&self, consensus: &Consensus) -> bool {
+        let mut waiting = self.controls.iter();
+        waiting.any(|pending| changes_members(&pending.control)) || consensus.has_changes_ahead()
+    }
+
+    /// Without a referee, a gateway that stops does not propose to take the line. The other one may
+    /// stop before that is committed, and then neither would hold it.
+    pub fn withdraw_line(&mut self, replica: &Replica, consensus: &Consensus) {
+        let own = Some(replica.store_id);
+        let takes_line = |pending: &PendingControl<T>| match pending.control {
+            Control::Line { line, held } => held && line.alone == own,
+            _ => false,
+        };
+        if !consensus.is_alone(replica) && self.controls.iter().all(takes_line) {
+            self.controls.clear();
+        }
+    }
+}

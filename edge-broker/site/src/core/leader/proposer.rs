@@ -1,0 +1,301 @@
+//! Encodes frames, proposes them to Raft, and follows them until they are applied or overtaken.
+//!
+//! A frame may be committed after its leader has stepped down, so this outlasts the leadership.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader, TopicId, TopicPartition};
+use kafka_wire::{BatchBuilder, RecordBatch};
+
+use super::batch_accumulator::BatchAccumulator;
+use crate::core::rpc::{Asker, TopicOutcome};
+use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
+use crate::model::holes::Span;
+use crate::model::{Applied, Control, Now, Proposal, TopicError, TopicTable};
+
+/// The frames in flight, and the few things that all leaderships of this process share.
+pub struct Proposer<T> {
+    /// By index and term: a leader that was deposed and elected again may have two at one index.
+    inflight: BTreeMap<(u64, u64), Inflight<T>>,
+    inflight_bytes: usize,
+    /// Buffers of earlier frames, to be used again.
+    builders: Vec<BatchBuilder>,
+    site_clock: SiteClock,
+    /// When the last frame was applied here.
+    frame_seen_ms: u64,
+    /// Records that this store lost under its previous id.
+    lost: Vec<Span>,
+    announced: bool,
+    counters: Counters,
+}
+
+/// A frame that was proposed and is not known to be committed or overtaken.
+struct Inflight<T> {
+    frame_bytes: usize,
+    /// Operations on topics in it, with the topic of each.
+    topics: Vec<(Asker<T>, TopicId)>,
+}
+
+/// Site time: the wall clock, but it never goes back and never stands still.
+struct SiteClock {
+    site_ms: i64,
+    mono_ms: u64,
+}
+
+impl SiteClock {
+    fn peek(&self, now: Now) -> i64 {
+        let elapsed = now.mono_ms.saturating_sub(self.mono_ms);
+        self.site_ms
+            .saturating_add_unsigned(elapsed)
+            .max(now.wall_ms)
+    }
+
+    fn advance(&mut self, now: Now) -> i64 {
+        self.site_ms = self.peek(now);
+        self.mono_ms = self.mono_ms.max(now.mono_ms);
+        self.site_ms
+    }
+}
+
+impl<T> Proposer<T> {
+    pub fn new(now: Now, site_ms: i64) -> Self {
+        let mono_ms = now.mono_ms;
+        Proposer {
+            inflight: BTreeMap::new(),
+            inflight_bytes: 0,
+            builders: Vec::new(),
+            site_clock: SiteClock { site_ms, mono_ms },
+            frame_seen_ms: mono_ms,
+            lost: Vec::new(),
+            announced: false,
+            counters: Counters::default(),
+        }
+    }
+
+    /// The number of frames in flight, and their bytes.
+    pub fn in_flight(&self) -> (usize, usize) {
+        (self.inflight.len(), self.inflight_bytes)
+    }
+
+    /// The index of the last frame in flight; 0 if there is none.
+    pub fn last_in_flight(&self) -> u64 {
+        self.inflight
+            .last_key_value()
+            .map_or(0, |((index, _), _)| *index)
+    }
+
+    /// Whether Raft takes another frame.
+    pub fn has_room(&self, replica: &Replica, consensus: &Consensus) -> bool {
+        let bytes_max = replica.config.site.raft_memory_bytes_max / 2;
+        let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
+        fits && !consensus.is_transferring()
+    }
+
+    pub fn site_time_ms(&self, now: Now) -> i64 {
+        self.site_clock.peek(now)
+    }
+
+    pub fn note_frame(&mut self, now: Now) {
+        self.frame_seen_ms = now.mono_ms;
+    }
+
+    pub(super) fn idle_ms(&self, now: Now) -> u64 {
+        now.mono_ms.saturating_sub(self.frame_seen_ms)
+    }
+
+    /// The counters of records. Those of writes are the disk's.
+    pub fn record_counters(&self) -> Counters {
+        self.counters
+    }
+
+    pub(super) fn count_records(&mut self, records: u64, payload_bytes: u64) {
+        self.counters.records += records;
+        self.counters.payload_bytes += payload_bytes;
+    }
+
+    /// The batches of the next frame with what `fill` puts into them, and its result.
+    pub(super) fn accumulate<R>(
+        &mut self,
+        fill: impl FnOnce(&mut BatchAccumulator) -> R,
+        replica: &Replica,
+        consensus: &Consensus,
+    ) -> (BatchAccumulator, R) {
+        let (builders, epoch) = (std::mem::take(&mut self.builders), consensus.term() as i32);
+        let index = consensus.last_index().unwrap_or(0) + 1;
+        let compression = replica.config.site.compression;
+        let mut draft = BatchAccumulator::new(builders, index, epoch, compression);
+        let filled = fill(&mut draft);
+        self.builders = draft.close_all();
+        (draft, filled)
+    }
+
+    pub(super) fn encode<'c>(
+        &mut self,
+        now: Now,
+        proposal: &Proposal,
+        entries: impl Iterator<Item = &'c Control>,
+        batches: &[(TopicPartition, RecordBatch)],
+        consensus: &Consensus,
+    ) -> Bytes {
+        let header = FrameHeader {
+            level: FRAME_LEVEL,
+            proposer_term: consensus.term(),
+            store_id: proposal.store_id,
+            first_intake: proposal.number,
+            site_time_ms: self.site_clock.advance(now),
+            boot_id: proposal.boot_id,
+            boot_ms: proposal.boot_ms,
+        };
+        let bytes = batches
+            .iter()
+            .map(|(_, batch)| batch.bytes().len() + 32)
+            .sum::<usize>();
+        let mut frame = FrameBuilder::with_capacity(&header, bytes + 64);
+        entries.for_each(|entry| frame.push_control(&entry.encode()));
+        for (tp, batch) in batches {
+            frame.push_batch(*tp, batch.bytes());
+        }
+        frame.finish()
+    }
+
+    /// Hands a frame to Raft and follows it. Returns its index and term if Raft took it.
+    pub(super) fn propose_tracked(
+        &mut self,
+        data: Bytes,
+        consensus: &mut Consensus,
+    ) -> Option<(u64, u64)> {
+        let (frame_bytes, topics) = (data.len(), Vec::new());
+        let at = consensus.propose_to_raft(data)?;
+        self.inflight_bytes += frame_bytes;
+        let frame = Inflight {
+            frame_bytes,
+            topics,
+        };
+        self.inflight.insert(at, frame);
+        Some(at)
+    }
+
+    pub(super) fn add_waiters(
+        &mut self,
+        at: (u64, u64),
+        waiters: impl Iterator<Item = (Asker<T>, TopicId)>,
+    ) {
+        let frame = self.inflight.entry(at);
+        frame.and_modify(|frame| frame.topics.extend(waiters));
+    }
+
+    /// Lets somebody wait for the frame that creates a topic. Gives them back if there is none.
+    pub(super) fn join_frame(&mut self, asker: Asker<T>, id: TopicId) -> Option<Asker<T>> {
+        let mut frames = self.inflight.values_mut();
+        let Some(frame) = frames.find(|frame| frame.topics.iter().any(|one| one.1 == id)) else {
+            return Some(asker);
+        };
+        frame.topics.push((asker, id));
+        None
+    }
+
+    /// Takes those who wait for frames in flight.
+    pub fn take_frame_waiters(&mut self) -> Vec<Asker<T>> {
+        let waiters = self
+            .inflight
+            .values_mut()
+            .flat_map(|frame| frame.topics.drain(..));
+        waiters.map(|(asker, _)| asker).collect()
+    }
+
+    pub fn forget_frames(&mut self) {
+        self.inflight.clear();
+        self.inflight_bytes = 0;
+    }
+
+    /// Answers those who wait for the entry that was applied, or for one that it overtook.
+    pub fn complete_frames(
+        &mut self,
+        applied: &Applied,
+        replica: &Replica,
+        rpc: &mut Rpc<T>,
+        out: &mut Outbox<T>,
+    ) {
+        let entry = (replica.state.applied_index, replica.state.applied_term);
+        while let Some((&at, _)) = self.inflight.first_key_value()
+            && at.0 <= entry.0
+        {
+            let Some(frame) = self.inflight.remove(&at) else {
+                break;
+            };
+            self.inflight_bytes -= frame.frame_bytes;
+            if at == entry && !applied.foreign_term {
+                // Its batches were written by this leader, which knew of every deleted topic.
+                assert!(applied.dropped.is_empty(), "a batch has its topic");
+                for (asker, id) in frame.topics {
+                    let outcome = outcome_of(id, applied, &replica.table);
+                    rpc.answer(asker, outcome, replica, out);
+                }
+            } else {
+                let askers = frame.topics.into_iter().map(|(asker, _)| asker);
+                askers.for_each(|asker| rpc.ask_again(asker));
+            }
+        }
+    }
+
+    /// Proposes a frame of these entries alone. False if raft did not take it.
+    pub fn announce(
+        &mut self,
+        entries: &[Control],
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> bool {
+        let now = Now {
+            mono_ms: self.site_clock.mono_ms,
+            wall_ms: self.site_clock.site_ms,
+        };
+        let proposal = replica.empty_proposal(0, now.mono_ms);
+        let data = self.encode(now, &proposal, entries.iter(), &[], consensus);
+        consensus.propose_to_raft(data).is_some()
+    }
+
+    /// These records go into the ledger with the store's new id.
+    pub fn note_lost(&mut self, lost: Vec<Span>) {
+        self.lost.extend(lost);
+    }
+
+    /// A gateway alone announces a new id or level before any append. Returns whether that is still
+    /// to be applied.
+    pub fn announce_news(&mut self, replica: &Replica, consensus: &mut Consensus) -> bool {
+        // Another gateway of the site may not read what is new.
+        let is_behind = !consensus.has_peers() && replica.state.level < replica.config.site.level;
+        let has_news = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
+        if has_news && !std::mem::replace(&mut self.announced, true) {
+            let news = self.news(replica, consensus);
+            self.announce(&news, replica, consensus);
+        }
+        has_news
+    }
+
+    /// Entries that a gateway alone writes before it takes appends.
+    fn news(&mut self, replica: &Replica, consensus: &Consensus) -> Vec<Control> {
+        let level = match consensus.has_peers() {
+            true => replica.state.level,
+            false => replica.config.site.level,
+        };
+        let mut news = vec![Control::Level { level }];
+        if !replica.is_known() {
+            news.push(Control::Incarnation {
+                store_id: replica.store_id,
+                lost: std::mem::take(&mut self.lost),
+            });
+        }
+        news
+    }
+}
+
+/// The outcome of an operation whose control entry is applied.
+fn outcome_of(id: TopicId, applied: &Applied, table: &TopicTable) -> TopicOutcome {
+    let ignored = applied.not_created.iter().find(|(other, _)| *other == id);
+    match ignored {
+        None => Ok(table.by_id(id).cloned()),
+        Some((_, name)) if table.get(name).is_some() => Err(TopicError::Exists(name.clone())),
+        Some((_, name)) => Err(TopicError::IdTaken(name.clone())),
+    }
+}

@@ -1,0 +1,140 @@
+//! The proposals that other gateways have submitted, until they get their frames.
+//!
+//! ```text
+//! gateway B   18, behind 17   ─▶ taken: 17 is in the log
+//!             20, behind 19   ─▶ not taken: 19 never came
+//!             18, behind 17   ─▶ known: not written again
+//! ```
+//! A leader that takes something has applied all of the log, so it knows what is there. Taken in
+//! order and without a gap, each proposal is written once, whatever links and elections do.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use edge_log::FrameHeader;
+
+use super::Leader;
+use crate::core::{Consensus, Outbox, PeerMessage, Replica};
+use crate::model::{ApplyError, Now, Proposal, node_id};
+
+/// The limit for proposals that come before a new leader is ready for them.
+const EARLY_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Submissions {
+    /// The last proposal taken of each gateway in this term.
+    last: BTreeMap<u64, u64>,
+    queue: VecDeque<(Proposal, usize)>,
+    bytes: usize,
+    since_ms: Option<u64>,
+    /// The gateway, the number of the proposal before, and the proposal.
+    early: Vec<(u64, u64, Bytes)>,
+    early_bytes: usize,
+}
+
+impl Submissions {
+    /// Keeps a proposal until this leader has applied its first entry. Followers with faster disks
+    /// apply it sooner, and would hand in again only after a second.
+    pub(super) fn keep_early(&mut self, gateway: u64, after: u64, proposal: Bytes) {
+        if self.early_bytes < EARLY_BYTES_MAX {
+            self.early_bytes += proposal.len();
+            self.early.push((gateway, after, proposal));
+        }
+    }
+
+    pub(super) fn take_early(&mut self) -> Vec<(u64, u64, Bytes)> {
+        self.early_bytes = 0;
+        std::mem::take(&mut self.early)
+    }
+
+    /// The last proposal that is here or in the log; `seen` is the first that the log has not.
+    pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
+        let taken = self.last.get(&gateway).copied().unwrap_or(0);
+        taken.max(seen.saturating_sub(1))
+    }
+
+    pub(super) fn push(&mut self, now_ms: u64, proposal: Proposal, bytes: usize) {
+        self.last.insert(proposal.store_id, proposal.number);
+        self.bytes += bytes;
+        self.since_ms.get_or_insert(now_ms);
+        self.queue.push_back((proposal, bytes));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Proposal> {
+        let (proposal, bytes) = self.queue.pop_front()?;
+        self.bytes -= bytes;
+        if self.queue.is_empty() {
+            self.since_ms = None;
+        }
+        Some(proposal)
+    }
+
+    /// Raft did not take its frame: it stays the first.
+    pub(super) fn take_back(&mut self, now_ms: u64, proposal: Proposal) {
+        self.since_ms.get_or_insert(now_ms);
+        self.queue.push_front((proposal, 0));
+    }
+
+    /// Bytes that wait for their frame, and since when.
+    pub(super) fn waiting(&self) -> (usize, Option<u64>) {
+        (self.bytes, self.since_ms)
+    }
+}
+
+impl<T> Leader<T> {
+    /// Takes a proposal that follows the last one of its gateway.
+    pub fn handle_submission(
+        &mut self,
+        now: Now,
+        from: u64,
+        (after, data): (u64, Bytes),
+        replica: &Replica,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) {
+        let header = FrameHeader::decode(&data);
+        let number = match header {
+            Ok(header) if header.store_id == from => header.first_intake,
+            _ => return,
+        };
+        if !self.is_ready {
+            return self.submissions.keep_early(from, after, data);
+        }
+        let seen = replica.state.intake.get(&from).copied().unwrap_or(0);
+        let known = self.submissions.known(from, seen);
+        if after <= known && number > known {
+            let bytes = data.len();
+            match Proposal::decode(data) {
+                Ok(proposal) => self.submissions.push(now.mono_ms, proposal, bytes),
+                Err(error) => return self.cannot_read(now, from, &error, out),
+            }
+        }
+        let number = self.submissions.known(from, seen);
+        let term = consensus.term();
+        let taken = PeerMessage::Taken { term, number };
+        out.send_to(from, taken);
+    }
+
+    /// Takes the proposals that came before this leader was ready.
+    pub fn take_early_proposals(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &Consensus,
+        out: &mut Outbox<T>,
+    ) {
+        for (from, after, data) in self.submissions.take_early() {
+            self.handle_submission(now, from, (after, data), replica, consensus, out);
+        }
+    }
+
+    /// A member of a later version says something that this one cannot read.
+    fn cannot_read(&self, now: Now, from: u64, error: &ApplyError, out: &mut Outbox<T>) {
+        let text = format!(
+            "gateway {} hands in what cannot be read: {error}",
+            node_id(from)
+        );
+        let fix = "update edge-broker on this gateway to the version that the other one runs";
+        out.raise(now, "site.unreadable", text, fix);
+    }
+}

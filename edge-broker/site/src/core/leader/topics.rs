@@ -1,0 +1,330 @@
+//! Topic operations: checked here, done by a control entry, answered when that is committed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use edge_log::{TopicId, TopicPartition};
+
+use super::proposer::Proposer;
+use super::{Leader, PendingControl};
+use crate::core::rpc::Asker;
+use crate::core::{Consensus, Replica, SiteOp};
+use crate::model::{
+    Applied, CleanupPolicy, Control, LETTERS, Level, LossCause, Settings, State, Topic,
+    TopicConfig, TopicError, check_partitions, check_topic_name, is_internal, names_collide,
+};
+
+/// The next step of an operation.
+pub enum Planned {
+    Done(Option<Arc<Topic>>),
+    Control(Control),
+    /// The topic is being created already.
+    Join(TopicId),
+}
+
+/// Changes of topics that are planned or proposed, and not applied yet.
+#[derive(Default)]
+pub struct PendingTopics {
+    /// Topics on their way, and whether they go to central.
+    creating: BTreeMap<String, (TopicId, bool)>,
+    pub(super) deleting: Vec<TopicId>,
+    /// Partitions and settings of the topics that this leader changed: the next change adds to
+    /// them.
+    altered: BTreeMap<TopicId, (u32, TopicConfig)>,
+}
+
+impl PendingTopics {
+    pub fn creating(&self, name: &str) -> Option<TopicId> {
+        self.creating.get(name).map(|(id, _)| *id)
+    }
+
+    pub fn deleting(&self) -> &[TopicId] {
+        &self.deleting
+    }
+
+    pub(super) fn handle_applied(&mut self, applied: &Applied, state: &State) {
+        if applied.topics_changed {
+            let exists = |id: &TopicId| state.topics.contains_key(id);
+            self.deleting.retain(exists);
+            self.creating.retain(|_, (id, _)| !exists(id));
+            self.altered.retain(|id, _| exists(id));
+        }
+        for (id, _) in &applied.not_created {
+            self.creating.retain(|_, (other, _)| other != id);
+        }
+    }
+
+    /// A new topic as it would be created, or the reason why it cannot be.
+    pub fn plan(
+        &self,
+        name: &str,
+        (partitions, settings): (Option<u32>, &Settings),
+        ids: &mut TopicIds,
+        replica: &Replica,
+        consensus: &Consensus,
+    ) -> Result<Topic, TopicError> {
+        check_topic_name(name)?;
+        let (site, internal) = (&replica.config.site, is_internal(name));
+        let ordinary = replica.table.iter().filter(|topic| !topic.is_internal());
+        let coming = self.creating.keys().filter(|name| !is_internal(name));
+        let count_max = site.topics_count_max;
+        if !internal && ordinary.count() + coming.count() >= count_max {
+            return Err(TopicError::TooMany { count_max });
+        }
+        let partitions = partitions.unwrap_or(if internal { 1 } else { site.partitions_default });
+        check_partitions(partitions, 1)?;
+        let mut config = match internal {
+            true => internal_config(name, &site.topic_defaults),
+            false => site.topic_defaults.clone(),
+        };
+        config.set_all(settings)?;
+        check_level_of(&config, replica, consensus)?;
+        self.check_collision(name, &config, replica)?;
+        Ok(Topic {
+            id: ids.draw(),
+            name: name.into(),
+            partitions,
+            config,
+        })
+    }
+
+    /// Refuses a topic that central could not have beside another one, there or on its way. What
+    /// stays here may have any name.
+    fn check_collision(
+        &self,
+        name: &str,
+        config: &TopicConfig,
+        replica: &Replica,
+    ) -> Result<(), TopicError> {
+        let there = replica.table.iter().filter(|topic| topic.config.forward);
+        let coming = self.creating.iter().filter(|(_, (_, forward))| *forward);
+        let names = there.map(|topic| &*topic.name);
+        let mut names = names.chain(coming.map(|(name, _)| name.as_str()));
+        let found = names.find(|other| config.forward && names_collide(name, other));
+        found.map_or(Ok(()), |other| {
+            Err(TopicError::Collides {
+                name: name.to_owned(),
+                other: other.to_owned(),
+            })
+        })
+    }
+}
+
+impl<T> Leader<T> {
+    /// Checks an operation against the state and against all that is on its way.
+    pub fn plan_operation(
+        &mut self,
+        op: SiteOp,
+        ids: &mut TopicIds,
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> Result<Planned, TopicError> {
+        match op {
+            SiteOp::Ensure { name, settings } => {
+                replica.check_auto_create(&name)?;
+                self.create(name, None, &settings, ids, replica, consensus)
+            }
+            SiteOp::Create {
+                name,
+                partitions,
+                settings,
+            } => self.create(name, partitions, &settings, ids, replica, consensus),
+            SiteOp::Alter {
+                name,
+                partitions,
+                settings,
+            } => self.alter(&name, partitions, replica, consensus, |config, _| {
+                config.set_all(&settings)
+            }),
+            SiteOp::Configure { name, settings } => {
+                self.alter(&name, None, replica, consensus, |config, defaults| {
+                    config.change_all(&settings, defaults)
+                })
+            }
+            SiteOp::Delete { name } => self.delete(&name, replica),
+            SiteOp::Trim { tp, start } => self.trim(tp, start, replica),
+            SiteOp::Found {
+                site_id,
+                name,
+                member,
+            } => Ok(self.found(site_id, name, member, replica)),
+            SiteOp::Join { id, member } => self.let_join(id, member, replica, consensus),
+            SiteOp::Leave { name } => self.let_leave(&name, replica, consensus),
+            SiteOp::Seen { tp, next_offset } => Ok(Planned::Control(Control::Forwarded {
+                progress: vec![(tp, next_offset)],
+            })),
+        }
+    }
+
+    /// Queues the entry of an operation, and the one with its settings.
+    pub fn push_awaited(&mut self, control: Control, asker: Asker<T>) {
+        let (given, waiters) = (control.settings_given(), vec![asker]);
+        self.controls.push_back(PendingControl { control, waiters });
+        given.into_iter().for_each(|entry| self.push_control(entry));
+    }
+
+    /// Lets somebody wait for a creation that is under way. Gives them back if it is not found.
+    pub fn join_creation(
+        &mut self,
+        asker: Asker<T>,
+        id: TopicId,
+        proposer: &mut Proposer<T>,
+    ) -> Option<Asker<T>> {
+        let creates = |c: &&mut PendingControl<T>| match c.control {
+            Control::TopicCreated { id: other, .. } => other == id,
+            _ => false,
+        };
+        let Some(pending) = self.controls.iter_mut().find(creates) else {
+            return proposer.join_frame(asker, id);
+        };
+        pending.waiters.push(asker);
+        None
+    }
+
+    fn create(
+        &mut self,
+        name: String,
+        partitions: Option<u32>,
+        settings: &Settings,
+        ids: &mut TopicIds,
+        replica: &Replica,
+        consensus: &Consensus,
+    ) -> Result<Planned, TopicError> {
+        if replica.table.get(&name).is_some() || self.topics.creating.contains_key(&name) {
+            return Err(TopicError::Exists(name));
+        }
+        let topic = self
+            .topics
+            .plan(&name, (partitions, settings), ids, replica, consensus)?;
+        let coming = (topic.id, topic.config.forward);
+        self.topics.creating.insert(name.clone(), coming);
+        Ok(Planned::Control(Control::TopicCreated {
+            id: topic.id,
+            name,
+            partitions: topic.partitions,
+            config: topic.config,
+        }))
+    }
+
+    /// `change` gets the settings of the topic, and the defaults.
+    fn alter(
+        &mut self,
+        name: &str,
+        partitions: Option<u32>,
+        replica: &Replica,
+        consensus: &Consensus,
+        change: impl FnOnce(&mut TopicConfig, &TopicConfig) -> Result<(), TopicError>,
+    ) -> Result<Planned, TopicError> {
+        let topic = self.existing(name, replica)?;
+        let altered = self.topics.altered.get(&topic.id).cloned();
+        let (least, mut config) = altered.unwrap_or((topic.partitions, topic.config.clone()));
+        let partitions = partitions.unwrap_or(least);
+        check_partitions(partitions, least)?;
+        change(&mut config, &replica.config.site.topic_defaults)?;
+        check_level_of(&config, replica, consensus)?;
+        if !topic.config.forward {
+            self.topics.check_collision(name, &config, replica)?;
+        }
+        self.topics
+            .altered
+            .insert(topic.id, (partitions, config.clone()));
+        Ok(Planned::Control(Control::TopicAltered {
+            id: topic.id,
+            partitions,
+            config,
+        }))
+    }
+
+    fn delete(&mut self, name: &str, replica: &Replica) -> Result<Planned, TopicError> {
+        let topic = self.existing(name, replica)?;
+        // From here on no frame may hold its records, or they would apply to nothing.
+        self.topics.deleting.push(topic.id);
+        let awaited = replica.config.site.forwarding && topic.config.forward;
+        let missed = name == LETTERS || awaited;
+        let loss = missed.then_some(LossCause::TopicDeleted);
+        Ok(Planned::Control(Control::TopicDeleted {
+            id: topic.id,
+            loss,
+        }))
+    }
+
+    fn trim(
+        &self,
+        tp: TopicPartition,
+        start: i64,
+        replica: &Replica,
+    ) -> Result<Planned, TopicError> {
+        if replica.state.partition(tp).is_none() {
+            return Err(TopicError::Unknown(tp.topic.to_string()));
+        }
+        let topic = replica.table.by_id(tp.topic);
+        let awaited = replica.config.site.forwarding && topic.is_some_and(|one| one.config.forward);
+        let control = Control::StartsMoved {
+            starts: vec![(tp, start)],
+            loss: awaited.then_some(LossCause::TopicDeleted),
+        };
+        Ok(Planned::Control(control))
+    }
+
+    fn existing(&self, name: &str, replica: &Replica) -> Result<Arc<Topic>, TopicError> {
+        match replica.table.get(name) {
+            Some(topic) if !self.topics.deleting.contains(&topic.id) => Ok(topic.clone()),
+            _ => Err(TopicError::Unknown(name.to_owned())),
+        }
+    }
+}
+
+/// Refuses a setting that another gateway of the site could not keep.
+fn check_level_of(
+    config: &TopicConfig,
+    replica: &Replica,
+    consensus: &Consensus,
+) -> Result<(), TopicError> {
+    let is_known = match consensus.has_peers() {
+        true => replica.state.level >= Level::SIXTH,
+        false => replica.config.site.level >= Level::SIXTH,
+    };
+    match config.given_as_text().filter(|_| !is_known) {
+        None => Ok(()),
+        Some((name, value)) => Err(TopicError::InvalidSetting {
+            name: name.clone(),
+            value: value.clone(),
+            allowed: "left out until all gateways of the site are updated".to_owned(),
+        }),
+    }
+}
+
+/// Settings of the gateway's own topics: state kept as records stays until it is replaced.
+fn internal_config(name: &str, defaults: &TopicConfig) -> TopicConfig {
+    let mut config = TopicConfig {
+        forward: false,
+        ..defaults.clone()
+    };
+    if name != LETTERS {
+        config.cleanup_policy = CleanupPolicy::Compact;
+        config.retention_ms = -1;
+        config.retention_bytes = -1;
+    }
+    config
+}
+
+/// Draws topic ids: random ones of 122 bits, because nobody remembers those of deleted topics.
+pub struct TopicIds {
+    high: fastrand::Rng,
+    low: fastrand::Rng,
+}
+
+impl TopicIds {
+    /// A generator knows 64 bits, so each half of an id has its own half of the seed.
+    pub fn new(seed: u128) -> TopicIds {
+        TopicIds {
+            high: fastrand::Rng::with_seed((seed >> 64) as u64),
+            low: fastrand::Rng::with_seed(seed as u64),
+        }
+    }
+
+    fn draw(&mut self) -> TopicId {
+        let bits = u128::from(self.high.u64(..)) << 64 | u128::from(self.low.u64(..));
+        uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid()
+    }
+}

@@ -1,0 +1,128 @@
+//! The outputs of the core, which wait here until the shell polls them, and its alarms.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use edge_log::TopicPartition;
+use raft::eraftpb;
+
+use super::{Output, PeerMessage};
+use crate::model::committed_frame::CommittedFrame;
+use crate::model::{Alarm, Applied, Now};
+
+/// All parts of the core write to it, and none reads from it.
+pub struct Outbox<T> {
+    queue: VecDeque<Output<T>>,
+    alarms: BTreeMap<&'static str, Alarm>,
+    /// Partitions whose marks changed since the last [`Output::Touched`].
+    touched: Vec<TopicPartition>,
+    /// The index and the proposal of each frame of this gateway in the queue.
+    own_proposals: Vec<(u64, u64)>,
+    mends_changed: bool,
+}
+
+impl<T> Outbox<T> {
+    pub fn new() -> Self {
+        Outbox {
+            queue: VecDeque::new(),
+            alarms: BTreeMap::new(),
+            touched: Vec::new(),
+            own_proposals: Vec::new(),
+            mends_changed: false,
+        }
+    }
+
+    pub fn push(&mut self, output: Output<T>) {
+        self.queue.push_back(output);
+    }
+
+    pub fn extend(&mut self, outputs: impl IntoIterator<Item = Output<T>>) {
+        self.queue.extend(outputs);
+    }
+
+    pub fn send_to(&mut self, gateway: u64, message: PeerMessage) {
+        self.queue.push_back(Output::Send(gateway, message));
+    }
+
+    pub fn poll(&mut self) -> Option<Output<T>> {
+        if self.queue.is_empty() {
+            self.own_proposals.clear();
+        }
+        self.queue.pop_front()
+    }
+
+    /// Gives the records of a frame to the readers. `own` is the id of this gateway.
+    pub fn show(&mut self, own: u64, entry: &eraftpb::Entry, applied: Applied, last_append: u64) {
+        if !applied.batches.is_empty() {
+            if applied.gateway == own {
+                self.own_proposals.push((entry.index, applied.parcel));
+            }
+            self.queue.push_back(Output::Committed(CommittedFrame {
+                index: entry.index,
+                term: entry.term,
+                gateway: applied.gateway,
+                site_time_ms: applied.site_time_ms,
+                last_append,
+                batches: applied.batches,
+            }));
+        }
+    }
+
+    /// The proposal in the frame that was just polled, if it is of this gateway; else 0.
+    pub fn own_proposal_of(&self, index: u64) -> u64 {
+        let at = self.own_proposals.binary_search_by_key(&index, |one| one.0);
+        at.map_or(0, |at| self.own_proposals[at].1)
+    }
+
+    pub fn touch(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
+        self.touched.extend(partitions);
+    }
+
+    /// Reports all partitions that were touched since the last call in one output.
+    pub fn flush_touched(&mut self) {
+        if !self.touched.is_empty() {
+            let mut touched = std::mem::take(&mut self.touched);
+            touched.sort_unstable();
+            touched.dedup();
+            self.queue.push_back(Output::Touched(touched));
+        }
+    }
+
+    pub fn note_mends(&mut self, changed: bool) {
+        self.mends_changed |= changed;
+    }
+
+    /// Whether the corrections of timestamps changed since the last call.
+    pub fn take_mends_changed(&mut self) -> bool {
+        std::mem::take(&mut self.mends_changed)
+    }
+
+    pub fn alarms(&self) -> impl Iterator<Item = &Alarm> {
+        self.alarms.values()
+    }
+
+    pub fn raise(&mut self, now: Now, code: &'static str, message: String, fix: &str) {
+        let alarm = self.alarms.entry(code).or_insert_with(|| Alarm {
+            code,
+            since_ms: now.wall_ms,
+            message: String::new(),
+            fix: fix.to_owned(),
+        });
+        alarm.message = message;
+        // The same alarm may have another cause by now, and then another remedy.
+        if alarm.fix != fix {
+            fix.clone_into(&mut alarm.fix);
+        }
+    }
+
+    pub fn clear(&mut self, code: &'static str) {
+        self.alarms.remove(code);
+    }
+
+    /// Raises the alarm with this text and remedy, or clears it if there are none.
+    pub fn set_alarm(&mut self, now: Now, code: &'static str, what: Option<(String, &str)>) {
+        match what {
+            Some((text, fix)) => self.raise(now, code, text, fix),
+            None => self.clear(code),
+        }
+    }
+}

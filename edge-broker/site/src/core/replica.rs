@@ -1,0 +1,121 @@
+//! This gateway's copy of the replicated state, with its identity and settings.
+//!
+//! Every part of the core reads it, and only the core itself changes it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use edge_log::Recovery;
+
+use super::CoreConfig;
+use crate::model::age::Moment;
+use crate::model::{
+    ApplyError, Level, Now, Proposal, State, Topic, TopicError, TopicTable, is_internal, node_id,
+};
+
+/// The facts that all parts of the core share.
+pub struct Replica {
+    pub config: CoreConfig,
+    pub store_id: u64,
+    /// The id that this store had before it lost something.
+    pub previous_id: Option<u64>,
+    /// How often the store was opened.
+    pub boot_count: u64,
+    pub state: State,
+    /// The topics of the state, in the form that the doors see.
+    pub table: Arc<TopicTable>,
+    /// The reason for which no more entries are applied.
+    pub halted: Option<ApplyError>,
+    pub stopping: bool,
+}
+
+impl Replica {
+    pub fn new(config: CoreConfig, recovery: &Recovery, mut state: State) -> Replica {
+        if state.voters.is_empty() && !config.voters.is_empty() {
+            state.voters.clone_from(&config.voters);
+            state.voters.sort_unstable();
+            state.level = Level::NEWEST;
+        }
+        Replica {
+            config,
+            store_id: recovery.store_id,
+            previous_id: recovery.previous_store_id,
+            boot_count: recovery.boot_count,
+            table: Arc::new(table(&state)),
+            state,
+            halted: None,
+            stopping: false,
+        }
+    }
+
+    /// Rebuilds the table of topics from the state, and returns it.
+    pub fn refresh_table(&mut self) -> Arc<TopicTable> {
+        self.table = Arc::new(table(&self.state));
+        self.table.clone()
+    }
+
+    /// This moment by the clock of this gateway's boot.
+    pub fn moment(&self, now: Now) -> Moment {
+        Moment {
+            store_id: self.store_id,
+            boot_id: self.config.boot_id,
+            boot_ms: now.mono_ms,
+        }
+    }
+
+    /// The name of a gateway, for people.
+    pub fn name_of(&self, id: u64) -> String {
+        let member = self.state.members.list.get(&id);
+        let name = member.map(|member| member.name.clone());
+        name.filter(|name| !name.is_empty())
+            .unwrap_or_else(|| format!("gateway {}", node_id(id)))
+    }
+
+    /// Whether this store was taken into its site, and has never run there.
+    pub fn is_newcomer(&self) -> bool {
+        let has_run = self.state.members.reached.contains_key(&self.store_id);
+        !has_run && self.state.learners().any(|id| id == self.store_id)
+    }
+
+    /// Whether the site knows this store. One that lost something has a new id.
+    pub fn is_known(&self) -> bool {
+        self.state.incarnation == self.store_id || self.state.voters.contains(&self.store_id)
+    }
+
+    /// Fails if a topic of this name may not be created by its first use.
+    pub fn check_auto_create(&self, name: &str) -> Result<(), TopicError> {
+        match self.config.site.auto_create || is_internal(name) {
+            true => Ok(()),
+            false => Err(TopicError::Unknown(name.to_owned())),
+        }
+    }
+
+    /// A proposal of this gateway without anything in it.
+    pub fn empty_proposal(&self, number: u64, mono_ms: u64) -> Proposal {
+        Proposal {
+            store_id: self.store_id,
+            boot_id: self.config.boot_id,
+            boot_ms: mono_ms,
+            number,
+            notes: Vec::new(),
+            requests: Vec::new(),
+        }
+    }
+}
+
+fn table(state: &State) -> TopicTable {
+    let topics = state.topics.iter().map(|(&id, topic)| {
+        Arc::new(Topic {
+            id,
+            name: Arc::from(topic.name.as_str()),
+            partitions: topic.partitions.len() as u32,
+            config: topic.config.clone(),
+        })
+    });
+    let by_id: HashMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
+    let by_name = by_id
+        .values()
+        .map(|topic| (topic.name.clone(), topic.clone()))
+        .collect();
+    TopicTable { by_name, by_id }
+}
