@@ -1,7 +1,6 @@
 //! The handle with its threads, on the disk in memory and on sled.
 #![allow(clippy::unwrap_used)]
 
-#[path = "site/copying.rs"]
 mod copying;
 
 use std::cell::RefCell;
