@@ -54,7 +54,7 @@ const ARROWS: &[(&str, &str)] = &[
 ];
 
 /// Modules that decide and never act: `now` and everything else is an argument.
-const CORES: [&str; 31] = [
+const CORES: [&str; 30] = [
     "bridge/src/codec",
     "bridge/src/order",
     "bridge/src/protocol",
@@ -75,16 +75,15 @@ const CORES: [&str; 31] = [
     "cloud-sync/src/seat/value",
     "edge-broker/kafka-wire/src",
     "edge-broker/routes/src",
-    "edge-broker/site/src/age",
-    "edge-broker/site/src/coordinator",
     "edge-broker/site/src/core",
-    "edge-broker/site/src/fetch_session",
-    "edge-broker/site/src/ledger",
-    "edge-broker/site/src/retention",
-    "edge-broker/site/src/state",
-    "edge-broker/site/src/topics",
-    "edge-broker/site/src/wear",
-    "edge-broker/site/src/window",
+    "edge-broker/site/src/model/age",
+    "edge-broker/site/src/model/clients",
+    "edge-broker/site/src/model/coordinated",
+    "edge-broker/site/src/model/ledger",
+    "edge-broker/site/src/model/members",
+    "edge-broker/site/src/model/sessions",
+    "edge-broker/site/src/model/state",
+    "edge-broker/site/src/model/topics",
     "firmware-client/src/gateway",
 ];
 
@@ -112,7 +111,7 @@ const BANNED_IN_CORES: [(&str, &str); 10] = [
 const ONLY_IN: [(&str, &str); 9] = [
     ("sled::", "edge-broker/log/src/sled_disk"),
     ("rumqttd::", "bridge/src/codec"),
-    ("raft::", "edge-broker/site/src/"),
+    ("raft::", "edge-broker/site/src/core"),
     ("kacrab_protocol::", "edge-broker/kafka-wire/src/protocol"),
     ("toml::", "edge-broker/src/config"),
     ("hyper::", "edge-broker/admin"),
