@@ -17,6 +17,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("kafka-wire", ""),
     ("fuzz", "door kafka-wire"),
     ("settings", ""),
+    ("alarm-codes", ""),
     ("door", "settings"),
     ("edge-log", "kafka-wire"),
     ("edge-site", "edge-log kafka-wire settings"),
@@ -24,7 +25,10 @@ const ARROWS: &[(&str, &str)] = &[
     ("peers", "door edge-site"),
     ("routes", "door edge-site settings"),
     ("bridge", "door edge-site kafka-wire routes settings"),
-    ("cloud-sync", "door edge-site kafka-wire settings"),
+    (
+        "cloud-sync",
+        "alarm-codes door edge-site kafka-wire settings",
+    ),
     ("host", "door edge-site settings"),
     ("users", "bridge door edge-site host"),
     (
@@ -42,7 +46,8 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "admin",
-        "bridge cloud-sync device-door door edge-site host kafka-door kafka-wire membership settings users",
+        "alarm-codes bridge cloud-sync device-door door edge-site host kafka-door \
+         kafka-wire membership settings users",
     ),
     ("load-generator", "door"),
     ("demo", "admin door host kafka-wire load-generator"),

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use alarm_codes::AlarmCode;
+
 /// A value in `[central]` that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {reason}")]
@@ -26,7 +28,7 @@ impl ConfigError {
 }
 
 /// The alarm where no way leads to central.
-pub(crate) const UNREACHABLE: &str = "central.unreachable";
+pub(crate) const UNREACHABLE: &str = AlarmCode::CentralUnreachable.as_str();
 
 /// How far a connection to central came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -135,8 +137,10 @@ impl Stage {
     /// The alarm an error there belongs to.
     pub(crate) fn alarm_code(self) -> &'static str {
         match self {
-            Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => "central.tls",
-            Stage::Sasl | Stage::PasswordFile => "central.auth",
+            Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => {
+                AlarmCode::CentralTls.as_str()
+            }
+            Stage::Sasl | Stage::PasswordFile => AlarmCode::CentralAuth.as_str(),
             _ => UNREACHABLE,
         }
     }

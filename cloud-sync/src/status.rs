@@ -3,6 +3,7 @@
 //! A snapshot, copied out; nothing here is live. Times are milliseconds on the monotonic clock
 //! of this process where they end in `_mono_ms`, and durations otherwise.
 
+use alarm_codes::AlarmCode;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ConnectError, Stage, UNREACHABLE};
@@ -69,7 +70,7 @@ pub struct Failure {
 }
 
 /// The alarm of a cluster that answers and does not take everything.
-const DEGRADED: &str = "central.degraded";
+const DEGRADED: &str = AlarmCode::CentralDegraded.as_str();
 
 impl Failure {
     pub(crate) fn new(error: &ConnectError, tries: u64) -> Self {

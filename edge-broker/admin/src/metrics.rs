@@ -4,6 +4,7 @@
 
 use std::sync::atomic::AtomicU64;
 
+use alarm_codes::AlarmCode;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use kafka_door::Metrics;
@@ -15,7 +16,6 @@ use prometheus_client::registry::Registry;
 use smol::stream::{self, StreamExt};
 
 use super::report::{Member, Report};
-use super::status::alarms::CODES;
 use crate::http::{Body, full};
 
 /// With less text than this about the Kafka door, the answer is sent whole, with its length.
@@ -259,7 +259,7 @@ fn text(report: &Report) -> String {
 
 fn alarms(registry: &mut Registry, report: &Report) {
     let table = Table::default();
-    for code in CODES {
+    for code in AlarmCode::ALL.iter().map(|code| code.as_str()) {
         let raised = report
             .alarms
             .iter()

@@ -372,13 +372,13 @@ pub struct Alarm {
 impl Alarm {
     /// An alarm about no topic.
     pub fn new(
-        code: &str,
+        code: impl AsRef<str>,
         since_ms: i64,
         message: impl Into<String>,
         fix: impl Into<String>,
     ) -> Alarm {
         Alarm {
-            code: code.to_owned(),
+            code: code.as_ref().to_owned(),
             since_ms,
             message: message.into(),
             fix: fix.into(),

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use admin::api::path;
 use admin::report::{Ledger, LedgerEntry, Report};
+use alarm_codes::AlarmCode;
 use host::failure::Failure;
 use host::table::{Align, Table, cell};
 use host::units::{show_count, show_time};
@@ -27,7 +28,7 @@ pub fn run(common: &Common) -> Result<ExitCode, Failure> {
     let report: Report = common.gateway()?.get(path::STATUS)?;
     let mut alarms = report.alarms.iter();
     let answer = Answer {
-        degraded: alarms.any(|alarm| alarm.code == "messages.dropped"),
+        degraded: alarms.any(|alarm| alarm.code == AlarmCode::MessagesDropped),
         ledger: report.ledger,
     };
     match common.json {

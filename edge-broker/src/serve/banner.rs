@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use admin::App;
 use admin::report::Doors;
+use alarm_codes::AlarmCode;
 use door::{Anonymous, ClientCertificate, Tls};
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenReport, SiteStatus, node_id};
@@ -86,7 +87,7 @@ fn new_identity(opened: &OpenReport) -> Option<String> {
 
 /// The filesystem takes no writes; or the log cannot be applied, and then nobody knows what is in
 /// it and what waits for central.
-const READ_ONLY: &str = "storage.readonly";
+const READ_ONLY: &str = AlarmCode::StorageReadOnly.as_str();
 
 /// Clients that may connect at a door.
 fn who_may(

@@ -1,53 +1,15 @@
-//! Alarms of all parts in one list: the site's own, and what central and the machine give rise to.
-//!
-//! Names are the contract: the same in status, log, the metric `edge_alarm{code}` and the
-//! documentation. Pure.
+//! Derives alarms from the state of the parts and of the machine, and gives each its message. Pure.
 
 use std::path::Path;
 use std::time::Duration;
 
+use alarm_codes::AlarmCode;
 use cloud_sync::{CentralStatus, FileProblem, TopicState};
 use edge_site::{Memory, Pressure};
 use host::failure::Failure;
 use host::units::{show_bytes, show_count, show_day, show_time};
 
 use crate::report::{Alarm, Clock, Report};
-
-/// Every alarm there is, for the metric: one that is not raised is 0, not missing.
-pub const CODES: [&str; 32] = [
-    "central.unreachable",
-    "central.degraded",
-    "central.auth",
-    "central.tls",
-    "topic.parked",
-    "letters.unseen",
-    "messages.dropped",
-    "storage.filling",
-    "storage.full",
-    "storage.compacted",
-    "storage.poisoned",
-    "storage.readonly",
-    "storage.quarantined",
-    "clock.unsynced",
-    "clock.refused",
-    "config.rejected",
-    "accounts.file",
-    "memory.pressure",
-    "retained.full",
-    "link.budget",
-    "mqtt.certificate",
-    "site.away",
-    "site.single_copy",
-    "site.spooling",
-    "site.spool",
-    "site.referee",
-    "site.behind",
-    "site.unreadable",
-    "site.port",
-    "site.removed",
-    "site.duplicate",
-    "site.merging",
-];
 
 /// The alarm of a gateway that has joined a site, while the folder of its former log is there.
 pub fn of_former_log(report: &Report, folder: &Path) -> Alarm {
@@ -62,7 +24,7 @@ pub fn of_former_log(report: &Report, folder: &Path) -> Alarm {
             "the gateway's log names the cause; once that is repaired, restart the gateway",
         ),
     };
-    Alarm::new("site.merging", report.time_ms, text, fix)
+    Alarm::new(AlarmCode::SiteMerging, report.time_ms, text, fix)
 }
 
 /// The alarms about central and the link to it.
@@ -123,7 +85,12 @@ pub fn add_certificates<'d>(
                    is needed";
         alarms.push(Alarm {
             about: url.to_owned(),
-            ..Alarm::new("mqtt.certificate", now_ms, format!("{url}: {message}"), fix)
+            ..Alarm::new(
+                AlarmCode::MqttCertificate,
+                now_ms,
+                format!("{url}: {message}"),
+                fix,
+            )
         });
     }
 }
@@ -137,7 +104,7 @@ pub fn of_reload(failure: &Failure, now_ms: i64) -> Alarm {
         count => format!(" (and {count} more)"),
     };
     Alarm::new(
-        "config.rejected",
+        AlarmCode::ConfigRejected,
         now_ms,
         format!(
             "the configuration was read again and not taken, nothing changed: {}{more}",
@@ -150,7 +117,7 @@ pub fn of_reload(failure: &Failure, now_ms: i64) -> Alarm {
 /// A file with users or rights that cannot be used.
 pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
     Some(Alarm::new(
-        "accounts.file",
+        AlarmCode::AccountsFile,
         now_ms,
         problems.first()?.clone(),
         "mend the file; the gateway reads it again by itself, until then its users and rules of \
@@ -170,7 +137,7 @@ fn of_parked(central: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm
         Alarm {
             about: name.clone(),
             ..Alarm::new(
-                "topic.parked",
+                AlarmCode::TopicParked,
                 now_ms - since_ms,
                 format!("{name}: {reason}"),
                 fix,
@@ -200,7 +167,7 @@ fn of_link(report: &Report) -> Option<Alarm> {
         _ => return None,
     };
     Some(Alarm::new(
-        "link.budget",
+        AlarmCode::LinkBudget,
         report.time_ms,
         message,
         "raise central.linger_ms, forward fewer topics, or raise \
@@ -241,13 +208,18 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     );
     let fix = "raise memory.bytes_max, connect fewer clients, or end sessions that nobody needs: \
                edge-broker sessions, then edge-broker kick --forget";
-    Some(Alarm::new("memory.pressure", report.time_ms, message, fix))
+    Some(Alarm::new(
+        AlarmCode::MemoryPressure,
+        report.time_ms,
+        message,
+        fix,
+    ))
 }
 
 /// The index of retained messages has reached the limit of this setting.
 pub fn of_retained(key: &str, now_ms: i64) -> Alarm {
     Alarm::new(
-        "retained.full",
+        AlarmCode::RetainedFull,
         now_ms,
         "the index of retained messages is full, so messages for new topics are not retained",
         format!("clear some (edge-broker retained FILTER --clear), or raise {key}"),
@@ -259,7 +231,7 @@ pub fn of_clock(report: &Report) -> Option<Alarm> {
         return None;
     }
     Some(Alarm::new(
-        "clock.unsynced",
+        AlarmCode::ClockUnsynced,
         report.time_ms - (report.up_s * 1000) as i64,
         format!(
             "the clock of this machine is not set yet: it shows {}",
@@ -282,7 +254,7 @@ fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
         _ => String::new(),
     };
     Some(Alarm::new(
-        "clock.refused",
+        AlarmCode::ClockRefused,
         now_ms - refusal.since_ms as i64,
         format!(
             "central refuses the stamps of this gateway's clock: it shows {}{taken}",
@@ -303,7 +275,7 @@ pub fn of_letters(report: &Report) -> Option<Alarm> {
     let newest = letters.newest.as_ref();
     let newest = newest.map_or_else(String::new, |text| format!("; the newest, {text}"));
     Some(Alarm::new(
-        "letters.unseen",
+        AlarmCode::LettersUnseen,
         letters.since_ms,
         format!("central refused {count}, kept in _dead_letter{newest}"),
         "look at them: edge-broker tail _dead_letter --from-beginning -e --json; then: \
@@ -328,23 +300,6 @@ mod tests {
         })
     }
 
-    /// People look up there what the log names.
-    #[test]
-    fn every_alarm_has_its_row_in_the_manual() {
-        let page = include_str!("../../../../docs/operations.md");
-        let mut sections = page.split("\n## ");
-        let table = sections.find(|section| section.starts_with("Alarms\n"));
-        let table = table.unwrap_or_default();
-        for code in CODES {
-            assert!(
-                table.contains(&format!("| `{code}` |")),
-                "no row for {code}"
-            );
-        }
-        let rows = table.lines().filter(|line| line.starts_with("| `"));
-        assert_eq!(rows.count(), CODES.len(), "an alarm lacks its metric");
-    }
-
     #[test]
     fn a_refused_reload_names_the_first_problem() {
         let text = "gateway.toml:3: unknown key log.levl\n  did you mean log.level?\n\
@@ -355,7 +310,7 @@ mod tests {
         let alarm = of_reload(&failure, 5);
         let expected = "nothing changed: gateway.toml:3: unknown key log.levl (and 1 more)";
         assert!(alarm.message.ends_with(expected), "{}", alarm.message);
-        assert!(CODES.contains(&alarm.code.as_str()));
+        assert!(AlarmCode::parse(&alarm.code).is_some());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The gateways of the site in the report, and what is wrong with them. Pure.
 
+use alarm_codes::AlarmCode;
 use edge_site::{MemberStatus, SiteStatus};
 use host::units::show_age;
 use membership::{Exclusion, LinkState, RunningCopy};
@@ -9,13 +10,6 @@ use crate::report::{Alarm, Member, Report};
 
 /// A gateway that is silent for so long is worth a word: a restart takes less.
 const AWAY_MS: u64 = 60_000;
-/// Alarms after which nothing is stored, whoever leads.
-const STOPPED: [&str; 4] = [
-    "site.spool",
-    "storage.full",
-    "storage.poisoned",
-    "storage.readonly",
-];
 
 /// A gateway that was heard within this time runs.
 const RUNS_MS: u64 = 2000;
@@ -54,9 +48,13 @@ fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
 /// Whether messages can be stored here now. In a site every gateway takes them, whoever leads, and
 /// keeps them on its own disk while nobody does.
 pub fn takes_messages(site: &SiteStatus) -> bool {
-    let stops = |alarm: &edge_site::Alarm| STOPPED.contains(&alarm.code);
+    let stops = |code: AlarmCode| code.stops_storage() || code == AlarmCode::SiteSpool;
+    let mut raised = site
+        .alarms
+        .iter()
+        .filter_map(|alarm| AlarmCode::parse(alarm.code));
     let shares = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
-    site.ready || (shares && !site.alarms.iter().any(stops))
+    site.ready || (shares && !raised.any(stops))
 }
 
 /// Whether another gateway forwards to central.
@@ -67,19 +65,23 @@ pub fn is_led_by_others(site: &SiteStatus) -> bool {
 /// Adds the alarms about the site. An excluded gateway has none about the other members: they are
 /// not away, and it must not be promoted.
 pub fn add_alarms(report: &mut Report, standing: LinkState) {
-    const MISLEADING: [&str; 3] = ["site.referee", "site.single_copy", "site.spooling"];
+    const MISLEADING: [AlarmCode; 3] = [
+        AlarmCode::SiteReferee,
+        AlarmCode::SiteSingleCopy,
+        AlarmCode::SiteSpooling,
+    ];
     let now_ms = report.time_ms;
     // The log of a gateway that has just joined may not have reached its entry yet.
     let is_member = report.members.is_empty() || report.members.iter().any(|one| one.is_self);
     let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
     if let Some(exclusion) = standing.exclusion.or(removed) {
         let alarms = &mut report.alarms;
-        alarms.retain(|alarm| !MISLEADING.contains(&alarm.code.as_str()));
+        alarms.retain(|alarm| !MISLEADING.iter().any(|code| alarm.code == *code));
         return alarms.push(of_exclusion(exclusion, now_ms));
     }
     let port = standing.fault.map(|Refusal { error, fix }| {
         let text = format!("the other gateways of the site cannot reach this one: {error}");
-        Alarm::new("site.port", now_ms, text, fix.join("; "))
+        Alarm::new(AlarmCode::SitePort, now_ms, text, fix.join("; "))
     });
     let copy = standing.copy.map(|copy| of_copy(&copy, now_ms));
     let away = report.members.iter().filter_map(|one| away(one, report));
@@ -89,8 +91,8 @@ pub fn add_alarms(report: &mut Report, standing: LinkState) {
 
 fn of_exclusion(exclusion: Exclusion, now_ms: i64) -> Alarm {
     let code = match exclusion {
-        Exclusion::Removed => "site.removed",
-        Exclusion::Copy => "site.duplicate",
+        Exclusion::Removed => AlarmCode::SiteRemoved,
+        Exclusion::Copy => AlarmCode::SiteDuplicate,
     };
     let text = format!("{}: its messages stay on this disk", exclusion.text());
     Alarm::new(code, now_ms, text, Exclusion::FIX)
@@ -102,7 +104,7 @@ fn of_copy(RunningCopy { of, at, .. }: &RunningCopy, now_ms: i64) -> Alarm {
         "stop that gateway; or make it a member: run edge-broker site invite here, and the command \
          that it prints on {at}"
     );
-    Alarm::new("site.duplicate", now_ms, text, fix)
+    Alarm::new(AlarmCode::SiteDuplicate, now_ms, text, fix)
 }
 
 /// The alarm of a gateway without others, if the route with this filter asks for two disks.
@@ -110,7 +112,12 @@ pub fn missing(report: &Report, filter: Option<&str>) -> Option<Alarm> {
     let filter = filter.filter(|_| report.members.len() < 2)?;
     let text = format!("messages to {filter} wait for a second gateway, and there is none");
     let fix = "add one: edge-broker site invite; or give that route ack = \"disk\"";
-    Some(Alarm::new("site.single_copy", report.time_ms, text, fix))
+    Some(Alarm::new(
+        AlarmCode::SiteSingleCopy,
+        report.time_ms,
+        text,
+        fix,
+    ))
 }
 
 fn away(member: &Member, report: &Report) -> Option<Alarm> {
@@ -123,7 +130,7 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
     let fix = away_fix(name, &report.members);
     Some(Alarm {
         about: name.clone(),
-        ..Alarm::new("site.away", since_ms, text, fix)
+        ..Alarm::new(AlarmCode::SiteAway, since_ms, text, fix)
     })
 }
 

@@ -2,28 +2,20 @@
 //!
 //! Pure. Called by `gather`.
 
+use alarm_codes::AlarmCode;
 use host::units::{show_age, show_count};
 
 use crate::report::{Alarm, Degree, Forward, Report, Topic, Verdict};
 
-/// Codes that alone do not make a gateway degraded: notes.
-const NOTES: [&str; 1] = ["clock.unsynced"];
-
-/// Records that are neither here nor there: said whatever else is the matter.
-const LETTERS: &str = "letters.unseen";
-
-/// Whether an alarm is nothing but a note.
+/// Whether an alarm is only a note, which alone does not make a gateway degraded.
 pub fn is_note(code: &str) -> bool {
-    NOTES.contains(&code)
+    code == AlarmCode::ClockUnsynced.as_str()
 }
-
-/// Codes that mean that devices are refused.
-const STORAGE_STOPPED: [&str; 3] = ["storage.full", "storage.poisoned", "storage.readonly"];
 
 /// Worst first, then the oldest first.
 pub fn sort_alarms(alarms: &mut [Alarm]) {
     let rank = |alarm: &Alarm| match alarm.code.as_str() {
-        code if STORAGE_STOPPED.contains(&code) => 0,
+        code if AlarmCode::parse(code).is_some_and(AlarmCode::stops_storage) => 0,
         code if code.starts_with("storage.") => 1,
         code if code.starts_with("central.") => 2,
         code if is_note(code) => 9,
@@ -48,7 +40,11 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
         }
         (Some(worst), true) => (Degree::Degraded, served(report, worst)),
     };
-    let refused = report.alarms.iter().find(|alarm| alarm.code == LETTERS);
+    // Dead letters are neither here nor at central, so they are named whatever else is wrong.
+    let refused = report
+        .alarms
+        .iter()
+        .find(|alarm| alarm.code == AlarmCode::LettersUnseen);
     let text = match refused {
         Some(refused) if worst != Some(refused) => {
             format!("{text} Also: {}", full_stop(&refused.text()))
@@ -68,7 +64,11 @@ fn served(report: &Report, worst: &Alarm) -> String {
 
 /// Without a leader, some of what devices do has to wait.
 fn devices(report: &Report) -> &'static str {
-    match report.alarms.iter().any(|one| one.code == "site.spooling") {
+    match report
+        .alarms
+        .iter()
+        .any(|one| one.code == AlarmCode::SiteSpooling)
+    {
         true => "Devices are served, except for what the alarm site.spooling lists",
         false => "Devices are served",
     }
@@ -120,10 +120,10 @@ fn stays_here(topic: &Topic) -> bool {
 /// `central unreachable for 3 h 12 min. Devices are served; … wait on disk; room for …; next try …`
 fn link_down(report: &Report, alarm: &Alarm) -> String {
     let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
-    let what = match alarm.code.as_str() {
-        "central.degraded" => disturbed(report, alarm, &age),
-        "central.auth" => format!("central refuses this gateway for {age}"),
-        "central.tls" => format!("no TLS to central for {age}"),
+    let what = match AlarmCode::parse(&alarm.code) {
+        Some(AlarmCode::CentralDegraded) => disturbed(report, alarm, &age),
+        Some(AlarmCode::CentralAuth) => format!("central refuses this gateway for {age}"),
+        Some(AlarmCode::CentralTls) => format!("no TLS to central for {age}"),
         _ => format!("central unreachable for {age}"),
     };
     let mut parts = vec![format!("{what}. {}", devices(report))];

@@ -1,0 +1,88 @@
+//! Internal to edge-broker: the alarms of all parts, as one enum.
+//!
+//! The codes are a contract. They are the same in `status`, in the log, in the metric
+//! `edge_alarm{code}`, and in the table of the manual, which is made from this enum. The part that
+//! raises an alarm adds the message, because only it knows the values.
+
+macro_rules! alarms {
+    ($($name:ident = $code:literal, $meaning:literal, $effect:literal, $remedy:literal;)*) => {
+        /// The kind of an alarm.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum AlarmCode {
+            $(#[doc = $meaning] $name,)*
+        }
+
+        impl AlarmCode {
+            /// All alarms, in the order of the manual.
+            pub const ALL: &[AlarmCode] = &[$(AlarmCode::$name,)*];
+
+            /// The code, such as `storage.full`.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(AlarmCode::$name => $code,)*
+                }
+            }
+
+            /// The meaning, the effect on clients, and the remedy.
+            pub const fn texts(self) -> [&'static str; 3] {
+                match self {
+                    $(AlarmCode::$name => [$meaning, $effect, $remedy],)*
+                }
+            }
+        }
+    };
+}
+
+mod table;
+
+pub use table::AlarmCode;
+
+impl AlarmCode {
+    /// The alarm with this code. A gateway of a later version may report one that is unknown here.
+    pub fn parse(code: &str) -> Option<AlarmCode> {
+        AlarmCode::ALL
+            .iter()
+            .copied()
+            .find(|one| one.as_str() == code)
+    }
+
+    /// Whether the log takes no messages while this alarm is raised.
+    pub fn stops_storage(self) -> bool {
+        matches!(
+            self,
+            Self::StorageFull | Self::StoragePoisoned | Self::StorageReadOnly
+        )
+    }
+}
+
+impl AsRef<str> for AlarmCode {
+    fn as_ref(&self) -> &str {
+        self.as_str()
+    }
+}
+
+/// Reports carry the code as text.
+impl PartialEq<AlarmCode> for String {
+    fn eq(&self, code: &AlarmCode) -> bool {
+        self == code.as_str()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AlarmCode;
+
+    #[test]
+    fn every_alarm_has_its_row_in_the_manual() {
+        let row =
+            |code: &AlarmCode| format!("| `{}` | {} |\n", code.as_str(), code.texts().join(" | "));
+        let rows: String = AlarmCode::ALL.iter().map(row).collect();
+        let page = include_str!("../../../docs/operations.md");
+        let is_there = page.contains(&format!("|---|\n{rows}\n"));
+        assert!(
+            is_there,
+            "the table of alarms in docs/operations.md should be:\n{rows}"
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! Every alarm: its code, its meaning, its effect on clients, and the remedy. The texts are
+//! Markdown, and links in them lead from `docs/operations.md`.
+
+alarms! {
+    CentralUnreachable = "central.unreachable",
+        "The central Kafka cluster does not answer.", "None.",
+        "Repair the uplink. `status` estimates how long the disk space will last.";
+    CentralDegraded = "central.degraded",
+        "The cluster answers, but some of its brokers or topics accept nothing.", "None.",
+        "Repair the brokers or topics that `status` names.";
+    CentralAuth = "central.auth",
+        "Central rejects the gateway's login, or the password file cannot be used.", "None.",
+        "Check `[central.sasl]`, and grant the user its rights in Kafka.";
+    CentralTls = "central.tls",
+        "The TLS handshake with central fails.", "None.",
+        "Correct the certificate, host name or date that the alarm names.";
+    TopicParked = "topic.parked",
+        "Central rejects a topic or one of its partitions.", "None.",
+        "Remove the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
+    LettersUnseen = "letters.unseen",
+        "Central permanently rejected individual messages, which are now in `_dead_letter`.",
+        "None.",
+        "Read them with `edge-broker tail _dead_letter`, and clear the alarm with `edge-broker \
+         central letters --seen`.";
+    MessagesDropped = "messages.dropped",
+        "Acknowledged messages were dropped in the last 15 minutes, for a cause that you did not \
+         choose.",
+        "A reader misses those messages.",
+        "`edge-broker ledger` names [each cause and its remedy](ledger.md#causes). The alarm ends \
+         by itself.";
+    LinkBudget = "link.budget",
+        "The uplink has used more than `central.link_gb_per_month_max` this month, or will at \
+         this rate.",
+        "None; forwarding continues.",
+        "Raise `central.linger_ms`, forward fewer topics, or raise the budget.";
+    StorageFilling = "storage.filling",
+        "Messages that must be kept take 80 % of `storage.bytes_max`. These are messages that \
+         central lacks, and those of topics with `when_full = \"refuse\"`.",
+        "None.", "Raise the limit, shorten the retention, or let central catch up.";
+    StorageFull = "storage.full",
+        "There is no space left, so messages are refused, or dropped before central has them.",
+        "Messages for topics with `when_full = \"refuse\"` are held, and other topics lose their \
+         oldest messages. If other files fill the disk, all messages are held.",
+        "Free space on the disk, or act as for `storage.filling`.";
+    StorageCompacted = "storage.compacted",
+        "Compacted topics and retained messages have used up [their \
+         share](concepts.md#the-share-of-compacted-topics) of the log.",
+        "Messages with a new key are held, and Kafka producers get KAFKA_STORAGE_ERROR. New \
+         topics are [not retained](mqtt.md#retained-messages).",
+        "Delete keys or topics, let central catch up, or raise `storage.bytes_max` or \
+         `storage.compacted_percent_max`.";
+    StoragePoisoned = "storage.poisoned",
+        "A write or sync to the disk failed.", "Messages are held.",
+        "Check the card. The gateway retries by itself.";
+    StorageReadOnly = "storage.readonly",
+        "The gateway cannot write its log. The disk has turned read-only, or the log was written \
+         by a newer version, or it no longer matches the log of the site.",
+        "Messages are held. QoS 0, reading and forwarding continue.",
+        "[Replace the card](#replace-a-card), or install the version that the alarm names. A \
+         gateway in a site copies the log from the others by itself.";
+    StorageQuarantined = "storage.quarantined",
+        "Messages were lost, or damaged files were moved to `quarantine/` in the data folder.",
+        "None.",
+        "`status` names the lost offsets. A gateway in a site fetches them from the others, and \
+         forwarding of their partition waits up to an hour for that. On a single gateway, delete \
+         `quarantine/` and restart to clear the alarm.";
+    ClockUnsynced = "clock.unsynced",
+        "The gateway's clock has not been set. This alarm alone leaves the verdict at `OK`.",
+        "None.",
+        "Give the gateway a time source. [Timestamps are corrected](forwarding.md#timestamps) \
+         once the clock is set.";
+    ClockRefused = "clock.refused",
+        "Central rejects messages because the gateway's clock is wrong.",
+        "None; the messages wait.", "Set the clock. The timestamps are then corrected.";
+    ConfigRejected = "config.rejected",
+        "The configuration file has mistakes, so a reload changed nothing.", "None.",
+        "Run `edge-broker check-config`, correct the file and reload again.";
+    AccountsFile = "accounts.file",
+        "`mqtt.password_file` or `mqtt.acl_file` cannot be used.",
+        "The users and rights that were read last stay in force. After a restart there are none.",
+        "Correct the line that the alarm names. The gateway reads the file again by itself.";
+    MqttCertificate = "mqtt.certificate",
+        "A listener's certificate expires within 30 days, or its files cannot be used.",
+        "TLS clients cannot connect once it has expired.",
+        "[Renew it](security.md#certificates). No restart is needed.";
+    MemoryPressure = "memory.pressure",
+        "Something was refused or dropped for lack of memory within the last five minutes, the \
+         budget is used up, or the process uses more than `memory.bytes_max`.",
+        "See [Memory](#memory).",
+        "Raise the limit, connect fewer clients, or end sessions that nobody needs.";
+    RetainedFull = "retained.full",
+        "The index of retained messages has no room for another topic.",
+        "A retained message for a new topic is [refused or not \
+         retained](mqtt.md#retained-messages).",
+        "Clear retained messages, or raise the setting that the alarm names.";
+    SiteAway = "site.away",
+        "Another gateway of the site has been silent for a minute.",
+        "None, but messages are on fewer disks.",
+        "Check its power and network. If it will not return, run `edge-broker site remove NAME`. \
+         That needs a leader, so the alarm may advise a \
+         [promotion](replication.md#two-gateways-without-a-referee) first.";
+    SiteSingleCopy = "site.single_copy",
+        "New messages are on one disk only, because the other gateways are away, or because a \
+         route has `ack = \"site\"` and there is no other gateway.",
+        "Messages of routes with `ack = \"site\"` wait for their acknowledgement.",
+        "Bring the other gateways back. They catch up by themselves.";
+    SiteSpooling = "site.spooling",
+        "This gateway cannot get messages into the site's log, so it writes them to its spool.",
+        "It acknowledges messages from its own disk and delivers them to its own subscribers. \
+         [Some things wait](replication.md#while-nobody-leads).",
+        "Bring back the other gateways or the links to them.";
+    SiteSpool = "site.spool",
+        "The spool is full or cannot be read.", "Messages wait for their acknowledgement.",
+        "Free disk space, or check the card.";
+    SiteReferee = "site.referee",
+        "A site of two gateways has no referee that answers.", "None while both gateways run.",
+        "Bring the referee back, or correct the key `site.referee`.";
+    SiteBehind = "site.behind",
+        "This gateway was away for so long that it has to copy the log from the others.", "None.",
+        "Wait. The gateway restarts by itself when the copy is complete. Until then its log may \
+         exceed `storage.bytes_max` by the part of the old log that cannot go yet, usually a few \
+         slices, and by what the site drops during the copy.";
+    SiteUnreadable = "site.unreadable",
+        "Another gateway runs a newer version whose messages this one cannot read.",
+        "That gateway's messages wait there.", "[Update](install.md#update) this gateway.";
+    SitePort = "site.port",
+        "The other gateways cannot reach this one, because its UDP port is in use or \
+         `site.listen` is not an address of this machine.",
+        "None. Messages are spooled and submitted later.",
+        "Set `site.listen` to a free port, as in `\":4885\"`, and restart.";
+    SiteMerging = "site.merging",
+        "This gateway has joined a site, and messages from before are still on its disk only.",
+        "New messages wait behind them, for at most 45 s.",
+        "Wait. If the alarm stays, check that the site has a leader and room, and see the \
+         gateway's log.";
+    SiteRemoved = "site.removed",
+        "This gateway was removed from its site, or another one has replaced it.",
+        "Their messages stay on this gateway's disk.",
+        "Invite it again, or move its clients to the site.";
+    SiteDuplicate = "site.duplicate",
+        "A [copy of a member's data folder](replication.md#copies-of-a-data-folder) runs beside \
+         that member, and is refused.",
+        "Messages of the copy's clients stay on its disk.",
+        "Stop the copy, and the alarm ends within a minute. Or invite it as a gateway of its \
+         own.";
+}
