@@ -132,10 +132,15 @@ impl<'l> Item<'l> {
         ids.filter_map(|id| Item::of(self.library, id)).collect()
     }
 
+    /// The names of its traits, without those that every type has by a blanket implementation.
+    pub fn traits(self) -> impl Iterator<Item = &'l str> {
+        let blocks = self.items("/impls").into_iter().map(Item::inner);
+        let own = blocks.filter(|it| it["blanket_impl"].is_null() && it["is_negative"] == false);
+        own.filter_map(|it| it["trait"]["path"].as_str()?.rsplit("::").next())
+    }
+
     pub fn implements(self, name: &str) -> bool {
-        let traits = self.items("/impls").into_iter();
-        let mut traits = traits.filter_map(|it| it.inner()["trait"]["path"].as_str());
-        traits.any(|path| path.rsplit("::").next() == Some(name))
+        self.traits().any(|one| one == name)
     }
 }
 
