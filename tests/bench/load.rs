@@ -15,6 +15,7 @@ use smol::future::or;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::TcpStream;
 use smol::{LocalExecutor, Timer};
+use test_support::mqtt;
 
 use crate::client;
 use crate::payload::{Kind, Machine};
@@ -216,7 +217,7 @@ impl Client {
         for _ in 0..VARIETY {
             let payload = machine.next();
             let start = packets.len();
-            client::publish(&mut packets, &topic, &payload, Some(1));
+            packets.extend(client::publish(&topic, &payload, 1));
             starts.push((start, packets.len() - payload.len() - 2));
         }
         starts.push((packets.len(), 0));
@@ -340,13 +341,7 @@ async fn take_all(mut stream: TcpStream, shared: Rc<Shared>) -> io::Result<()> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         filled += count;
-        let mut taken = 0;
-        while let Some((kind, body, length)) = client::first_packet(&inbox[taken..filled]) {
-            taken += length;
-            if let (0x32, Some(id)) = (kind & 0xF6, client::packet_id(body)) {
-                acks.extend_from_slice(&[0x40, 2, id[0], id[1]]);
-            }
-        }
+        let taken = client::acknowledge(&inbox[..filled], &mut acks);
         inbox.copy_within(taken..filled, 0);
         filled -= taken;
         if shared.measuring.get() {
@@ -378,15 +373,13 @@ pub fn qos0(address: SocketAddr, rate: f64, time: Duration) -> io::Result<Passag
         let mut stream = client::connect(address, "qos0-out").await?;
         let zero = Instant::now();
         let listening = executor.spawn(listen(listener, zero, passage.clone()));
-        let mut out = Vec::new();
         let mut due = zero;
         while zero.elapsed() < time {
             Timer::at(due).await;
             due += Duration::from_secs_f64(1.0 / rate);
             let stamp = format!("{:020}", zero.elapsed().as_micros());
-            client::publish(&mut out, "bench/qos0/a", stamp.as_bytes(), None);
+            let out = mqtt::publish(4, "bench/qos0/a", stamp.as_bytes(), 0, false, 0);
             stream.write_all(&out).await?;
-            out.clear();
             passage.borrow_mut().sent += 1;
         }
         Timer::after(Duration::from_millis(1_500)).await;
@@ -404,7 +397,7 @@ async fn listen(mut stream: TcpStream, zero: Instant, passage: Rc<RefCell<Passag
         }
         let now_us = zero.elapsed().as_micros() as u64;
         inbox.extend_from_slice(&chunk[..count]);
-        while let Some((kind, body, length)) = client::first_packet(&inbox) {
+        while let Some((kind, body, rest)) = mqtt::split_frame(&inbox) {
             let stamp = body.get(body.len().saturating_sub(20)..);
             let stamp = stamp.and_then(|stamp| std::str::from_utf8(stamp).ok()?.parse().ok());
             if let (3, Some(sent_us)) = (kind >> 4, stamp) {
@@ -412,7 +405,7 @@ async fn listen(mut stream: TcpStream, zero: Instant, passage: Rc<RefCell<Passag
                 passage.arrived += 1;
                 passage.latency.add(now_us.saturating_sub(sent_us));
             }
-            inbox.drain(..length);
+            inbox.drain(..inbox.len() - rest.len());
         }
     }
 }
@@ -420,8 +413,7 @@ async fn listen(mut stream: TcpStream, zero: Instant, passage: Rc<RefCell<Passag
 /// How long until a server acknowledges a publish of this client, which tries again all the time.
 pub fn first_ack(address: SocketAddr, client: &str, patience: Duration) -> io::Result<Duration> {
     let begun = Instant::now();
-    let mut packet = Vec::new();
-    client::publish(&mut packet, "bench/first", b"1", Some(1));
+    let packet = client::publish("bench/first", b"1", 1);
     smol::block_on(async {
         loop {
             let attempt = async {

@@ -16,12 +16,10 @@ mod client;
 mod disk;
 #[allow(unused_imports)] // its tests run with the program
 mod load;
-mod network;
 mod payload;
 mod peers;
-mod process;
-mod relay;
 mod scenarios;
+mod syncs;
 mod table;
 
 use std::path::PathBuf;
@@ -87,7 +85,9 @@ fn main() -> ExitCode {
     let mut failed = false;
     for scenario in SCENARIOS.iter().filter(chosen) {
         eprintln!("== {}: {}", scenario.name, scenario.about);
-        match (scenario.run)(&options) {
+        // On a thread of its own, a scenario may enter another network, or panic.
+        let ran = std::thread::scope(|scope| scope.spawn(|| (scenario.run)(&options)).join());
+        match ran.unwrap_or_else(|_| Err(std::io::Error::other("see above"))) {
             Ok(table) => {
                 print!("{table}");
                 tables.push(table);

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use crate::clients::Java;
-use crate::running::run;
 use test_support::gateway::{Gateway, Setup};
+use test_support::process::run;
 use test_support::scratch;
 
 /// A running gateway with the default settings, on a free port.

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::running::{Running, run};
-use test_support::tools;
+use test_support::process::{Process, run};
+use test_support::tools::installed;
 
 /// The tools of one version of Apache Kafka.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub fn kcat(address: &str, args: &str) -> Command {
 
 /// Produces one record for each line, by kcat.
 pub fn produce(address: &str, args: &str, lines: &str) {
-    Running::fed(&mut kcat(address, &format!("-P {args}")), lines).finish();
+    Process::fed(&mut kcat(address, &format!("-P {args}")), lines).finish();
 }
 
 /// All committed records of a topic, read by kcat. `format` is kcat's, such as `%o %s`.
@@ -117,11 +117,18 @@ pub fn consume(address: &str, topic: &str, format: &str) -> Vec<String> {
     run(kcat(address, &args).args(["-f", &format!("{format}\n")]))
 }
 
-fn installed(name: &str) -> PathBuf {
-    let folder = tools::folder().join(name);
-    let path = folder.display();
-    assert!(folder.is_dir(), "no {path}: start this through tests/run");
-    folder
+/// The rest of each line that begins with this word, sorted.
+pub fn facts(lines: &[String], word: &str) -> Vec<String> {
+    let rests = lines.iter().filter_map(|line| line.split_once(' '));
+    let rests = rests.filter(|(first, _)| *first == word);
+    sorted(rests.map(|(_, rest)| rest.to_owned()))
+}
+
+/// The same things in their order.
+pub fn sorted<T: Ord>(things: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut all: Vec<T> = things.into_iter().collect();
+    all.sort();
+    all
 }
 
 fn in_repository(path: &str) -> PathBuf {

@@ -6,13 +6,14 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::broker::{create_topic, lasting_address, says};
+use crate::clients::sorted;
 use crate::clients::{JAVA_4, produce};
-use crate::running::{Running, run, sorted};
 use test_support::gateway::Setup;
+use test_support::process::{Process, run};
 use test_support::{proved, scratch};
 
 /// Waits until a member has so many partitions.
-fn has_partitions(member: &mut Running, count: usize) {
+fn has_partitions(member: &mut Process, count: usize) {
     let counted = |lines: &[String], event: &str| -> usize {
         let events = lines.iter().filter(|line| line.contains(event));
         events.map(|line| line.matches("numbers").count()).sum()
@@ -32,7 +33,7 @@ fn write_round(address: &str, round: u64) {
 }
 
 /// Waits until a member has read so many numbers, and gives them.
-fn has_read(member: &mut Running, count: usize) -> Vec<u64> {
+fn has_read(member: &mut Process, count: usize) -> Vec<u64> {
     member.until(&format!("{count} records"), |lines| {
         let records = lines.iter().filter(|line| line.contains("record_data"));
         let records = records.map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -48,7 +49,7 @@ fn two_members_share_a_topic_over_a_kill_and_one_takes_over() {
     let gateway = setup.start();
     create_topic(&gateway, "numbers", 4);
     let args = "--topic numbers --group-id readers --group-protocol consumer --verbose";
-    let member = || Running::start(&mut JAVA_4.tool("verifiable-consumer", &address, args));
+    let member = || Process::start(&mut JAVA_4.tool("verifiable-consumer", &address, args));
     let mut first = member();
     write_round(&address, 0);
     has_read(&mut first, 4);

@@ -4,16 +4,16 @@
 //! gateway has a network namespace, and the test runs in that of the clients.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::broker::create_topic;
 use crate::clients::{JAVA_4, consume, kcat, node, python};
-use crate::running::{Running, facts, run, sorted};
+use crate::clients::{facts, sorted};
 use crate::verifiable::{Copier, Traffic};
 use test_support::gateway::{Gateway, Setup};
-use test_support::gateways::{AGREED, all_may_fail, invite, join, site_status};
+use test_support::gateways::{AGREED, all_may_fail, found, site_status};
 use test_support::lan::{CLIENTS, Lan};
+use test_support::process::{Process, run};
 use test_support::{eventually, proved, scratch, tools};
 
 const ORIGINALS: u64 = 1500;
@@ -43,10 +43,7 @@ fn at_a_site(listeners: [&str; 3], test: impl FnOnce(&mut Site) + Send) {
         for (place, listener) in PLACES.into_iter().zip(listeners) {
             site.start(place, listener);
         }
-        for place in [2, 3] {
-            let token = invite(site.gateway(1), "gw1");
-            join(site.gateway(place), &token, &format!("gw{place}"), &[]);
-        }
+        found(PLACES.map(|place| site.gateway(place)));
         for place in PLACES {
             all_may_fail(site.gateway(place), 3);
         }
@@ -65,7 +62,6 @@ fn bootstrap() -> String {
 impl Site<'_> {
     fn start(&mut self, place: u8, listener: &str) {
         let wrapper = self.lan.at(place);
-        let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
         let setup = Setup::on(&self.folder.path().join(format!("gw{place}")));
         let setup = setup.config("[site]\nname = \"plant\"").config(listener);
         self.gateways[usize::from(place) - 1] = Some(setup.under(&wrapper).start());
@@ -89,9 +85,10 @@ impl Site<'_> {
 
     /// As a kill, but its clients get no reset of their connections.
     fn cut_power(&mut self, place: u8) {
-        let at = self.lan.at(place);
-        let unplug = ["ip", "link", "set", "eth0", "down"];
-        run(Command::new(&at[0]).args(&at[1..]).args(unplug));
+        run(self
+            .lan
+            .command(place, "ip")
+            .args(["link", "set", "eth0", "down"]));
         self.kill(place);
     }
 }
@@ -128,7 +125,7 @@ fn wait_until_listed(at: u8, places: &[u8]) {
 /// A script that produces numbers and reads them in a group, at a topic of its own.
 struct Script {
     name: String,
-    running: Running,
+    running: Process,
 }
 
 impl Script {
@@ -141,7 +138,7 @@ impl Script {
         };
         command.args((client != "KafkaJS").then_some(client));
         command.args([bootstrap(), topic]);
-        let running = Running::start(command.args(settings.split_whitespace()));
+        let running = Process::start(command.args(settings.split_whitespace()));
         let name = format!("{client} {settings}").trim().to_owned();
         Script { name, running }
     }

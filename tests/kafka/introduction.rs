@@ -7,9 +7,10 @@ use std::path::Path;
 
 use crate::broker::{Broker, create_topic, says};
 use crate::clients::{JAVA_3, JAVA_4, Java, node, produce};
-use crate::running::{PATIENCE, Running, facts, run, sorted};
+use crate::clients::{facts, sorted};
 use test_support::gateway::{Gateway, Setup};
 use test_support::lan::{CLIENTS, Lan};
+use test_support::process::{PATIENCE, Process, run};
 use test_support::{eventually, proved, scratch};
 
 const HELLO: &str = "Hello KafkaJS user!";
@@ -22,7 +23,7 @@ fn start(lan: &Lan, dir: &Path, flags: &[&str]) -> Gateway {
 
 /// Runs the example until it has read a message, and gives the lines about messages.
 fn example(address: &[&str]) -> Vec<String> {
-    let mut example = Running::start(node("kafkajs", "examples/kafkajs.js").args(address));
+    let mut example = Process::start(node("kafkajs", "examples/kafkajs.js").args(address));
     let is_message = |line: &String| line.starts_with("my-topic[");
     example.until("a message", |lines| lines.iter().position(is_message));
     example.interrupt();
@@ -45,7 +46,7 @@ fn quickstart(java: Java, address: &str, gateway: &Gateway) {
     let described = run(&mut tool("topics", "--describe")).concat();
     says(&described, "PartitionCount: 1\tReplicationFactor: 1");
     let input = EVENTS.join("\n");
-    Running::fed(&mut tool("console-producer", ""), &input).finish();
+    Process::fed(&mut tool("console-producer", ""), &input).finish();
     let mut consumer = tool("console-consumer", "--from-beginning --max-messages 2");
     assert_eq!(run(&mut consumer), EVENTS);
     let log = gateway.log("events").into_iter();
@@ -113,7 +114,7 @@ fn produce_round(broker: &Broker, round: char) {
 }
 
 /// Waits until a member has read exactly these messages, each once.
-fn has_read(member: &mut Running, rounds: &[(char, &[u32])]) {
+fn has_read(member: &mut Process, rounds: &[(char, &[u32])]) {
     let of = |(round, share): &(char, &[u32])| -> Vec<String> {
         share.iter().map(|p| format!("{round}{p}")).collect()
     };
@@ -129,7 +130,7 @@ fn two_members_of_kafkajs_share_a_topic_and_one_takes_over() {
     const ALL: &[u32] = &[0, 1, 2, 3];
     let broker = Broker::start();
     create_topic(&broker.gateway, "work", 4);
-    let join = || Running::start(node("kafkajs", "tests/kafka/js/member.js").arg(&broker.address));
+    let join = || Process::start(node("kafkajs", "tests/kafka/js/member.js").arg(&broker.address));
     let mut first = join();
     produce_round(&broker, 'a');
     has_read(&mut first, &[('a', ALL)]);

@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use crate::broker::{Broker, create_topic, metric, says};
 use crate::clients::{JAVA_4, consume, produce};
-use crate::running::{PATIENCE, Running};
+use test_support::process::{PATIENCE, Process};
 use test_support::{eventually, proved};
 
 const LINES: &str = "all streams lead to kafka\nhello kafka streams\njoin kafka summit\n";
 
 /// Starts `java/WordCount.java` with an empty folder for its state.
-fn word_count(broker: &Broker, state: &str) -> Running {
+fn word_count(broker: &Broker, state: &str) -> Process {
     let mut java = JAVA_4.program("WordCount");
     // RocksDB unpacks its library, and a killed program leaves it behind.
     java.env("ROCKSDB_SHAREDLIB_DIR", broker.path(""));
-    Running::start(java.arg(&broker.address).arg(broker.path(state)))
+    Process::start(java.arg(&broker.address).arg(broker.path(state)))
 }
 
 /// Waits until the last count of each word is that of [`LINES`], so many times.
-fn has_counted(program: &mut Running, broker: &Broker, times: u64) {
+fn has_counted(program: &mut Process, broker: &Broker, times: u64) {
     let mut expected = BTreeMap::<String, u64>::new();
     for word in LINES.split_whitespace() {
         *expected.entry(word.to_owned()).or_default() += times;
@@ -68,7 +68,7 @@ fn streams_counts_each_word_once_though_it_is_killed_and_loses_its_state() {
 }
 
 /// Starts a worker with a source of the file `in.txt` and a sink into `out.txt`.
-fn connect(broker: &Broker) -> Running {
+fn connect(broker: &Broker) -> Process {
     let (address, dir) = (&broker.address, broker.path(""));
     let strings = "org.apache.kafka.connect.storage.StringConverter";
     let worker = format!(
@@ -82,7 +82,7 @@ fn connect(broker: &Broker) -> Running {
     for (name, text) in [("worker", &*worker), ("source", source), ("sink", sink)] {
         java.arg(broker.file(&format!("{name}.properties"), text));
     }
-    Running::start(java.current_dir(dir))
+    Process::start(java.current_dir(dir))
 }
 
 #[test]

@@ -4,8 +4,8 @@
 
 use crate::broker::{Broker, create_topic, metric, says};
 use crate::clients::{JAVA_3, JAVA_4, Java, consume};
-use crate::running::PATIENCE;
 use crate::verifiable::{Copier, Traffic};
+use test_support::process::PATIENCE;
 use test_support::{eventually, proved};
 
 fn topics_are_made_changed_and_deleted(java: Java) {

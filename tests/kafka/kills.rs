@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::broker::{create_topic, lasting_address, metric, says};
 use crate::clients::{JAVA_4, consume};
-use crate::running::{PATIENCE, Running};
 use crate::verifiable::Traffic;
 use test_support::gateway::{Gateway, Setup};
+use test_support::process::{PATIENCE, Process};
 use test_support::{eventually, proved, scratch, setting};
 
 /// Records of one run of producer-perf. At its rate that takes 20 s.
@@ -18,7 +18,7 @@ const RUN_RECORDS: usize = 100_000;
 /// Kafka's producer-perf at the topic `perf`. A run sends the numbers from 0 on; the next follows.
 struct Perf {
     address: String,
-    running: Running,
+    running: Process,
     runs: usize,
 }
 
@@ -30,7 +30,7 @@ impl Perf {
         );
         Perf {
             address: address.to_owned(),
-            running: Running::start(&mut JAVA_4.tool("producer-perf-test", address, &args)),
+            running: Process::start(&mut JAVA_4.tool("producer-perf-test", address, &args)),
             runs,
         }
     }

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use crate::broker::{add_user, create_topic, says};
 use crate::clients::{JAVA_4, kcat};
-use crate::running::{Running, run};
 use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::process::{Process, run};
 use test_support::{proved, reserved_address, scratch};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -112,7 +112,7 @@ fn login(wire: &str, mechanism: &str, password: &str) -> String {
 /// Runs a client that tries to write or read, and insists on these words from it.
 #[track_caller]
 fn is_refused(mut client: Command, words: &str) {
-    says(&Running::fed(&mut client, "refused").all_said(), words);
+    says(&Process::fed(&mut client, "refused").all_said(), words);
 }
 
 #[test]
@@ -127,12 +127,12 @@ fn kcat_logs_in_by_password_and_by_certificate() {
                 kcat(address, &format!("{login} {trust} -P -t orders"))
             };
             written.push(format!("{wire} {mechanism}"));
-            Running::fed(&mut writer(&door.password), written.last().unwrap()).finish();
+            Process::fed(&mut writer(&door.password), written.last().unwrap()).finish();
             is_refused(writer("wrong"), "SASL authentication error");
         }
     }
     written.push("certificate".to_owned());
-    Running::fed(&mut door.kcat_certified("-P -t orders"), "certificate").finish();
+    Process::fed(&mut door.kcat_certified("-P -t orders"), "certificate").finish();
     let stranger = "-P -t orders -X message.timeout.ms=1000";
     is_refused(kcat(&door.plain, stranger), "ERROR");
     let uncertified = format!("{stranger} -X security.protocol=SSL {trust}");
@@ -148,7 +148,7 @@ fn kcat_logs_in_by_password_and_by_certificate() {
 #[test]
 fn kcat_is_told_what_its_user_may_not_do() {
     let door = Guarded::start();
-    Running::fed(&mut door.kcat("-P -t orders"), "allowed").finish();
+    Process::fed(&mut door.kcat("-P -t orders"), "allowed").finish();
     let topic = "Topic authorization failed";
     is_refused(door.kcat("-P -t secrets"), topic);
     is_refused(door.kcat("-P -t unborn"), topic);
@@ -176,7 +176,7 @@ fn java_logs_in_over_tls_and_is_told_why_it_is_refused() {
     let java = |script, args, mechanism| door.java(script, args, mechanism, &door.password);
     let args = "--topic orders --command-config";
     let mut producer = java("console-producer", args, "SCRAM-SHA-512");
-    Running::fed(&mut producer, "from Java").finish();
+    Process::fed(&mut producer, "from Java").finish();
     let args = "--topic orders --group app-1 --from-beginning --max-messages 1 --command-config";
     let read = run(&mut java("console-consumer", args, "SCRAM-SHA-256"));
     assert_eq!(read, ["from Java"]);

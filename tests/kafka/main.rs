@@ -16,6 +16,5 @@ mod kills;
 mod logins;
 mod meeting;
 mod readme;
-mod running;
 mod tours;
 mod verifiable;

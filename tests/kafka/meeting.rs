@@ -4,9 +4,9 @@ use std::process::Command;
 
 use crate::broker::{Broker, create_topic};
 use crate::clients::{consume, kcat, node, produce, python};
-use crate::running::{Running, run};
 use test_support::clock::wall_ms;
 use test_support::mqtt::{Client, Hello, Packet};
+use test_support::process::{Process, run};
 use test_support::proved;
 
 fn mosquitto(program: &str, broker: &Broker, args: &str) -> Command {
@@ -37,7 +37,7 @@ fn a_kafka_consumer_gets_an_mqtt_publish_with_key_headers_and_time() {
     // This consumer would wait longer than the test does, if a publish did not wake it.
     let args = "-C -t mqtt -o beginning -c 2 -u -X fetch.wait.max.ms=200000 \
         -X socket.timeout.ms=300000";
-    let mut waiting = Running::start(&mut kcat(&broker.address, args));
+    let mut waiting = Process::start(&mut kcat(&broker.address, args));
     waiting.until("the first message", |lines| lines.first().cloned());
     publish("71.4");
     assert_eq!(waiting.finish(), ["71.3", "71.4"]);
@@ -96,7 +96,7 @@ fn an_mqtt_subscriber_gets_a_kafka_record_that_names_its_topic() {
     let broker = Broker::start();
     create_topic(&broker.gateway, "commands", 1);
     let mut subscriber = mosquitto("mosquitto_sub", &broker, "-d -t plant/# -C 2 -F");
-    let mut subscriber = Running::start(subscriber.arg("got %t %p [%P]"));
+    let mut subscriber = Process::start(subscriber.arg("got %t %p [%P]"));
     subscriber.until("its SUBACK", |lines| {
         lines.iter().position(|line| line.contains("SUBACK"))
     });

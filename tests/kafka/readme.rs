@@ -10,8 +10,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::running::{PATIENCE, Running};
 use test_support::lan::Lan;
+use test_support::process::{PATIENCE, Process};
 use test_support::{eventually, proved, scratch, setting};
 
 /// The commands of the page in their order: each line of a shell block, and `serve` in a sentence.
@@ -45,7 +45,7 @@ fn install(home: &Path, command: &str) {
     }
     let resolve = command.replace("install", "tree --depth 0");
     let resolve = resolve.replace("--path", "--manifest-path") + "/Cargo.toml";
-    let package = Running::start(&mut shell(home, &resolve)).finish();
+    let package = Process::start(&mut shell(home, &resolve)).finish();
     assert!(package[0].starts_with("edge-broker v"), "{package:?}");
     std::fs::create_dir(home.join("bin")).unwrap();
     let program = env!("CARGO_BIN_EXE_edge-broker");
@@ -73,7 +73,7 @@ fn check_comment(line: &str, printed: &str) {
 fn the_commands_work_as_they_are_printed() {
     let page = std::fs::read_to_string("../README.md").unwrap();
     let (commands, lan, home) = (commands(&page), Lan::new(1), scratch());
-    let start = |line: &str| lan.run_at(1, || Running::start(&mut shell(home.path(), line)));
+    let start = |line: &str| lan.run_at(1, || Process::start(&mut shell(home.path(), line)));
     let (mut gateway, mut payloads, mut readers) = (None, Vec::new(), 0);
     for line in &commands {
         let command = line.split(" # ").next().unwrap().trim();

@@ -18,7 +18,8 @@ use std::process::Command;
 
 use crate::broker::{Broker, add_user};
 use crate::clients::{consume, go, kcat, node, produce, python};
-use crate::running::{facts, run, sorted};
+use crate::clients::{facts, sorted};
+use test_support::process::run;
 use test_support::proved;
 
 /// The timestamp of message 0; each further one is a millisecond later.

@@ -9,8 +9,9 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::clients::sorted;
 use crate::clients::{Java, consume, produce};
-use crate::running::{Running, sorted};
+use test_support::process::Process;
 
 /// The tool sets `retries=0`. These lines put back the defaults of every Java producer.
 const IDEMPOTENT: &str = "enable.idempotence=true\nretries=2147483647\n";
@@ -20,8 +21,8 @@ type Placed = (u64, u64, u64);
 
 /// An idempotent producer and a member of the group `readers`, at the topic `numbers`.
 pub struct Traffic {
-    producer: Running,
-    consumer: Running,
+    producer: Process,
+    consumer: Process,
 }
 
 impl Traffic {
@@ -33,8 +34,8 @@ impl Traffic {
         let mut producer = java.tool("verifiable-producer", address, args);
         let args = "--topic numbers --group-id readers --verbose";
         Traffic {
-            producer: Running::start(producer.arg(settings)),
-            consumer: Running::start(&mut java.tool("verifiable-consumer", address, args)),
+            producer: Process::start(producer.arg(settings)),
+            consumer: Process::start(&mut java.tool("verifiable-consumer", address, args)),
         }
     }
 
@@ -81,7 +82,7 @@ impl Traffic {
 
 /// A copier from the topic `originals` to `copies`. It aborts some transactions on purpose.
 pub struct Copier {
-    running: Running,
+    running: Process,
     count: u64,
 }
 
@@ -93,7 +94,7 @@ impl Copier {
         let args = "--input-topic originals --input-partition 0 --output-topic copies \
             --consumer-group copiers --transactional-id copier --transaction-size 10 \
             --enable-random-aborts --group-mode --use-group-metadata";
-        let running = Running::start(&mut java.tool("copier", address, args));
+        let running = Process::start(&mut java.tool("copier", address, args));
         Copier { running, count }
     }
 

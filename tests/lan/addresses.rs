@@ -1,10 +1,8 @@
 //! Networks that change under a site: new addresses, and a small MTU.
 
-use std::process::Command;
-
-use crate::plant::{Plant, members};
+use crate::plant::Plant;
 use test_support::gateway::{Gateway, Setup};
-use test_support::gateways::{AGREED, all_may_fail, invite, join};
+use test_support::gateways::{AGREED, all_may_fail, invite, join, members};
 use test_support::lan::Lan;
 use test_support::{eventually, proved, scratch};
 
@@ -31,16 +29,15 @@ fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {
         all_may_fail(plant.gateway(place), 2);
     }
     proved(
-        "site",
+        "lan",
         "two gateways whose addresses both change over a power cut find each other",
     );
 }
 
 /// Runs a command of the system at a place, and says whether it succeeded.
 fn succeeds(lan: &Lan, place: u8, command: &str) -> bool {
-    let wrapper = lan.at(place);
-    let mut run = Command::new(&wrapper[0]);
-    run.args(&wrapper[1..]).args(command.split(' '));
+    let mut run = lan.command(place, "env");
+    run.args(command.split(' '));
     run.output().unwrap().status.success()
 }
 
@@ -50,10 +47,8 @@ fn a_join_over_a_small_mtu_names_the_mtu_and_a_remedy_that_works() {
     let (lan, folder) = (Lan::new(2), scratch());
     let [first, second]: [Gateway; 2] = [1, 2].map(|place| {
         assert!(succeeds(&lan, place, "ip link set eth0 mtu 1200"));
-        let wrapper = lan.at(place);
-        let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
         let data = folder.path().join(place.to_string());
-        Setup::on(&data).under(&wrapper).start()
+        Setup::on(&data).under(&lan.at(place)).start()
     });
     let token = invite(&first, "gw1");
     let error = || String::from_utf8(second.run(&["site", "join", &token]).stderr).unwrap();

@@ -41,7 +41,7 @@ fn a_new_disk_takes_the_place_of_a_dead_one_under_load() {
         });
         let found = plant.finish();
         proved(
-            "site",
+            "lan",
             &format!("a new disk for the leader of {count}: {found}"),
         );
     }
@@ -72,7 +72,7 @@ fn an_old_image_of_a_disk_changes_nothing() {
             load.wait_for(2000, SOON);
         });
         let found = plant.finish();
-        proved("site", &format!("an old image in one of {count}: {found}"));
+        proved("lan", &format!("an old image in one of {count}: {found}"));
     }
 }
 
@@ -131,7 +131,7 @@ fn a_follower_is_away_until_its_place_in_the_log_was_trimmed() {
     plant.round(2000, |_, load| load.wait_for(2000, SOON));
     let found = plant.finish();
     proved(
-        "site",
+        "lan",
         &format!("away until its place in the log was trimmed: {found}"),
     );
 }

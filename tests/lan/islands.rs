@@ -295,7 +295,7 @@ fn a_gateway_that_is_cut_off_goes_on_alone() {
         let (cut, heal) = (|| plant.cut_off(place), || plant.rejoin(place));
         goes_on_alone(plant.gateway(place), Lan::door(place), cut, heal);
     });
-    proved("site", "a gateway that is cut off serves its own clients");
+    proved("lan", "a gateway that is cut off serves its own clients");
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn all_faults(count: u8) {
         "{count} gateways, {} faults ({faults:?}): {found}",
         faults.len()
     );
-    proved("site", &text);
+    proved("lan", &text);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_pair_without_its_cable_serves_both_sides_and_makes_one_log_of_it() {
     });
     let found = plant.finish();
     proved(
-        "site",
+        "lan",
         &format!("a cable down for {} s: {found}", time.as_secs()),
     );
 }
@@ -71,7 +71,7 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
         plant.strike(load, Fault::LeaderCut, Duration::from_secs(3));
     });
     proved(
-        "site",
+        "lan",
         &format!("50 ms between the gateways: {}", plant.finish()),
     );
 }
@@ -97,7 +97,7 @@ fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
         plant.wait_until_whole();
     });
     proved(
-        "site",
+        "lan",
         &format!("a link ends with parcels in it: {}", plant.finish()),
     );
 }

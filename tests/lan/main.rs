@@ -3,7 +3,7 @@
 //! others, and with what the devices know.
 //!
 //! Needs root, `ip`, `nft`, `arping`, `mosquitto_pub`, paho-mqtt, and a C compiler for the shim.
-//! `tests/run site` runs it; plain `cargo test` does not, because it takes minutes. `EDGE_SEED`
+//! `tests/run lan` runs it; plain `cargo test` does not, because it takes minutes. `EDGE_SEED`
 //! repeats the draws of an earlier run.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]

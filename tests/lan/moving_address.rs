@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -18,19 +18,11 @@ const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
 /// Messages of paho before the address moves, and after.
 const EACH: u32 = 300;
 
-/// A command that runs where the clients are.
-fn client(plant: &Plant, program: &str) -> Command {
-    let words = plant.lan.at(CLIENTS);
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).arg(program);
-    command
-}
-
 /// A script publishes one message after the other with mosquitto_pub, each until it is taken.
 fn publish_by_mosquitto(plant: &Plant, number: u32) {
     eventually("mosquitto_pub ends well", AGREED, || {
         let payload = format!("mosquitto {number}");
-        let mut command = client(plant, "timeout");
+        let mut command = plant.lan.command(CLIENTS, "timeout");
         command.args(["5", "mosquitto_pub", "-q", "1", "-t", "plant/press1"]);
         command.args(["-h", &ADDRESS.to_string(), "-m", &payload]);
         command
@@ -49,7 +41,9 @@ fn clients_that_know_one_address_go_on_when_it_moves() {
     let other = 3 - leader;
     plant.lan.take_address(leader, ADDRESS);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/lan/one_address.py");
-    let mut paho = client(&plant, tools::python().to_str().unwrap());
+    let mut paho = plant
+        .lan
+        .command(CLIENTS, tools::python().to_str().unwrap());
     paho.arg(script).arg(ADDRESS.to_string());
     let mut paho = paho
         .arg((2 * EACH).to_string())
@@ -91,7 +85,7 @@ fn clients_that_know_one_address_go_on_when_it_moves() {
         });
     }
     proved(
-        "site",
+        "lan",
         "mosquitto_pub and paho-mqtt know one address, which moves: they go on, lost 0",
     );
 }
@@ -136,7 +130,7 @@ fn a_plug_that_follows_the_address_is_online_and_one_that_does_not_is_offline() 
     std::thread::sleep(Duration::from_millis(500));
     assert!(is("lamp", "Online"));
     proved(
-        "site",
+        "lan",
         "plugs like Tasmota follow the address; one that stays away leaves its will",
     );
 }

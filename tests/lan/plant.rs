@@ -17,7 +17,7 @@ use crate::ledger::Ledger;
 use crate::watcher::Alone;
 use test_support::clock::{WallClock, wall_ms};
 use test_support::gateway::{Gateway, Setup, program_under};
-use test_support::gateways::{AGREED, Referee, invite, join};
+use test_support::gateways::{AGREED, Referee, found, leads, members};
 use test_support::image::{Disk, PAIRS};
 use test_support::lan::{CLIENTS, Lan, REFEREE};
 use test_support::load::{Load, Plan};
@@ -92,15 +92,8 @@ impl Plant {
         if count == 2 {
             plant.start_referee();
         }
-        plant
-            .places
-            .clone()
-            .into_iter()
-            .for_each(|place| plant.start(place));
-        for place in 2..=count {
-            let token = invite(plant.gateway(1), "gw1");
-            join(plant.gateway(place), &token, &name(place), &[]);
-        }
+        (1..=count).for_each(|place| plant.start(place));
+        found(plant.running().map(|(_, gateway)| gateway));
         plant.wait_until_whole();
         plant
     }
@@ -129,20 +122,14 @@ impl Plant {
             .recording_to(&disk.with_extension("trace"))
             .steered_by(&syncs);
         let before = Folder::read(&disk);
-        let mut wrapper = self.lan.at(place);
-        if let Some(program) = &self.program {
-            // The shell drops the usual program, which follows the wrapper.
-            let shell = ["sh", "-c", r#"shift; exec "$0" "$@""#];
-            wrapper.extend(shell.map(str::to_owned));
-            wrapper.push(program.display().to_string());
-        }
-        let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
-        let gateway = Setup::on(&disk)
+        let mut setup = Setup::on(&disk);
+        setup.program.clone_from(&self.program);
+        let gateway = setup
             .config(&self.config().replace("{place}", &place.to_string()))
             .listeners("[[mqtt.listener]]\naddress = \":1883\"\nallow_anonymous = \"yes\"")
             .shim(&shim)
             .clock(&clock)
-            .under(&wrapper)
+            .under(&self.lan.at(place))
             .start();
         let running = Running {
             gateway,
@@ -257,14 +244,8 @@ impl Plant {
     /// The one that leads; waits for it.
     pub fn leader(&self) -> u8 {
         eventually("somebody leads", AGREED, || {
-            let mut running = self.running();
-            let leads = |(_, gateway): &(u8, &Gateway)| {
-                let members = members(gateway);
-                members
-                    .iter()
-                    .any(|one| one["is_self"] == true && one["leads"] == true)
-            };
-            running.find(leads).map(|(place, _)| place)
+            let leader = self.running().find(|(_, gateway)| leads(gateway));
+            leader.map(|(place, _)| place)
         })
     }
 
@@ -333,13 +314,6 @@ impl Drop for Plant {
 /// The name of a gateway in its site.
 pub fn name(place: u8) -> String {
     format!("gw{place}")
-}
-
-/// The members of the site, as a gateway sees them; none while it starts anew.
-pub fn members(gateway: &Gateway) -> Vec<serde_json::Value> {
-    let out = gateway.run(&["site", "status", "--json"]);
-    let status: serde_json::Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
-    status["members"].as_array().cloned().unwrap_or_default()
 }
 
 /// Cuts the power of the leader under load, and gives the time until the next acknowledgement of a

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::plant::{Plant, members, time_without_leader};
+use crate::plant::{Plant, time_without_leader};
+use test_support::gateways::members;
 use test_support::gateways::{AGREED, all_may_fail};
 use test_support::{eventually, proved};
 
@@ -44,7 +45,7 @@ fn power_cuts_of_the_leader_lose_nothing() {
         let (pauses, found) = cuts(count, CUTS);
         let pauses = shown(pauses);
         let text = format!("{CUTS} power cuts of the leader of {count}: {found}; {pauses}");
-        proved("site", &text);
+        proved("lan", &text);
     }
 }
 
@@ -78,7 +79,7 @@ fn a_gateway_that_has_just_taken_the_other_back_does_not_start_as_if_it_were_alo
         });
     }
     proved(
-        "site",
+        "lan",
         &format!("power cuts as a pair is whole again: {}", plant.finish()),
     );
 }

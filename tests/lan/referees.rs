@@ -46,7 +46,7 @@ fn long_a_pair_notices_that_its_referee_has_died() {
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
     let took = outlive(&network, &settings, referee).as_secs();
-    proved("site", &format!("a dead referee shows after {took} s"));
+    proved("lan", &format!("a dead referee shows after {took} s"));
 }
 
 #[test]
@@ -55,5 +55,5 @@ fn long_a_pair_notices_that_central_as_its_referee_has_died() {
     let central = Gateway::start(folder.path());
     let settings = format!("[central]\nbootstrap = [\"{}\"]\n", central.kafka_address());
     let took = outlive(&network, &settings, central).as_secs();
-    proved("site", &format!("a dead central shows after {took} s"));
+    proved("lan", &format!("a dead central shows after {took} s"));
 }

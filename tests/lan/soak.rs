@@ -1,4 +1,4 @@
-//! Hours of faults, drawn from a seed, and hundreds of power cuts. Only by name: `site-long`.
+//! Hours of faults, drawn from a seed, and hundreds of power cuts. Only by name: `lan-long`.
 //!
 //! `EDGE_SOAK_S` says how long each site runs (3600), `EDGE_SOAK_RATE` how many messages a second
 //! it gets (2000), `EDGE_CUTS` how many power cuts there are (300), and `EDGE_SOAK_STORAGE` has
@@ -60,7 +60,7 @@ fn soak(count: u8) {
     );
     assert!(findings.ok > 0 && findings.alone > 0, "{findings:?}");
     proved(
-        "site-long",
+        "lan-long",
         &format!(
             "{count} gateways, {} s with {} faults {struck:?}: {found}; status asked {} times, \
              {} of them with one copy, never ok then",
@@ -110,5 +110,5 @@ fn long_cuts() {
     fs::remove_file(&file).unwrap();
     let pauses = shown(pauses_ms.into_iter().map(Duration::from_millis).collect());
     let text = format!("{wanted} power cuts of the leader: lost 0, twice 0; {pauses}");
-    proved("site-long", &text);
+    proved("lan-long", &text);
 }

@@ -55,7 +55,7 @@ fn traced() -> (String, usize) {
     let load = Load::start(gateway.mqtt(), plan);
     let loaded = load.finish(Duration::from_secs(60)).acked.len();
     drop(device);
-    gateway.stop_wrapped();
+    gateway.stop();
     (fs::read_to_string(trace).unwrap(), loaded)
 }
 

@@ -46,7 +46,7 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
     let silence = eventually("the next ping", Duration::from_secs(10), || {
         longest_silence().filter(|silence| *silence >= HANGS)
     });
-    assert!(gateway.stop_wrapped().success());
+    assert!(gateway.stop().0.success());
     let heard = heard.lock().unwrap();
     let words = [heard.first(), heard.last()].map(|heard| heard.unwrap().1.as_str());
     assert_eq!(words, ["READY=1", "STOPPING=1"]);

@@ -26,13 +26,6 @@ fn limited(dir: &Path) -> Setup {
     under(dir, 512)
 }
 
-fn peak_bytes(gateway: &Gateway) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", gateway.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kib = line.and_then(|line| line.split_whitespace().next());
-    kib.unwrap().parse::<u64>().unwrap() << 10
-}
-
 fn figure(gateway: &Gateway, pointer: &str) -> u64 {
     gateway
         .status()
@@ -134,7 +127,7 @@ fn sessions_beyond_the_budget_are_refused_and_stored_ones_are_kept_with_the_alar
     let count = until_refused(&gateway, client).count();
     assert!(count > 100, "only {count} fit");
     assert!(pressure(&gateway).unwrap().contains("no memory for a s"));
-    let peak = peak_bytes(&gateway) / MIB;
+    let peak = gateway.peak_bytes() / MIB;
     assert!(
         gateway.stop().0.code().is_some(),
         "its checkpoint aborted it"
@@ -197,7 +190,7 @@ fn a_thousand_publishers_with_full_windows_wait_and_stay_connected() {
     }
     gateway.signal(Signal::CONT);
     all_are_acknowledged(&mut sockets, rest, 256);
-    let peak = peak_bytes(&gateway);
+    let peak = gateway.peak_bytes();
     let what = "1,000 publishers with 256 messages in flight";
     proved("fast", &format!("{what}: {} MiB at most", peak / MIB));
     assert!(peak - idle <= 100 * MIB, "{peak} bytes, {idle} when idle");
@@ -370,7 +363,7 @@ fn the_defaults_fit_a_plant() {
     gateway.ask(&["status"]);
     let (counted, peak) = (
         figure(&gateway, "/memory/buffers_bytes"),
-        peak_bytes(&gateway),
+        gateway.peak_bytes(),
     );
     let what = format!("{count} TLS clients with 20 filters and 20 retained topics each");
     proved(

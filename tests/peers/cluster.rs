@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
-use test_support::cluster::{Follower, in_sync, wait_for_brokers};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
 use test_support::mqtt::{Client, Hello};
@@ -29,11 +28,8 @@ fn publish(gateway: &Gateway, from: usize) {
 }
 
 fn create(kafka: &Kafka, name: &str, replicas: &str, needed: u32) {
-    let (address, needed) = (kafka.address(), format!("min.insync.replicas={needed}"));
-    let args = ["--bootstrap-server", &address, "--create", "--topic", name];
-    let more = ["--replica-assignment", replicas, "--config", &needed];
-    let args = [&args[..], &more[..]].concat();
-    kafka.java("org.apache.kafka.tools.TopicCommand", &args);
+    let replicas = format!("--replica-assignment {replicas} --config min.insync.replicas={needed}");
+    kafka.topic_tool(&format!("--create --topic {name} {replicas}"));
 }
 
 fn says_held_up(gateway: &Gateway) -> bool {
@@ -50,9 +46,9 @@ fn two_of_three_brokers_die_and_return() {
     let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
     let mut others = [2, 3].map(|node| {
         let dir = scratch.path().join(format!("kafka-{node}"));
-        Follower::join(&kafka, node, &dir)
+        kafka.follower(node, &dir)
     });
-    wait_for_brokers(&kafka.address(), 3);
+    kafka.wait_for_brokers(3);
     for topic in TOPICS {
         create(&kafka, topic, "1:2:3", 2);
     }
@@ -67,7 +63,7 @@ fn two_of_three_brokers_die_and_return() {
         read_until(&kafka, topic, EACH, Duration::from_secs(30));
     }
 
-    others.iter_mut().for_each(Follower::kill);
+    others.iter_mut().for_each(Kafka::kill);
     publish(&gateway, EACH);
     for n in 0..EACH / 2 {
         gateway.ask(&["publish", "orders", "x", "--key", &format!("order-{n}")]);
@@ -81,9 +77,9 @@ fn two_of_three_brokers_die_and_return() {
     // A partition with a leader goes on.
     wait_for_orders(&kafka, led);
 
-    others.iter_mut().for_each(|other| other.spawn(&kafka));
+    others.iter_mut().for_each(Kafka::spawn);
     eventually("replicas are back", Duration::from_secs(60), || {
-        (in_sync(&kafka.address(), &TOPICS) >= 2).then_some(())
+        (kafka.in_sync(&TOPICS) >= 2).then_some(())
     });
     let back = Instant::now();
     for topic in TOPICS {
@@ -104,20 +100,8 @@ fn two_of_three_brokers_die_and_return() {
 
 /// Waits for records of `orders` in partition 0; the other one cannot be read now.
 fn wait_for_orders(kafka: &Kafka, count: usize) {
-    let address = kafka.address();
-    let args = [
-        "-C",
-        "-b",
-        &address,
-        "-t",
-        "orders",
-        "-p",
-        "0",
-        "-o",
-        "beginning",
-        "-e",
-        "-q",
-    ];
+    let args = format!("-C -b {} -t orders -p 0 -o beginning -e -q", kafka.door);
+    let args: Vec<&str> = args.split(' ').collect();
     eventually("orders arrive", Duration::from_secs(15), || {
         let text = output_of("kcat", &args);
         (text.lines().count() == count).then_some(())

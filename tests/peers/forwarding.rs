@@ -113,15 +113,7 @@ fn is_created_compacted(gateway: &Gateway, kafka: &Kafka) {
     gateway.ask(&["topic", "create", "states", "cleanup.policy=compact"]);
     gateway.ask(&["publish", "states", "on", "--key", "pump"]);
     read_until(kafka, "states", 1, Duration::from_secs(30));
-    let address = kafka.address();
-    let args = [
-        "--bootstrap-server",
-        &address,
-        "--describe",
-        "--topic",
-        "states",
-    ];
-    let settings = kafka.java("org.apache.kafka.tools.TopicCommand", &args);
+    let settings = kafka.topic_tool("--describe --topic states");
     assert!(settings.contains("cleanup.policy=compact"), "{settings}");
 }
 

@@ -2,14 +2,14 @@
 //! itself as a bridge.
 
 use std::io::Write;
-use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use test_support::gateway::Gateway;
+use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, reserved_address, scratch, tools};
+use test_support::{eventually, proved, scratch, tools};
 
 const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
 
@@ -150,39 +150,14 @@ fn mosquitto_retains_clears_and_leaves_a_will() {
     );
 }
 
-/// A Mosquitto that forwards everything to a gateway and back; killed when it is dropped.
-struct Bridge {
-    child: Child,
-    address: SocketAddr,
-}
-
-impl Bridge {
-    fn start(dir: &Path, gateway: &Gateway) -> Bridge {
-        let address = reserved_address();
-        let (port, remote) = (address.port(), gateway.mqtt());
-        let config = format!(
-            "listener {port} 127.0.0.1\nallow_anonymous true\nconnection plant\n\
-             address {remote}\ntopic # both 1\ncleansession true\nnotifications false\n"
-        );
-        let file = dir.join("mosquitto.conf");
-        std::fs::write(&file, config).unwrap();
-        let child = Command::new("/usr/sbin/mosquitto")
-            .arg("-c")
-            .arg(file)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let child = child.expect("mosquitto; tests/run installs it");
-        Bridge { child, address }
-    }
-}
-
-impl Drop for Bridge {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// A Mosquitto that forwards everything to a gateway and back.
+fn bridge(dir: &Path, gateway: &Gateway) -> Mosquitto {
+    let lines = format!(
+        "allow_anonymous true\nconnection plant\naddress {}\n\
+         topic # both 1\ncleansession true\nnotifications false\n",
+        gateway.mqtt()
+    );
+    Mosquitto::without_accounts(dir, &lines)
 }
 
 /// Its bridge says protocol level 0x84, and relies on not getting its own messages back.
@@ -190,7 +165,7 @@ impl Drop for Bridge {
 fn mosquitto_as_a_bridge_sends_and_gets_each_message_once() {
     let dir = scratch();
     let gateway = Gateway::start(dir.path());
-    let mosquitto = Bridge::start(dir.path(), &gateway);
+    let mosquitto = bridge(dir.path(), &gateway);
     eventually("the bridge connects", Duration::from_secs(20), || {
         let said = gateway.get("/metrics").1;
         said.contains("edge_devices_connected 1.0").then_some(())

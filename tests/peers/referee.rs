@@ -2,8 +2,7 @@
 //! and breaks.
 
 use std::fs::OpenOptions;
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
@@ -14,6 +13,7 @@ use smol::block_on;
 
 use crate::forwarding::versions;
 use test_support::kafka::{Kafka, PASSWORD, USER};
+use test_support::relay::Link;
 use test_support::{eventually, proved, scratch, setting};
 
 const SITE: u128 = 0x5173_0000_0000_0000_0000_0000_0000_0007;
@@ -31,41 +31,6 @@ fn central(address: &str) -> CentralConfig {
         bootstrap: vec![address.to_owned()],
         ..CentralConfig::default()
     }
-}
-
-/// Passes everything on to `to`, holds some pieces back, and ends some connections in the middle of
-/// an exchange. The last piece may still arrive: a commit whose answer is lost.
-fn bad_link(port: u16, to: SocketAddr, mut rng: Rng) {
-    let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    std::thread::spawn(move || {
-        for near in listener.incoming().map_while(Result::ok) {
-            let Ok(far) = TcpStream::connect(to) else {
-                continue;
-            };
-            near.set_nodelay(true).unwrap();
-            far.set_nodelay(true).unwrap();
-            let (near_too, far_too) = (near.try_clone().unwrap(), far.try_clone().unwrap());
-            let (there, back) = (rng.fork(), rng.fork());
-            std::thread::spawn(move || pass(near, far, there));
-            std::thread::spawn(move || pass(far_too, near_too, back));
-        }
-    });
-}
-
-fn pass(mut from: TcpStream, mut to: TcpStream, mut rng: Rng) {
-    let mut piece = [0; 4096];
-    while let Ok(bytes @ 1..) = from.read(&mut piece) {
-        let fate = rng.u32(..100);
-        if fate < 3 {
-            std::thread::sleep(Duration::from_millis(rng.u64(20..600)));
-        }
-        let (arrives, breaks) = (fate != 3, fate == 3 || fate == 4);
-        if arrives && to.write_all(&piece[..bytes]).is_err() || breaks {
-            break;
-        }
-    }
-    let _ = from.shutdown(Shutdown::Both);
-    let _ = to.shutdown(Shutdown::Both);
 }
 
 /// A gateway that wants to go on alone, and takes the other one back as soon as it may.
@@ -144,11 +109,10 @@ fn central_names_one_of_two_gateways_at_a_time() {
     let seed = setting("EDGE_SEED", fastrand::u64(..));
     println!("EDGE_SEED={seed}");
     let mut rng = Rng::with_seed(seed);
-    let behind = SocketAddr::from(([127, 0, 0, 1], kafka.behind_relay));
-    bad_link(kafka.relay_port, behind, rng.fork());
+    let relay = kafka.relay(Link::Bad(rng.fork()));
     let until = Instant::now() + Duration::from_secs(setting("EDGE_REFEREE_S", 20));
     let gateways = [1, 2].map(|me| {
-        let bad = central(&format!("127.0.0.1:{}", kafka.relay_port));
+        let bad = central(&relay.address.to_string());
         let seat = Seat::new(&bad, SITE).with_deadline(Duration::from_secs(2));
         let rng = rng.fork();
         std::thread::spawn(move || (contend(me, &seat, until, rng), seat))
@@ -265,16 +229,6 @@ super.users=User:ANONYMOUS
 ";
 
 fn grant(kafka: &Kafka, what: &[&str]) {
-    let (address, user) = (kafka.address(), format!("User:{USER}"));
-    let to = [
-        "--bootstrap-server",
-        &address,
-        "--add",
-        "--allow-principal",
-        &user,
-    ];
-    kafka.java(
-        "org.apache.kafka.tools.AclCommand",
-        &[&to[..], what].concat(),
-    );
+    let args = format!("--add --allow-principal User:{USER} {}", what.join(" "));
+    kafka.tool("org.apache.kafka.tools.AclCommand", &args);
 }

@@ -2,7 +2,6 @@
 //! passes it.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
@@ -10,7 +9,8 @@ use test_support::gateway::Setup;
 use test_support::kafka::{Kafka, Read};
 use test_support::load::{Load, Plan};
 use test_support::mqtt::{Client, Hello};
-use test_support::{modem, proved, scratch};
+use test_support::relay::Link;
+use test_support::{proved, scratch};
 
 /// 32 kbit/s.
 const BYTES_PER_S: u64 = 4_000;
@@ -47,9 +47,8 @@ fn a_backlog_crosses_a_slow_link_once_and_an_alarm_passes_it() {
     Load::start(stored.mqtt(), plan).finish(Duration::from_secs(20));
     stored.stop();
 
-    let behind = SocketAddr::from(([127, 0, 0, 1], kafka.behind_relay));
-    modem::start(kafka.relay_port, behind, BYTES_PER_S);
-    let central = format!("127.0.0.1:{}", kafka.relay_port);
+    let relay = kafka.relay(Link::Modem(BYTES_PER_S as u32));
+    let central = relay.address.to_string();
     let gateway = Setup::on(&data).config(CONFIG).central(&central).start();
     let begun = Instant::now();
     std::thread::sleep(Duration::from_secs(10));

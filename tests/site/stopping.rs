@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use test_support::gateway::Gateway;
-use test_support::gateways::{Network, all_may_fail, both_vote, has, invite, join, publish};
-use test_support::gateways::{sees_lead, site_status};
+use test_support::gateways::{Network, all_may_fail, both_vote, has, publish};
+use test_support::gateways::{found, leads, sees_lead};
 use test_support::mqtt::{Client, Hello};
 use test_support::proved;
 
@@ -21,9 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(900);
 /// Gateways of a new site, which the first one leads.
 fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
     let all: [Gateway; N] = std::array::from_fn(|at| network.start(at as u8 + 1, settings));
-    for (number, other) in (2..).zip(&all[1..]) {
-        join(other, &invite(&all[0], "gw1"), &format!("gw{number}"), &[]);
-    }
+    found(&all);
     match settings {
         NO_REFEREE => all.iter().for_each(both_vote),
         _ => all.iter().for_each(|gateway| all_may_fail(gateway, N)),
@@ -63,12 +61,6 @@ fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
     });
     assert!(pause < PAUSE_MAX, "a pause of {pause:?}");
     pause
-}
-
-fn leads(gateway: &Gateway) -> bool {
-    let status = site_status(gateway);
-    let mut members = status["members"].as_array().unwrap().iter();
-    members.any(|one| one["is_self"] == true && one["leads"] == true)
 }
 
 #[test]

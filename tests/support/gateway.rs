@@ -1,32 +1,33 @@
 //! A real gateway in its own process: started on a folder, asked, stopped, killed.
 //!
-//! Ports are always 0; the real ones are read from the door lines. Leaves what clients say to
-//! [`super::mqtt`]. Used by every system test.
+//! Ports are 0 unless a test names them; the real ones are read from the door lines.
+//! Leaves what clients say to [`super::mqtt`]. Used by every system test and by the benchmarks.
 
 use std::fs::Permissions;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{BufRead, BufReader, Read};
-use std::net::SocketAddr;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Deref;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::{Arc, Mutex};
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::clock::WallClock;
+use super::process::{Process, under};
 use super::shim::Shim;
 
 /// How long a start may take before a test gives up.
 const START_MAX: Duration = Duration::from_secs(30);
 
-/// Lines of each gateway that a failed test shows.
-const LAST_WORDS: usize = 20;
-
 /// How a gateway is to be started.
+#[derive(Default)]
 pub struct Setup {
     dir: PathBuf,
+    /// Another build than the one that is tested.
+    pub program: Option<PathBuf>,
     config: String,
     /// Whether the configuration names the addresses for clients.
     has_listeners: bool,
@@ -39,9 +40,8 @@ pub struct Setup {
 
 /// A running gateway. Dropped, it is killed.
 pub struct Gateway {
-    child: Child,
+    process: Process,
     dir: PathBuf,
-    said: Arc<Mutex<Vec<String>>>,
     mqtt: SocketAddr,
     http: Option<SocketAddr>,
     started_in: Duration,
@@ -57,16 +57,9 @@ pub struct Ended {
 impl Setup {
     /// A gateway on `dir` with the defaults.
     pub fn on(dir: &Path) -> Setup {
-        let (config, args) = (String::new(), Vec::new());
-        let (env, wrapper) = (Vec::new(), Vec::new());
         Setup {
             dir: dir.to_path_buf(),
-            config,
-            has_listeners: false,
-            has_usual_ports: false,
-            args,
-            env,
-            wrapper,
+            ..Setup::default()
         }
     }
 
@@ -129,8 +122,8 @@ impl Setup {
     }
 
     /// Runs it under another program (`strace …`).
-    pub fn under(mut self, wrapper: &[&str]) -> Setup {
-        self.wrapper = wrapper.iter().map(|a| (*a).to_owned()).collect();
+    pub fn under(mut self, wrapper: &[impl AsRef<str>]) -> Setup {
+        self.wrapper = wrapper.iter().map(|a| a.as_ref().to_owned()).collect();
         self
     }
 
@@ -145,61 +138,54 @@ impl Setup {
     /// Starts it and waits until it is ready or ends.
     pub fn try_start(&self) -> Result<Gateway, Ended> {
         let begun = Instant::now();
-        let mut child = self.command().spawn().expect("the gateway's binary");
-        let said = Arc::new(Mutex::new(Vec::new()));
-        listen(child.stdout.take().expect("its stdout"), &said);
-        listen(child.stderr.take().expect("its stderr"), &said);
+        let mut process = self.spawn();
         let mqtt = loop {
-            if let Some(address) = ready(&said.lock().unwrap()) {
+            if let Some(address) = ready(&process.printed()) {
                 break address;
             }
-            if let Some(status) = child.try_wait().expect("a child") {
+            if let Some(status) = process.child.try_wait().expect("a child") {
                 std::thread::sleep(Duration::from_millis(100));
-                return Err(Ended {
-                    status,
-                    said: said.lock().unwrap().clone(),
-                });
+                let said = process.printed();
+                return Err(Ended { status, said });
             }
-            if begun.elapsed() > START_MAX {
-                let _ = child.kill();
-                panic!("not ready after {START_MAX:?}: {:#?}", said.lock().unwrap());
-            }
+            assert!(
+                begun.elapsed() <= START_MAX,
+                "not ready after {START_MAX:?}"
+            );
             std::thread::sleep(Duration::from_millis(2));
         };
-        let http = door(&said.lock().unwrap(), "http");
-        let (dir, started_in) = (self.dir.clone(), begun.elapsed());
         Ok(Gateway {
-            child,
-            dir,
-            said,
             mqtt,
-            http,
-            started_in,
+            http: door(&process.printed(), "http"),
+            process,
+            dir: self.dir.clone(),
+            started_in: begun.elapsed(),
         })
     }
 
-    fn command(&self) -> Command {
-        let mut command = program_under(&self.wrapper);
+    /// Starts it and does not wait.
+    pub fn spawn(&self) -> Process {
+        let mut command = match &self.program {
+            Some(program) => under(&self.wrapper, program),
+            None => program_under(&self.wrapper),
+        };
         command.arg("serve").arg("--data").arg(&self.dir);
         if !self.has_usual_ports && !self.has_listeners {
             command.args(["--mqtt", "127.0.0.1:0"]);
         }
-        let names_kafka = self.args.iter().any(|arg| arg == "--kafka");
-        if !self.has_usual_ports && !names_kafka && !self.config.contains("kafka.listener") {
+        let names = |flag: &str| self.args.iter().any(|arg| arg == flag);
+        if !self.has_usual_ports && !names("--kafka") && !self.config.contains("kafka.listener") {
             command.args(["--kafka", "127.0.0.1:0"]);
         }
-        command.args(["--admin", "127.0.0.1:0"]).args(&self.args);
+        if !names("--admin") {
+            command.args(["--admin", "127.0.0.1:0"]);
+        }
+        command.args(&self.args);
         if !self.config.is_empty() {
             command.arg("--config").arg(config_file(&self.config));
         }
-        command
-            .env_remove("EDGE_BROKER_CONFIG")
-            .envs(self.env.iter().cloned());
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        command
+        command.env_remove("EDGE_BROKER_CONFIG");
+        Process::merged(command.envs(self.env.iter().cloned()))
     }
 }
 
@@ -211,17 +197,11 @@ pub fn program() -> Command {
 
 /// The same under another program, such as `ip netns exec NAME`.
 pub fn program_under(wrapper: &[String]) -> Command {
-    let words = match std::env::var("EDGE_BROKER_PROGRAM") {
-        Ok(named) => named.split_whitespace().map(str::to_owned).collect(),
-        Err(_) => vec![
-            super::profile_folder()
-                .join("edge-broker")
-                .display()
-                .to_string(),
-        ],
+    let Ok(named) = std::env::var("EDGE_BROKER_PROGRAM") else {
+        return under(wrapper, super::profile_folder().join("edge-broker"));
     };
-    let mut words = wrapper.iter().chain(&words);
-    let mut command = Command::new(words.next().expect("a program"));
+    let mut words = named.split_whitespace();
+    let mut command = under(wrapper, words.next().expect("a program"));
     command.args(words);
     command
 }
@@ -238,16 +218,6 @@ fn config_file(text: &str) -> PathBuf {
     std::fs::set_permissions(&next, Permissions::from_mode(0o644)).expect("its mode");
     next.persist(&file).expect("its name");
     file
-}
-
-/// Collects what a process says.
-fn listen(from: impl Read + Send + 'static, said: &Arc<Mutex<Vec<String>>>) {
-    let said = Arc::clone(said);
-    std::thread::spawn(move || {
-        for line in BufReader::new(from).lines().map_while(Result::ok) {
-            said.lock().unwrap().push(line);
-        }
-    });
 }
 
 /// The MQTT door, once the gateway says that it is ready.
@@ -300,32 +270,26 @@ impl Gateway {
         self.started_in
     }
 
-    /// The id of the process.
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
     /// Everything it has said so far.
     pub fn said(&self) -> Vec<String> {
-        self.said.lock().unwrap().clone()
+        self.process.printed()
     }
 
     /// True while the process lives.
     pub fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("a child").is_none()
+        !self.process.has_ended()
     }
 
     /// Kills it with SIGKILL and waits for its end.
-    pub fn kill9(mut self) {
-        self.child.kill().expect("a child to kill");
-        self.child.wait().expect("a killed child");
+    pub fn kill9(self) {
+        drop(self);
     }
 
     /// Waits for its end (by a kill point) and says whether SIGKILL was the cause.
     pub fn was_killed_within(&mut self, time: Duration) -> bool {
         let until = Instant::now() + time;
         while Instant::now() < until {
-            if let Some(status) = self.child.try_wait().expect("a child") {
+            if let Some(status) = self.process.child.try_wait().expect("a child") {
                 return status.signal() == Some(9);
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -334,48 +298,13 @@ impl Gateway {
     }
 
     /// Sends SIGTERM and gives the exit status and the time it took.
-    pub fn stop(mut self) -> (ExitStatus, Duration) {
-        let begun = Instant::now();
-        self.signal(rustix::process::Signal::TERM);
-        let status = self.child.wait().expect("a stopped child");
-        (status, begun.elapsed())
-    }
-
-    /// Sends SIGTERM to the program that runs [`Setup::under`] another one, and waits for its end.
-    pub fn stop_wrapped(self) -> ExitStatus {
-        let children = format!("/proc/{0}/task/{0}/children", self.pid());
-        let child = std::fs::read_to_string(children).expect("the kernel's view of the process");
-        let child = child.trim().parse().expect("one child");
-        let child = rustix::process::Pid::from_raw(child).expect("a process");
-        rustix::process::kill_process(child, rustix::process::Signal::TERM).expect("its child");
-        self.wait()
+    pub fn stop(self) -> (ExitStatus, Duration) {
+        self.process.terminate()
     }
 
     /// Waits for its end, whoever caused it.
     pub fn wait(mut self) -> ExitStatus {
-        self.child.wait().expect("a child that ends")
-    }
-
-    /// Sends a signal.
-    pub fn signal(&self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, signal).expect("a child to signal");
-    }
-
-    /// Resident memory in bytes.
-    pub fn memory_bytes(&self) -> u64 {
-        let path = format!("/proc/{}/status", self.pid());
-        let text = std::fs::read_to_string(path).expect("the kernel's view of the process");
-        let line = text
-            .lines()
-            .find_map(|l| l.strip_prefix("VmRSS:"))
-            .expect("VmRSS");
-        let kib: u64 = line
-            .trim()
-            .trim_end_matches(" kB")
-            .parse()
-            .expect("a number of kB");
-        kib * 1024
+        self.process.child.wait().expect("a child that ends")
     }
 
     /// Runs a command of the program against this gateway.
@@ -426,37 +355,28 @@ impl Gateway {
 
     /// An HTTP GET on the read-only door: status code and body.
     pub fn get(&self, path: &str) -> (u16, String) {
-        use std::io::Write;
-        let mut stream = std::net::TcpStream::connect(self.http()).expect("the http door");
-        let host = self.http();
-        write!(
-            stream,
-            "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
-        )
-        .unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).expect("an answer");
-        let code = text
-            .split(' ')
-            .nth(1)
-            .and_then(|c| c.parse().ok())
-            .expect("a status code");
-        let body = text
-            .split_once("\r\n\r\n")
-            .map_or(String::new(), |(_, b)| b.to_owned());
-        (code, body)
+        get(self.http(), path).expect("an answer of the http door")
     }
 }
 
-impl Drop for Gateway {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if let (true, Ok(said)) = (std::thread::panicking(), self.said.lock()) {
-            let last = said[said.len().saturating_sub(LAST_WORDS)..].join("\n");
-            println!("last words of {}:\n{last}", self.dir.display());
-        }
+impl Deref for Gateway {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
     }
+}
+
+/// An HTTP GET: status code and body.
+pub fn get(host: SocketAddr, path: &str) -> io::Result<(u16, String)> {
+    let mut stream = TcpStream::connect(host)?;
+    stream.set_read_timeout(Some(COMMAND_MAX))?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
+    let text = io::read_to_string(stream)?;
+    let code = text.split(' ').nth(1).and_then(|code| code.parse().ok());
+    let body = text.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    Ok((code.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
 }
 
 /// Runs `serve` with just these flags until it ends by itself.

@@ -4,10 +4,9 @@
 //! are free there.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -15,6 +14,7 @@ use serde_json::Value;
 use crate::gateway::{Gateway, Setup, program};
 use crate::load::value;
 use crate::mqtt::{Client, Hello};
+use crate::process::Process;
 use crate::{eventually, scratch};
 
 /// How long a site may take to agree on something.
@@ -32,7 +32,7 @@ pub struct Network {
 
 /// A running referee. Dropped, it ends.
 pub struct Referee {
-    child: Child,
+    _process: Process,
     pub address: String,
 }
 
@@ -83,9 +83,7 @@ impl Network {
     /// Gateways of a site with [`PICTURES`] messages: more than raft keeps with [`SMALL`].
     pub fn filled<const N: usize>(&self, settings: &str) -> [Gateway; N] {
         let all: [Gateway; N] = std::array::from_fn(|at| self.start(at as u8 + 1, settings));
-        for (number, other) in (2..).zip(&all[1..]) {
-            join(other, &invite(&all[0], "gw1"), &format!("gw{number}"), &[]);
-        }
+        found(&all);
         let mut camera = Client::connect(all[0].mqtt(), &Hello::v3("camera"));
         let picture = value(0, 0, 500_000);
         for _ in 0..PICTURES {
@@ -106,22 +104,22 @@ impl Referee {
     /// Starts one; `program` is the program, with anything that it is to run under.
     pub fn start(mut program: Command, address: &str, data: &Path) -> Referee {
         program.args(["referee", "--json", "--listen", address]);
-        program.arg("--data").arg(data);
-        program.stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = program.spawn().unwrap();
-        let mut line = String::new();
-        let stdout = child.stdout.take().unwrap();
-        BufReader::new(stdout).read_line(&mut line).unwrap();
+        let mut process = Process::start(program.arg("--data").arg(data));
+        let line = process.until("the referee listens", |lines| lines.first().cloned());
         assert!(line.contains(address), "{line}");
-        let address = address.to_owned();
-        Referee { child, address }
+        Referee {
+            _process: process,
+            address: address.to_owned(),
+        }
     }
 }
 
-impl Drop for Referee {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+/// Makes a site of these gateways, which are named `gw1`, `gw2` and so on. The first one leads.
+pub fn found<'a>(gateways: impl IntoIterator<Item = &'a Gateway>) {
+    let mut gateways = gateways.into_iter();
+    let first = gateways.next().unwrap();
+    for (number, other) in (2..).zip(gateways) {
+        join(other, &invite(first, "gw1"), &format!("gw{number}"), &[]);
     }
 }
 
@@ -176,27 +174,33 @@ pub fn site_status(gateway: &Gateway) -> Value {
     serde_json::from_str(&gateway.ask(&["site", "status", "--json"])).unwrap()
 }
 
-/// The same; none while the gateway starts again.
-fn site_status_now(gateway: &Gateway) -> Option<Value> {
-    serde_json::from_slice(&gateway.run(&["site", "status", "--json"]).stdout).ok()
+/// The members of the site, as a gateway sees them; none while it starts again.
+pub fn members(gateway: &Gateway) -> Vec<Value> {
+    let out = gateway.run(&["site", "status", "--json"]);
+    let status: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
+    status["members"].as_array().cloned().unwrap_or_default()
+}
+
+/// Whether a gateway says that it leads.
+pub fn leads(gateway: &Gateway) -> bool {
+    let is_it = |one: &Value| one["is_self"] == true && one["leads"] == true;
+    members(gateway).iter().any(is_it)
 }
 
 /// Waits until two gateways vote. Without a referee they never fail unnoticed.
 pub fn both_vote(gateway: &Gateway) {
-    eventually("both vote", AGREED, || {
-        let status = site_status_now(gateway)?;
-        let members = status["members"].as_array()?;
-        let all = members.iter().all(|one| one["votes"] == true);
-        (all && members.len() == 2).then_some(())
-    });
+    all_have(gateway, 2, "votes");
 }
 
 /// Waits until each gateway of a site may fail, as this one sees it.
 pub fn all_may_fail(gateway: &Gateway, count: usize) {
-    eventually("each may fail", AGREED, || {
-        let status = site_status_now(gateway)?;
-        let members = status["members"].as_array()?;
-        let all = members.iter().all(|one| one["may_fail"] == true);
+    all_have(gateway, count, "may_fail");
+}
+
+fn all_have(gateway: &Gateway, count: usize, flag: &str) {
+    eventually(&format!("{count} members with {flag}"), AGREED, || {
+        let members = members(gateway);
+        let all = members.iter().all(|one| one[flag] == true);
         (all && members.len() == count).then_some(())
     });
 }
@@ -204,8 +208,7 @@ pub fn all_may_fail(gateway: &Gateway, count: usize) {
 /// Waits until a gateway sees this one lead.
 pub fn sees_lead(gateway: &Gateway, name: &str) {
     eventually(&format!("{name} leads"), AGREED, || {
-        let status = site_status_now(gateway)?;
-        let mut members = status["members"].as_array().unwrap().iter();
+        let mut members = members(gateway).into_iter();
         let leader = members.find(|one| one["leads"] == true)?;
         (leader["name"] == name).then_some(())
     });

@@ -1,24 +1,28 @@
-//! A real Apache Kafka in its own process (one node, KRaft), and kcat to read it back.
+//! A real Apache Kafka in its own process (KRaft), more brokers for it, and kcat to read it back.
 //!
 //! `tests/run` fetches the jars from Maven Central. Leaves to the tests what should be in it. Used
-//! by the group `peers`.
+//! by the group `peers` and by the benchmarks.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use super::{reserved_address, tools};
+use super::process::Process;
+use super::relay::{Link, Relay};
+use super::{eventually, reserved_address, tools};
 
-/// One Kafka on one folder; ports stay the same over restarts.
+/// One broker on one folder; ports stay the same over restarts.
 pub struct Kafka {
     dir: PathBuf,
     libs: PathBuf,
-    port: u16,
-    /// A second door, whose clients are sent to `relay_port` for everything.
-    pub behind_relay: u16,
-    pub relay_port: u16,
-    process: Option<Child>,
+    cluster_id: String,
+    /// The usual door.
+    pub door: SocketAddr,
+    /// The address of a relay, and the door behind it, whose clients are sent to the relay.
+    relayed: (SocketAddr, SocketAddr),
+    process: Option<Process>,
 }
 
 /// A record as kcat read it.
@@ -47,155 +51,155 @@ pub struct GuardedDoor {
 impl Kafka {
     /// Formats a folder and starts a Kafka on it. `version` names a folder of jars.
     pub fn start(dir: &Path, version: &str) -> Kafka {
-        Kafka::start_with(dir, version, None)
-    }
-
-    /// The same with one more door, which asks for TLS and a login.
-    pub fn start_guarded(dir: &Path, version: &str) -> (Kafka, GuardedDoor) {
-        let port = reserved_address().port();
-        let kafka = Kafka::start_with(dir, version, Some(port));
-        let door = GuardedDoor {
-            address: format!("127.0.0.1:{port}"),
-            certificate: kafka.dir.join("server.pem"),
-        };
-        (kafka, door)
-    }
-
-    fn start_with(dir: &Path, version: &str, guarded: Option<u16>) -> Kafka {
-        let libs = tools::folder().join(format!("kafka-{version}"));
-        assert!(
-            libs.is_dir(),
-            "no {}: start this through tests/run",
-            libs.display()
-        );
-        let ports = [(); 4].map(|()| reserved_address().port());
-        let [port, behind_relay, relay_port, _] = ports;
-        fs::create_dir_all(dir).unwrap();
-        let dir = dir.canonicalize().unwrap();
-        let guarded = guarded.map(|port| format!("GUARDED://127.0.0.1:{port},"));
-        let mut properties = properties(&dir, ports, guarded.as_deref().unwrap_or_default());
-        let mut users = Vec::new();
-        if guarded.is_some() {
-            make_certificate(&dir);
-            properties += &GUARDED.replace("PASSWORD", PASSWORD);
-            users = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
-                .map(|by| format!("{by}=[name={USER},password={PASSWORD}]"))
-                .to_vec();
-        }
-        fs::write(dir.join("server.properties"), properties).unwrap();
-        let mut kafka = Kafka {
-            dir,
-            libs,
-            port,
-            behind_relay,
-            relay_port,
-            process: None,
-        };
-        let id = kafka.java("kafka.tools.StorageTool", &["random-uuid"]);
-        let id = id.lines().last().expect("an id").to_owned();
-        let config = kafka.dir.join("server.properties");
-        let config = config.to_str().unwrap();
-        let mut format = vec!["format", "-t", &id, "-c", config];
-        format.extend(users.iter().flat_map(|user| ["--add-scram", user]));
-        kafka.java("kafka.tools.StorageTool", &format);
+        let mut kafka = Kafka::new(dir, &jars(version), "", "", &[]);
         kafka.resume();
         kafka
     }
 
-    /// The folder of its configuration and its data.
-    pub fn dir(&self) -> &Path {
-        &self.dir
+    /// The same with one more door, which asks for TLS and a login.
+    pub fn start_guarded(dir: &Path, version: &str) -> (Kafka, GuardedDoor) {
+        let address = reserved_address().to_string();
+        let (listener, more) = (
+            format!("GUARDED://{address},"),
+            GUARDED.replace("PASSWORD", PASSWORD),
+        );
+        let user = |bits| format!("--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]");
+        let mut kafka = Kafka::new(dir, &jars(version), &listener, &more, &[256, 512].map(user));
+        make_certificate(&kafka.dir);
+        kafka.resume();
+        let certificate = kafka.dir.join("server.pem");
+        (
+            kafka,
+            GuardedDoor {
+                address,
+                certificate,
+            },
+        )
+    }
+
+    /// Formats a folder for a new cluster, and starts nothing. `listener` is one more listener with
+    /// a comma behind it, `more` has lines that override the usual settings, and `flags` are for
+    /// the storage tool.
+    pub fn new(dir: &Path, libs: &Path, listener: &str, more: &str, flags: &[String]) -> Kafka {
+        fs::create_dir_all(dir).unwrap();
+        // A UUID in base64, whose last letter has four spare bits.
+        let id: String = (0..21).map(|_| fastrand::alphanumeric()).collect();
+        let kafka = Kafka {
+            dir: dir.canonicalize().unwrap(),
+            libs: libs.canonicalize().unwrap(),
+            cluster_id: id + "A",
+            door: reserved_address(),
+            relayed: (reserved_address(), reserved_address()),
+            process: None,
+        };
+        kafka.format(&(properties(&kafka, listener) + more), flags);
+        kafka
+    }
+
+    /// Starts broker number `node` of the same cluster. This one stays the only controller.
+    pub fn follower(&self, node: u16, dir: &Path) -> Kafka {
+        fs::create_dir_all(dir).unwrap();
+        let mut follower = Kafka {
+            dir: dir.canonicalize().unwrap(),
+            libs: self.libs.clone(),
+            cluster_id: self.cluster_id.clone(),
+            door: reserved_address(),
+            relayed: self.relayed,
+            process: None,
+        };
+        let (door, dir) = (follower.door, follower.dir.display());
+        let own = format!(
+            "process.roles=broker\nnode.id={node}\nlog.dirs={dir}/data\n\
+             listeners=PLAINTEXT://{door}\nadvertised.listeners=PLAINTEXT://{door}\n"
+        );
+        // The last line of a key counts.
+        follower.format(&(fs::read_to_string(self.config()).unwrap() + &own), &[]);
+        follower.spawn();
+        follower
+    }
+
+    fn format(&self, properties: &str, flags: &[String]) {
+        fs::write(self.config(), properties).unwrap();
+        let mut tool = self.jvm("kafka.tools.StorageTool");
+        tool.args(["format", "-t", &self.cluster_id, "-c"]);
+        tools::stdout_of(tool.arg(self.config()).args(flags));
+    }
+
+    /// Its configuration file.
+    pub fn config(&self) -> PathBuf {
+        self.dir.join("server.properties")
     }
 
     /// The address for clients.
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.door.to_string()
     }
 
-    /// Starts it again on the same folder and waits until it answers.
+    /// Puts a link in front of it, for the clients that call the relay.
+    pub fn relay(&self, link: Link) -> Relay {
+        Relay::start(self.relayed.0, self.relayed.1, link)
+    }
+
+    /// Starts it, also again on the same folder; it answers later.
+    pub fn spawn(&mut self) {
+        let (mut java, log) = (self.jvm("kafka.Kafka"), self.dir.join("kafka.log"));
+        self.process = Some(Process::logged(java.arg(self.config()), &log));
+    }
+
+    /// The same, and waits until it answers.
     pub fn resume(&mut self) {
-        let log = fs::File::create(self.dir.join("kafka.log")).unwrap();
-        let mut java = self.jvm("kafka.Kafka");
-        java.arg(self.dir.join("server.properties"))
-            .stdin(Stdio::null());
-        java.stdout(log.try_clone().unwrap()).stderr(log);
-        self.process = Some(java.spawn().expect("java; tests/run installs it"));
-        let address = self.address();
-        super::eventually("Kafka answers", Duration::from_secs(90), || {
-            let out = tools::run("kcat", &["-L", "-b", &address, "-m", "2"]);
+        self.spawn();
+        eventually("Kafka answers", Duration::from_secs(90), || {
+            let out = tools::run("kcat", &["-L", "-b", &self.address(), "-m", "2"]);
             out.status.success().then_some(())
         });
     }
 
     /// Kills it; its data stays.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
+    }
+
+    /// Runs a tool of Kafka against this broker. None of the arguments has a space.
+    pub fn tool(&self, class: &str, args: &str) -> String {
+        let mut tool = self.jvm(class);
+        tool.args(["--bootstrap-server", &self.address()]);
+        tools::stdout_of(tool.args(args.split_whitespace()))
+    }
+
+    /// Runs `kafka-topics`.
+    pub fn topic_tool(&self, args: &str) -> String {
+        self.tool("org.apache.kafka.tools.TopicCommand", args)
     }
 
     /// Makes a topic with settings.
     pub fn create_topic(&self, name: &str, partitions: u32, settings: &[&str]) {
-        let (address, partitions) = (self.address(), partitions.to_string());
-        let mut args = vec!["--bootstrap-server", &address, "--create", "--topic", name];
-        args.extend(["--partitions", &partitions]);
-        settings.iter().for_each(|s| args.extend(["--config", s]));
-        self.java("org.apache.kafka.tools.TopicCommand", &args);
+        let settings: String = settings.iter().flat_map(|it| [" --config ", it]).collect();
+        self.topic_tool(&format!(
+            "--create --topic {name} --partitions {partitions}{settings}"
+        ));
     }
 
     /// Makes many topics with the defaults, by one admin call each but one start of Java.
     pub fn create_topics(&self, names: &[String]) {
         let script = self.dir.join("Topics.java");
         fs::write(&script, CREATE_TOPICS).unwrap();
-        let mut args = vec![self.address()];
-        args.extend(names.iter().cloned());
         let mut java = Command::new("java");
-        java.arg("-cp")
-            .arg(self.class_path())
-            .arg(script)
-            .args(args);
-        let out = java.output().expect("java");
-        assert!(
-            out.status.success(),
-            "topics: {}",
-            String::from_utf8_lossy(&out.stderr)
-        );
+        java.arg("-cp").arg(self.class_path()).arg(script);
+        tools::stdout_of(java.arg(self.address()).args(names));
     }
 
     /// Changes a setting of a topic.
     pub fn alter_topic(&self, name: &str, setting: &str) {
-        let address = self.address();
-        let args = [
-            "--bootstrap-server",
-            &address,
-            "--alter",
-            "--entity-type",
-            "topics",
-        ];
-        let more = ["--entity-name", name, "--add-config", setting];
-        self.java(
-            "kafka.admin.ConfigCommand",
-            &[&args[..], &more[..]].concat(),
-        );
+        let args =
+            format!("--alter --entity-type topics --entity-name {name} --add-config {setting}");
+        self.tool("kafka.admin.ConfigCommand", &args);
     }
 
     /// Every record of a topic, in offset order per partition, read by kcat.
     pub fn read(&self, topic: &str) -> Vec<Read> {
-        let address = self.address();
-        let args = [
-            "-C",
-            "-b",
-            &address,
-            "-t",
-            topic,
-            "-o",
-            "beginning",
-            "-e",
-            "-q",
-            "-J",
-        ];
-        let text = tools::output_of("kcat", &args);
+        let args = format!("-C -b {} -t {topic} -o beginning -e -q -J", self.door);
+        let text = tools::stdout_of(Command::new("kcat").args(args.split(' ')));
         let mut records: Vec<Read> = text.lines().map(Read::parse).collect();
         records.sort_by_key(|r| (r.partition, r.offset));
         records
@@ -203,39 +207,42 @@ impl Kafka {
 
     /// The names of all topics.
     pub fn topics(&self) -> Vec<String> {
-        let text = tools::output_of("kcat", &["-L", "-J", "-b", &self.address()]);
-        let json: serde_json::Value = serde_json::from_str(&text).expect("kcat's JSON");
-        let topics = json["topics"].as_array().expect("topics");
-        topics
-            .iter()
-            .filter_map(|t| t["topic"].as_str().map(str::to_owned))
+        let names = self.listed("topics").into_iter();
+        names
+            .filter_map(|it| it["topic"].as_str().map(str::to_owned))
             .collect()
     }
 
-    /// Runs one of Kafka's tools and gives what it printed.
-    pub fn java(&self, class: &str, args: &[&str]) -> String {
-        let out = self
-            .jvm(class)
-            .args(args)
-            .output()
-            .expect("java; tests/run installs it");
-        let text = String::from_utf8_lossy(&out.stdout).into_owned();
-        let errors = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.success(), "{class} {args:?}: {text}{errors}");
-        text
+    /// Replicas in sync of the worst partition of these topics.
+    pub fn in_sync(&self, topics: &[&str]) -> usize {
+        let all = self.listed("topics");
+        let ours = all
+            .iter()
+            .filter(|it| topics.iter().any(|name| it["topic"] == *name));
+        let partitions = ours.flat_map(|it| it["partitions"].as_array().into_iter().flatten());
+        let in_sync = partitions.map(|it| it["isrs"].as_array().map_or(0, Vec::len));
+        in_sync.min().unwrap_or(0)
+    }
+
+    /// Waits until so many brokers belong to the cluster.
+    pub fn wait_for_brokers(&self, count: usize) {
+        eventually("the brokers answer", Duration::from_secs(90), || {
+            (self.listed("brokers").len() == count).then_some(())
+        });
+    }
+
+    /// One list of the cluster's metadata.
+    fn listed(&self, key: &str) -> Vec<serde_json::Value> {
+        let text = tools::output_of("kcat", &["-L", "-J", "-b", &self.address()]);
+        let json: serde_json::Value = serde_json::from_str(&text).expect("kcat's JSON");
+        json[key].as_array().cloned().unwrap_or_default()
     }
 
     /// One of Kafka's programs, to be started in its folder.
-    pub fn jvm(&self, class: &str) -> Command {
+    fn jvm(&self, class: &str) -> Command {
         let mut java = Command::new("java");
-        java.args([
-            "-Xms128m",
-            "-Xmx384m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
-        ]);
-        java.arg("-cp")
-            .arg(self.class_path())
+        java.args("-Xms128m -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp".split(' '));
+        java.arg(self.class_path())
             .arg(class)
             .current_dir(&self.dir);
         java
@@ -246,10 +253,8 @@ impl Kafka {
     }
 }
 
-impl Drop for Kafka {
-    fn drop(&mut self) {
-        self.kill();
-    }
+fn jars(version: &str) -> PathBuf {
+    tools::installed(&format!("kafka-{version}"))
 }
 
 impl Read {
@@ -279,25 +284,13 @@ impl Read {
 
 /// A key for `localhost` in `server.p12`, and its certificate in `server.pem`.
 fn make_certificate(dir: &Path) {
-    let store = [
-        "-keystore",
-        "server.p12",
-        "-storepass",
-        "secret",
-        "-alias",
-        "kafka",
-    ];
-    let key = ["-genkeypair", "-keyalg", "EC", "-dname", "CN=localhost"];
-    let names = ["-ext", "san=ip:127.0.0.1,dns:localhost"];
-    let export = ["-exportcert", "-rfc", "-file", "server.pem"];
-    for what in [[&key[..], &names[..]].concat(), export.to_vec()] {
-        let mut keytool = Command::new("keytool");
-        let out = keytool.args(what).args(store).current_dir(dir).output();
-        let out = out.expect("keytool, which comes with Java");
-        assert!(
-            out.status.success(),
-            "{}",
-            String::from_utf8_lossy(&out.stdout)
+    let key = "-genkeypair -keyalg EC -dname CN=localhost -ext san=ip:127.0.0.1,dns:localhost";
+    for action in [key, "-exportcert -rfc -file server.pem"] {
+        let args = format!("{action} -keystore server.p12 -storepass secret -alias kafka");
+        tools::stdout_of(
+            Command::new("keytool")
+                .args(args.split(' '))
+                .current_dir(dir),
         );
     }
 }
@@ -316,15 +309,15 @@ listener.name.guarded.scram-sha-512.sasl.jaas.config=\
   org.apache.kafka.common.security.scram.ScramLoginModule required;
 "#;
 
-/// `guarded` is one more listener, with a comma behind it, or nothing.
-fn properties(dir: &Path, [port, behind, relay, controller]: [u16; 4], guarded: &str) -> String {
+fn properties(kafka: &Kafka, guarded: &str) -> String {
+    let (door, (relay, behind), controller) = (kafka.door, kafka.relayed, reserved_address());
     format!(
         "process.roles=broker,controller\n\
          node.id=1\n\
-         controller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners={guarded}PLAINTEXT://127.0.0.1:{port},RELAY://127.0.0.1:{behind},\
-         CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners={guarded}PLAINTEXT://127.0.0.1:{port},RELAY://127.0.0.1:{relay}\n\
+         controller.quorum.voters=1@{controller}\n\
+         listeners={guarded}PLAINTEXT://{door},RELAY://{behind},\
+         CONTROLLER://{controller}\n\
+         advertised.listeners={guarded}PLAINTEXT://{door},RELAY://{relay}\n\
          controller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,\
          RELAY:PLAINTEXT,GUARDED:SASL_SSL\n\
@@ -337,7 +330,7 @@ fn properties(dir: &Path, [port, behind, relay, controller]: [u16; 4], guarded: 
          group.initial.rebalance.delay.ms=0\n\
          offsets.topic.num.partitions=4\n\
          transaction.state.log.num.partitions=4\n",
-        dir.display()
+        kafka.dir.display()
     )
 }
 

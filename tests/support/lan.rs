@@ -7,7 +7,7 @@
 //!        └── ✂ ──▶ gateway 1   a cut has a direction: the other way is open
 //! ```
 //! A cut is silent, as that of a cable: packets leave for a network card that does not exist. Needs
-//! root and `ip`. Used by the group `site`.
+//! root and `ip`. Used by the groups `lan` and `kafka`, and by the benchmarks.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,10 +18,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::{process, tools};
+
 /// Place of MQTT clients.
 pub const CLIENTS: u8 = 100;
 /// Place of a referee.
 pub const REFEREE: u8 = 101;
+/// Place of the switch.
+const SWITCH: u8 = 254;
 
 /// The folder of `ip netns`.
 const NAMESPACES: &str = "/run/netns";
@@ -32,7 +36,6 @@ const NOBODY: &str = "02:00:00:00:00:01";
 pub struct Lan {
     /// Begins the names of its namespaces.
     name: String,
-    places: Vec<u8>,
 }
 
 impl Lan {
@@ -43,31 +46,52 @@ impl Lan {
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let lan = Lan {
             name: format!("edge{}-{number}-", std::process::id()),
-            places: (1..=gateways).chain([CLIENTS, REFEREE]).collect(),
         };
-        let switch = lan.switch();
-        ip(&["netns", "add", &switch]);
-        ip(&["-n", &switch, "link", "add", "switch", "type", "bridge"]);
-        ip(&["-n", &switch, "link", "set", "switch", "up"]);
-        lan.places.iter().for_each(|place| lan.connect(*place));
+        ip(&format!("netns add {}", lan.namespace(SWITCH)));
+        lan.ip(SWITCH, "link add switch type bridge");
+        lan.ip(SWITCH, "link set switch up");
+        (1..=gateways)
+            .chain([CLIENTS, REFEREE])
+            .for_each(|place| lan.connect(place));
         lan
     }
 
     fn connect(&self, place: u8) {
-        let (switch, own) = (self.switch(), self.namespace(place));
-        let port = format!("port{place}");
-        ip(&["netns", "add", &own]);
-        let here = ["link", "add", "eth0", "netns", &own, "type", "veth"];
-        ip(&[&here[..], &["peer", "name", &port, "netns", &switch]].concat());
-        ip(&[
-            "-n", &switch, "link", "set", &port, "master", "switch", "up",
-        ]);
+        let (switch, own) = (self.namespace(SWITCH), self.namespace(place));
+        ip(&format!("netns add {own}"));
+        ip(&format!(
+            "link add eth0 netns {own} type veth peer name port{place} netns {switch}"
+        ));
+        self.ip(SWITCH, &format!("link set port{place} master switch up"));
         // Cuts are for IPv4: there must be no other way.
-        ip(&["-n", &own, "link", "set", "eth0", "addrgenmode", "none"]);
-        let address = format!("{}/24", Lan::address(place));
-        ip(&["-n", &own, "address", "add", &address, "dev", "eth0"]);
-        ip(&["-n", &own, "link", "set", "eth0", "up"]);
-        ip(&["-n", &own, "link", "set", "lo", "up"]);
+        self.ip(place, "link set eth0 addrgenmode none");
+        let address = Lan::address(place);
+        self.ip(place, &format!("address add {address}/24 dev eth0"));
+        self.ip(place, "link set eth0 up");
+        self.ip(place, "link set lo up");
+    }
+
+    /// Moves this thread to the switch for good. From there it reaches each place by one cable.
+    pub fn enter_switch(&self) {
+        let address = Lan::address(SWITCH);
+        self.ip(SWITCH, &format!("address add {address}/24 dev switch"));
+        self.ip(SWITCH, "link set lo up");
+        self.entrance(SWITCH)();
+    }
+
+    /// Pulls the cable of a place out of the switch, or plugs it in again.
+    pub fn set_plugged(&self, place: u8, is_plugged: bool) {
+        let state = if is_plugged { "up" } else { "down" };
+        self.ip(SWITCH, &format!("link set port{place} {state}"));
+    }
+
+    /// Bytes that passed the cable of a place so far, both ways, with the headers of Ethernet.
+    pub fn passed(&self, place: u8) -> u64 {
+        let text = tools::stdout_of(self.command(place, "cat").arg("/proc/net/dev"));
+        let (_, line) = text.split_once("eth0:").expect("its card");
+        // The first number of each half: received, and sent.
+        let numbers = line.split_whitespace().step_by(8).take(2);
+        numbers.map(|bytes| bytes.parse::<u64>().unwrap()).sum()
     }
 
     /// The address of a place.
@@ -86,6 +110,11 @@ impl Lan {
         ["ip", "netns", "exec", &namespace]
             .map(str::to_owned)
             .into()
+    }
+
+    /// A program that is to run at a place.
+    pub fn command(&self, place: u8, program: &str) -> Command {
+        process::under(&self.at(place), program)
     }
 
     /// Moves the thread that calls the result to a place. Sockets that it has keep theirs.
@@ -114,14 +143,16 @@ impl Lan {
 
     /// From now on nothing that one place sends reaches the other. The way back stays.
     pub fn cut(&self, from: u8, to: u8) {
-        let to = Lan::address(to).to_string();
-        let nowhere = ["replace", &to, "lladdr", NOBODY, "nud", "permanent"];
-        self.neighbour(from, &nowhere);
+        let to = Lan::address(to);
+        self.ip(
+            from,
+            &format!("neigh replace {to} lladdr {NOBODY} nud permanent dev eth0"),
+        );
     }
 
     /// Ends a cut.
     pub fn heal(&self, from: u8, to: u8) {
-        self.neighbour(from, &["del", &Lan::address(to).to_string()]);
+        self.ip(from, &format!("neigh del {} dev eth0", Lan::address(to)));
     }
 
     /// Cuts both ways.
@@ -145,35 +176,27 @@ impl Lan {
                  add rule ip loss in ip protocol udp numgen random mod 100 < {percent} drop"
             ),
         };
-        ip(&["netns", "exec", &self.namespace(place), "nft", &rules]);
-    }
-
-    fn neighbour(&self, place: u8, words: &[&str]) {
-        let own = self.namespace(place);
-        ip(&[&["-n", &own, "neigh"], words, &["dev", "eth0"]].concat());
+        tools::stdout_of(self.command(place, "nft").arg(rules));
     }
 
     /// Gives a gateway one more address, and tells everybody (gratuitous ARP).
     pub fn take_address(&self, place: u8, address: Ipv4Addr) {
-        let (own, address) = (self.namespace(place), address.to_string());
-        let with_mask = format!("{address}/24");
-        ip(&["-n", &own, "address", "add", &with_mask, "dev", "eth0"]);
-        let tell = ["arping", "-q", "-U", "-c", "1", "-I", "eth0", &address];
-        ip(&[&["netns", "exec", &own], &tell[..]].concat());
+        self.ip(place, &format!("address add {address}/24 dev eth0"));
+        let tell = format!("-q -U -c 1 -I eth0 {address}");
+        tools::stdout_of(self.command(place, "arping").args(tell.split(' ')));
     }
 
     /// Takes that address away.
     pub fn drop_address(&self, place: u8, address: Ipv4Addr) {
-        let (own, address) = (self.namespace(place), format!("{address}/24"));
-        ip(&["-n", &own, "address", "del", &address, "dev", "eth0"]);
+        self.ip(place, &format!("address del {address}/24 dev eth0"));
     }
 
     fn namespace(&self, place: u8) -> String {
         format!("{}{place}", self.name)
     }
 
-    fn switch(&self) -> String {
-        format!("{}switch", self.name)
+    fn ip(&self, place: u8, words: &str) {
+        ip(&format!("-n {} {words}", self.namespace(place)));
     }
 }
 
@@ -205,8 +228,6 @@ fn remove(is_to_go: impl Fn(&str) -> bool) {
     }
 }
 
-fn ip(words: &[&str]) {
-    let out = Command::new("ip").args(words).output().expect("iproute2");
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.success(), "ip {}: {said}", words.join(" "));
+fn ip(words: &str) {
+    tools::stdout_of(Command::new("ip").args(words.split(' ')));
 }

@@ -3,14 +3,13 @@
 //! [`gateway`] starts, kills and asks the real program, and [`gateways`] makes a site of several.
 //! [`site`] is a site within one process. [`mqtt`] and [`raw_kafka`] are clients of our own,
 //! [`load`] knows what was acknowledged, and [`crowd`] has clients with sessions. [`shim`],
-//! [`recording`] and [`image`] make power cuts, [`clock`] a wrong time, and [`lan`] a network that
-//! can be cut. The package depends on no door, so that the tests of the doors can use it.
+//! [`recording`] and [`image`] make power cuts, [`clock`] a wrong time, [`relay`] a bad link, and
+//! [`lan`] a network that can be cut. The tests of the doors use this package, so it needs no door.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::print_stdout)]
 
 pub mod burst;
 pub mod clock;
-pub mod cluster;
 pub mod crowd;
 pub mod gateway;
 pub mod gateways;
@@ -18,13 +17,13 @@ pub mod image;
 pub mod kafka;
 pub mod lan;
 pub mod load;
-pub mod modem;
 pub mod mosquitto;
 pub mod mqtt;
 pub mod notebook;
-pub mod port;
+pub mod process;
 pub mod raw_kafka;
 pub mod recording;
+pub mod relay;
 pub mod sensor;
 pub mod shim;
 pub mod site;
@@ -35,6 +34,8 @@ pub mod tunnel;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 
 /// One line for the table of `tests/run`: what a test has proved, with its figures.
 pub fn proved(group: &str, what: &str) {
@@ -76,9 +77,19 @@ pub fn scratch_in_memory() -> tempfile::TempDir {
         .expect("a scratch folder")
 }
 
-/// An address for a server that has to be told its port; nobody else gets it.
+/// An address for a server that has to be told its port. It is the caller's until the process ends.
+///
+/// A port that is only found free can go to anybody who asks for port 0, before the server starts
+/// or while it is away. So a socket stays on it and never listens. Linux then hands the port to
+/// nobody by itself, refuses calls to it, and lets a server with `SO_REUSEADDR` listen there.
 pub fn reserved_address() -> SocketAddr {
-    ([127, 0, 0, 1], port::reserve().expect("a free port")).into()
+    let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
+    let keeper = net::socket_with(family, kind, SocketFlags::CLOEXEC, None).unwrap();
+    net::bind(&keeper, &SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+    sockopt::set_socket_reuseaddr(&keeper, true).unwrap();
+    let address = net::getsockname(&keeper).unwrap();
+    std::mem::forget(keeper);
+    address.try_into().unwrap()
 }
 
 /// Waits until `done` gives a value; fails with `what` after `time`.

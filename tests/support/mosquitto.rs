@@ -2,15 +2,16 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use super::mqtt::Client;
+use super::process::Process;
 use super::{eventually, reserved_address};
 
 /// Killed when it is dropped.
 pub struct Mosquitto {
-    child: Child,
+    process: Process,
     /// Its door.
     pub address: SocketAddr,
     /// Its configuration.
@@ -20,38 +21,30 @@ pub struct Mosquitto {
 impl Mosquitto {
     /// Starts it with `passwd` and `acl` of a folder, and these lines of configuration.
     pub fn start(dir: &Path, lines: &str) -> Mosquitto {
-        let address = reserved_address();
-        let file = dir.join("mosquitto.conf");
-        let (port, dir) = (address.port(), dir.display());
-        let config = format!(
-            "user root\nlistener {port} 127.0.0.1\n\
-             password_file {dir}/passwd\nacl_file {dir}/acl\n{lines}"
+        let files = format!(
+            "password_file {0}/passwd\nacl_file {0}/acl\n",
+            dir.display()
         );
-        std::fs::write(&file, config).unwrap();
-        let mut command = Command::new("/usr/sbin/mosquitto");
-        command.arg("-c").arg(&file).stdin(Stdio::null());
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let child = child.expect("mosquitto; tests/run installs it");
+        Mosquitto::without_accounts(dir, &(files + lines))
+    }
+
+    /// Starts it with a listener and these lines only.
+    pub fn without_accounts(dir: &Path, lines: &str) -> Mosquitto {
+        let (address, config) = (reserved_address(), dir.join("mosquitto.conf"));
+        let text = format!("user root\nlistener {} 127.0.0.1\n{lines}", address.port());
+        std::fs::write(&config, text).unwrap();
+        let process = Process::start(Command::new("/usr/sbin/mosquitto").arg("-c").arg(&config));
         let dial = || Client::dial(address).ok().map(drop);
         eventually("mosquitto listens", Duration::from_secs(10), dial);
         Mosquitto {
-            child,
+            process,
             address,
-            config: file,
+            config,
         }
     }
 
     /// Stops it as systemd does: it writes what it has.
-    pub fn stop(mut self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        assert!(self.child.wait().unwrap().success());
-    }
-}
-
-impl Drop for Mosquitto {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    pub fn stop(self) {
+        assert!(self.process.terminate().0.success());
     }
 }

@@ -497,6 +497,7 @@ pub fn with_length(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The first frame of a stream: first byte, body, and what follows.
+#[inline]
 pub fn split_frame(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (first, mut rest) = bytes.split_first()?;
     let len = take_varint(&mut rest)?;
@@ -592,6 +593,7 @@ fn take_string(at: &mut &[u8]) -> String {
     String::from_utf8(take(at, len.into())).expect("a string in UTF-8")
 }
 
+#[inline]
 fn take_varint(at: &mut &[u8]) -> Option<usize> {
     let mut value = 0;
     for i in 0..4 {

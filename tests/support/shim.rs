@@ -22,15 +22,8 @@ pub fn compiled(name: &str) -> PathBuf {
     let out = super::scratch_root().join(format!("{name}-{}.so", std::process::id()));
     let mut cc = Command::new("cc");
     cc.args(["-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-o"]);
-    let done = cc
-        .arg(&out)
-        .arg(sources.join(format!("{name}.c")))
-        .args(["-ldl", "-lpthread"])
-        .status();
-    assert!(
-        done.expect("a C compiler").success(),
-        "{name}.c does not compile"
-    );
+    cc.arg(&out).arg(sources.join(format!("{name}.c")));
+    super::tools::stdout_of(cc.args(["-ldl", "-lpthread"]));
     out
 }
 

@@ -11,33 +11,40 @@ pub fn folder() -> PathBuf {
     std::env::var_os("EDGE_BROKER_TEST_TOOLS").map_or(built_in, PathBuf::from)
 }
 
+/// A file or folder in it.
+pub fn installed(name: &str) -> PathBuf {
+    let path = folder().join(name);
+    assert!(path.exists(), "no {path:?}: start this through tests/run");
+    path
+}
+
 /// The Python of the environment with paho-mqtt.
 pub fn python() -> PathBuf {
-    let python = folder().join("venv/bin/python");
-    assert!(
-        python.exists(),
-        "no {}: start this through tests/run",
-        python.display()
-    );
-    python
+    installed("venv/bin/python")
 }
 
 /// Runs a program to its end; insists that it exists.
 pub fn run(program: &str, args: &[&str]) -> Output {
-    let out = Command::new(program)
-        .args(args)
-        .stdin(Stdio::null())
-        .output();
-    out.unwrap_or_else(|e| panic!("{program}: {e}; tests/run installs it"))
+    output(Command::new(program).args(args))
 }
 
 /// The same; insists on success and gives what it printed.
 pub fn output_of(program: &str, args: &[&str]) -> String {
-    let out = run(program, args);
+    stdout_of(Command::new(program).args(args))
+}
+
+/// The same for any command.
+pub fn stdout_of(command: &mut Command) -> String {
+    let out = output(command);
     let text = String::from_utf8_lossy(&out.stdout).into_owned();
     let errors = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.success(), "{program} {args:?}: {text}{errors}");
+    assert!(out.status.success(), "{command:?}: {text}{errors}");
     text
+}
+
+fn output(command: &mut Command) -> Output {
+    let out = command.stdin(Stdio::null()).output();
+    out.unwrap_or_else(|e| panic!("{command:?}: {e}; tests/run installs it"))
 }
 
 /// True when this process may mount a filesystem.

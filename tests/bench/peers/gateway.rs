@@ -1,15 +1,17 @@
 //! This project's program under load, asked through its own `/status`.
 
-use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
+use tempfile::TempDir;
+use test_support::process::Process;
+use test_support::{gateway, reserved_address};
 
-use super::Folder;
 use crate::Options;
-use crate::process::{Server, Syncs};
+use crate::syncs::Syncs;
 
 /// How to start one.
 #[derive(Debug, Clone)]
@@ -25,7 +27,7 @@ pub struct Setup<'a> {
     /// Nothing is left of its wear budget.
     pub worn: bool,
     /// Of its doors.
-    pub ip: IpAddr,
+    pub ip: Ipv4Addr,
 }
 
 impl Default for Setup<'_> {
@@ -36,55 +38,54 @@ impl Default for Setup<'_> {
             kafka: None,
             syncs: Syncs::Plain,
             worn: false,
-            ip: Ipv4Addr::LOCALHOST.into(),
+            ip: Ipv4Addr::LOCALHOST,
         }
     }
 }
 
 /// A running gateway.
-#[derive(Debug)]
 pub struct Gateway {
     /// Its MQTT door.
     pub address: SocketAddr,
     /// From starting the process to the first PUBACK.
     pub ready_after: Duration,
     /// The process.
-    pub server: Server,
+    pub server: Process,
     http: SocketAddr,
 }
 
 /// Starts one on a folder, which may hold data of an earlier one.
-pub fn start(options: &Options, folder: &Folder, setup: &Setup<'_>) -> io::Result<Gateway> {
+pub fn start(options: &Options, folder: &TempDir, setup: &Setup<'_>) -> io::Result<Gateway> {
     if setup.worn {
         std::fs::create_dir_all(data(folder.path()))?;
-        std::fs::write(folder.join("data/wear"), "0")?;
+        std::fs::write(folder.path().join("data/wear"), "0")?;
     }
-    let free = || Ok::<_, io::Error>(SocketAddr::new(setup.ip, test_support::port::reserve()?));
-    let (address, http) = (free()?, free()?);
-    let config = folder.join("edge-broker.toml");
-    let door = format!("[[mqtt.listener]]\naddress = \"{address}\"\nallow_anonymous = \"yes\"\n");
-    std::fs::write(&config, format!("{}{door}", setup.config))?;
-    let mut args = vec!["serve".to_owned()];
-    let mut flag = |name: &str, value: String| args.extend([name.to_owned(), value]);
-    flag("--config", config.display().to_string());
-    flag("--data", data(folder.path()));
-    flag("--admin", http.to_string());
-    let kafka = setup.kafka.map(|address| address.to_string());
-    flag("--kafka", kafka.unwrap_or_default());
+    let [address, http] = [(); 2].map(|()| SocketAddr::from((setup.ip, reserved_address().port())));
+    let door = format!("[[mqtt.listener]]\naddress = \"{address}\"\nallow_anonymous = \"yes\"");
+    let kafka = setup.kafka.map(|it| it.to_string()).unwrap_or_default();
+    let mut starter = starter(options, folder)
+        .config(setup.config)
+        .listeners(&door);
+    starter = starter.args(&["--admin", &http.to_string(), "--kafka", &kafka]);
     if let Some(central) = &setup.central {
-        flag("--central", central.clone());
+        starter = starter.central(central);
     }
-    let server = Server::start(&options.program, &args, &folder.join("log"), &setup.syncs)?;
-    let ready_after = super::ready(address).map_err(|error| {
-        let log = std::fs::read_to_string(folder.join("log")).unwrap_or_default();
-        io::Error::other(format!("{error}\n{log}"))
-    })?;
+    let server = starter.under(&setup.syncs.wrapper()).spawn();
+    let failed = |error| io::Error::other(format!("{error}\n{}", server.printed().join("\n")));
+    let ready_after = super::ready(address).map_err(failed)?;
     Ok(Gateway {
         address,
         ready_after,
         server,
         http,
     })
+}
+
+/// The starter of the tests, for the program that is measured.
+pub fn starter(options: &Options, folder: &TempDir) -> gateway::Setup {
+    let mut setup = gateway::Setup::on(data(folder.path()).as_ref());
+    setup.program = Some(options.program.clone());
+    setup
 }
 
 /// Its data in a folder.
@@ -95,14 +96,9 @@ pub fn data(folder: &Path) -> String {
 impl Gateway {
     /// Its own report.
     pub fn status(&self) -> io::Result<Value> {
-        let mut stream = TcpStream::connect(self.http)?;
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        let request = "GET /status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-        stream.write_all(request.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        serde_json::from_str(body).map_err(|error| io::Error::other(format!("{error}: {answer}")))
+        Ok(serde_json::from_str(
+            &gateway::get(self.http, "/status")?.1,
+        )?)
     }
 
     /// A number of `/status` by its JSON pointer; 0 where it is not there.

@@ -2,16 +2,19 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kafka_wire::protocol::ApiVersionsRequest;
-
-use super::Folder;
-use crate::Options;
-use crate::process::{self, Server, Syncs};
+use tempfile::TempDir;
+use test_support::process::{Process, under};
 use test_support::raw_kafka::Client;
+use test_support::tools::stdout_of;
+use test_support::{eventually, kafka};
+
+use crate::Options;
+use crate::syncs::Syncs;
 
 const VERSION: &str = "4.3.1";
 const START_MAX: Duration = Duration::from_secs(60);
@@ -23,21 +26,21 @@ const WARM_UP_ROUNDS_MAX: u32 = 8;
 /// A round that beats the best one before it by this factor shows that Kafka is not warm yet.
 const STILL_RISING: f64 = 1.05;
 
+/// The settings in which it differs from the Kafka of the tests.
+const SETTINGS: &str = "auto.create.topics.enable=true\n\
+    share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n";
+
 /// A running Kafka.
-#[derive(Debug)]
 pub struct Kafka {
     /// Its usual door.
     pub address: SocketAddr,
-    /// A second door, whose clients are sent to `relay_port`.
-    pub behind_relay: SocketAddr,
-    /// The port for a relay to that door.
-    pub relay_port: u16,
     /// From starting the process to its first answer.
     pub ready_after: Duration,
-    /// The process.
-    pub server: Server,
-    classpath: String,
-    _folder: Folder,
+    pub server: Process,
+    /// Its folder, its ports and its tools.
+    pub broker: kafka::Kafka,
+    libs: PathBuf,
+    _folder: TempDir,
 }
 
 /// Starts an empty one.
@@ -47,66 +50,31 @@ pub fn start(options: &Options) -> io::Result<Kafka> {
 
 /// The same with its syncs treated so.
 pub fn start_with(options: &Options, syncs: &Syncs) -> io::Result<Kafka> {
-    let classpath = install(options)?;
-    let folder = Folder::create(options, "kafka")?;
-    let port = test_support::port::reserve;
-    let (plain, relayed, relay_port, controller) = (port()?, port()?, port()?, port()?);
-    let properties = folder.join("server.properties");
-    let data = folder.join("data");
-    let text = format!(
-        "process.roles=broker,controller\nnode.id=1\n\
-         controller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://127.0.0.1:{plain},RELAY://127.0.0.1:{relayed},\
-         CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{plain},RELAY://127.0.0.1:{relay_port}\n\
-         controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,RELAY:PLAINTEXT\n\
-         inter.broker.listener.name=PLAINTEXT\nlog.dirs={}\n\
-         offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
-         transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
-         share.coordinator.state.topic.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n\
-         offsets.topic.num.partitions=4\ntransaction.state.log.num.partitions=4\n",
-        data.display()
+    let (libs, folder) = (install(options)?, super::folder(options, "kafka")?);
+    let broker = kafka::Kafka::new(folder.path(), &libs, "", SETTINGS, &[]);
+    // The tests start Java with flags that cost speed.
+    let mut java = under(
+        &syncs.wrapper(),
+        super::debian("java", "default-jre-headless")?,
     );
-    std::fs::write(&properties, text)?;
-    let properties = properties.display().to_string();
-    let id = process::run(java(&classpath, 256).args(["kafka.tools.StorageTool", "random-uuid"]))?;
-    let id = id.lines().last().unwrap_or_default().to_owned();
-    let format = [
-        "kafka.tools.StorageTool",
-        "format",
-        "-t",
-        &id,
-        "-c",
-        &properties,
-    ];
-    process::run(java(&classpath, 256).args(format))?;
-    let args = [
-        "-Xms256m",
-        "-Xmx1g",
-        "-cp",
-        &classpath,
-        "kafka.Kafka",
-        &properties,
-    ];
-    let args = args.map(str::to_owned);
-    let java = super::debian("java", "default-jre-headless")?;
-    let begun = Instant::now();
-    let server = Server::start(&java, &args, &folder.join("log"), syncs)?;
-    let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
-    process::wait_for("Kafka", START_MAX, || answers(loopback(plain)))?;
-    let kafka = Kafka {
-        address: loopback(plain),
-        behind_relay: loopback(relayed),
-        relay_port,
-        classpath,
-        ready_after: begun.elapsed(),
-        server,
-        _folder: folder,
-    };
+    java.args(["-Xms256m", "-Xmx1g", "-cp"]).arg(libs.join("*"));
+    java.arg("kafka.Kafka").arg(broker.config());
+    let (begun, address) = (Instant::now(), broker.door);
+    let server = Process::logged(&mut java, &folder.path().join("log"));
+    eventually("Kafka answers", START_MAX, || {
+        answers(address).then_some(())
+    });
+    let ready_after = begun.elapsed();
     // Answering a tool is being ready; an open port is not.
-    process::wait_for("Kafka", START_MAX, || kafka.topics(&["--list"]).is_ok())?;
-    Ok(kafka)
+    broker.topic_tool("--list");
+    Ok(Kafka {
+        address,
+        ready_after,
+        server,
+        broker,
+        libs,
+        _folder: folder,
+    })
 }
 
 fn answers(address: SocketAddr) -> bool {
@@ -121,7 +89,7 @@ impl Kafka {
     /// Loads Kafka in rounds until its rate stops rising, so that the JVM has compiled the hot code
     /// before anything is measured.
     pub fn warm_up(&self) -> io::Result<()> {
-        self.create("warm-up", 16)?;
+        self.broker.create_topic("warm-up", 16, &[]);
         let mut best = 0.0;
         for round in 1..=WARM_UP_ROUNDS_MAX {
             let rate = self.producer_perf(self.address, "warm-up", WARM_UP_RECORDS, 200)?;
@@ -131,41 +99,19 @@ impl Kafka {
             }
             best = rate.max(best);
         }
-        self.topics(&["--delete", "--topic", "warm-up"])?;
+        self.broker.topic_tool("--delete --topic warm-up");
         rustix::fs::sync();
         Ok(())
     }
 
-    /// Runs `kafka-topics`.
-    pub fn topics(&self, args: &[&str]) -> io::Result<String> {
-        let address = self.address.to_string();
-        let tool = [
-            "org.apache.kafka.tools.TopicCommand",
-            "--bootstrap-server",
-            &address,
-        ];
-        process::run(java(&self.classpath, 128).args(tool).args(args))
-    }
-
-    /// A new topic with so many partitions.
-    pub fn create(&self, topic: &str, partitions: u32) -> io::Result<()> {
-        let partitions = partitions.to_string();
-        let args = ["--create", "--topic", topic, "--partitions", &partitions];
-        self.topics(&args).map(drop)
-    }
-
     /// Records in a topic, by the ends of its partitions.
-    pub fn records(&self, topic: &str) -> io::Result<u64> {
-        let address = self.address.to_string();
-        let tool = [
-            "org.apache.kafka.tools.GetOffsetShell",
-            "--bootstrap-server",
-            &address,
-        ];
-        let mut command = java(&self.classpath, 128);
-        let text = process::run(command.args(tool).args(["--topic", topic]))?;
+    pub fn records(&self, topic: &str) -> u64 {
+        let args = format!("--topic {topic}");
+        let text = self
+            .broker
+            .tool("org.apache.kafka.tools.GetOffsetShell", &args);
         let end = |line: &str| line.rsplit(':').next()?.trim().parse::<u64>().ok();
-        Ok(text.lines().filter_map(end).sum())
+        text.lines().filter_map(end).sum()
     }
 
     /// Records a second of Kafka's own producer at acks=all, through that door.
@@ -176,29 +122,12 @@ impl Kafka {
         records: u64,
         bytes: usize,
     ) -> io::Result<f64> {
-        let (records, bytes) = (records.to_string(), bytes.to_string());
-        let bootstrap = format!("bootstrap.servers={bootstrap}");
-        let args = [
-            "--topic",
-            topic,
-            "--num-records",
-            &records,
-            "--record-size",
-            &bytes,
-        ];
-        let more = [
-            "--throughput",
-            "-1",
-            "--producer-props",
-            "acks=all",
-            &bootstrap,
-        ];
-        let mut command = java(&self.classpath, 512);
-        command
-            .arg("org.apache.kafka.tools.ProducerPerformance")
-            .args(args)
-            .args(more);
-        let text = process::run(&mut command)?;
+        let args = format!(
+            "org.apache.kafka.tools.ProducerPerformance --topic {topic} --num-records {records} \
+             --record-size {bytes} --throughput -1 --producer-props acks=all \
+             bootstrap.servers={bootstrap}"
+        );
+        let text = stdout_of(java(&self.libs).args(args.split(' ')));
         let line = text.lines().rev().find(|line| line.contains("records/sec"));
         let rate = line.and_then(|line| {
             let word = line.split("records sent, ").nth(1)?.split(' ').next()?;
@@ -208,42 +137,28 @@ impl Kafka {
     }
 }
 
-pub(super) fn java(classpath: &str, heap_mb: u32) -> Command {
+/// Java for a measuring tool of Kafka.
+pub(super) fn java(libs: &Path) -> Command {
     let mut command = Command::new("java");
-    command.args([&format!("-Xmx{heap_mb}m"), "-cp", classpath]);
+    command.args(["-Xmx512m", "-cp"]).arg(libs.join("*"));
     command
 }
 
-/// The jars, from Maven Central when they are missing; the class path.
-pub(super) fn install(options: &Options) -> io::Result<String> {
+/// The folder of the jars, which come from Maven Central when they are missing.
+pub(super) fn install(options: &Options) -> io::Result<PathBuf> {
     let folder = options.peers.join(format!("kafka-{VERSION}"));
     let libs = folder.join("libs");
-    let classpath = format!("{}/*", libs.display());
-    if complete(&libs) {
-        return Ok(classpath);
+    if !libs.join(format!("kafka-tools-{VERSION}.jar")).exists() {
+        super::debian("java", "default-jre-headless")?;
+        super::debian("mvn", "maven")?;
+        std::fs::create_dir_all(&folder)?;
+        std::fs::write(folder.join("pom.xml"), POM)?;
+        eprintln!("   fetching Kafka {VERSION} from Maven Central into {libs:?}");
+        let goal = "-q -B dependency:copy-dependencies -DincludeScope=runtime".split(' ');
+        let to = format!("-DoutputDirectory={}", libs.display());
+        stdout_of(Command::new("mvn").args(goal).arg(to).current_dir(&folder));
     }
-    super::debian("java", "default-jre-headless")?;
-    super::debian("mvn", "maven")?;
-    std::fs::create_dir_all(&folder)?;
-    std::fs::write(folder.join("pom.xml"), POM)?;
-    eprintln!(
-        "   fetching Kafka {VERSION} from Maven Central into {}",
-        libs.display()
-    );
-    let goal = [
-        "-q",
-        "-B",
-        "dependency:copy-dependencies",
-        "-DincludeScope=runtime",
-    ];
-    let to = format!("-DoutputDirectory={}", libs.display());
-    process::run(Command::new("mvn").args(goal).arg(to).current_dir(&folder))?;
-    Ok(classpath)
-}
-
-fn complete(libs: &Path) -> bool {
-    let jar = format!("kafka-tools-{VERSION}.jar");
-    libs.join(jar).exists()
+    Ok(libs)
 }
 
 const POM: &str = include_str!("../../peers/kafka.xml");

@@ -2,17 +2,19 @@
 
 use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use test_support::tools::stdout_of;
+
 use super::kafka::{install, java};
 use crate::Options;
-use crate::process;
 
 /// The tools and the server that they use.
 #[derive(Debug)]
 pub struct Tools {
-    classpath: String,
+    libs: PathBuf,
     address: SocketAddr,
 }
 
@@ -28,7 +30,7 @@ impl Tools {
     /// Installs them if they are missing.
     pub fn at(options: &Options, address: SocketAddr) -> io::Result<Tools> {
         Ok(Tools {
-            classpath: install(options)?,
+            libs: install(options)?,
             address,
         })
     }
@@ -65,7 +67,7 @@ impl Tools {
 
     /// Records a second of `kafka-consumer-perf-test`, without the time to join its group.
     pub fn consume(&self, topic: &str, records: u64) -> io::Result<f64> {
-        let text = process::run(&mut self.tool("ConsumerPerformance", topic, records))?;
+        let text = stdout_of(&mut self.tool("ConsumerPerformance", topic, records));
         let last = text.lines().last().unwrap_or_default();
         let column = |at| last.split(", ").nth(at)?.parse::<f64>().ok();
         let has_all = column(4).is_some_and(|consumed| consumed >= records as f64);
@@ -75,7 +77,7 @@ impl Tools {
     /// `kafka-e2e-latency`: one record of 200 bytes at a time, at acks=all.
     pub fn end_to_end(&self, topic: &str, records: u64) -> io::Result<Latency> {
         let mut command = self.tool("EndToEndLatency", topic, records);
-        let text = process::run(command.args(["--producer-acks", "all", "--record-size", "200"]))?;
+        let text = stdout_of(command.args(["--producer-acks", "all", "--record-size", "200"]));
         Ok(Latency {
             mean_ms: understood(number_after(&text, "Avg latency: "), &text)?,
             p99_ms: understood(number_after(&text, " 99th = "), &text)?,
@@ -83,7 +85,7 @@ impl Tools {
     }
 
     fn tool(&self, class: &str, topic: &str, records: u64) -> Command {
-        let mut command = java(&self.classpath, 512);
+        let mut command = java(&self.libs);
         command
             .args([
                 "-Duser.language=en",

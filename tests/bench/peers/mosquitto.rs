@@ -1,56 +1,29 @@
 //! Eclipse Mosquitto: acknowledges from memory.
 
 use std::io;
-use std::net::SocketAddr;
-use std::process::Command;
 
-use super::Folder;
+use test_support::{reserved_address, tools};
+
+use super::Peer;
 use crate::Options;
-use crate::process::{Server, Syncs};
-
-/// A running Mosquitto.
-#[derive(Debug)]
-pub struct Mosquitto {
-    /// Its door.
-    pub address: SocketAddr,
-    /// The process.
-    pub server: Server,
-    _folder: Folder,
-}
+use crate::syncs::Syncs;
 
 /// Starts one with its defaults, open to everybody on this machine.
-pub fn start(options: &Options) -> io::Result<Mosquitto> {
+pub fn start(options: &Options) -> io::Result<Peer> {
     start_with(options, "")
 }
 
 /// The same with more lines in its configuration.
-pub fn start_with(options: &Options, more: &str) -> io::Result<Mosquitto> {
+pub fn start_with(options: &Options, more: &str) -> io::Result<Peer> {
     let program = super::debian("mosquitto", "mosquitto")?;
-    let folder = Folder::create(options, "mosquitto")?;
-    let port = test_support::port::reserve()?;
-    let config = folder.join("mosquitto.conf");
-    std::fs::write(
-        &config,
-        format!("listener {port} 127.0.0.1\nallow_anonymous true\n{more}"),
-    )?;
-    let args = ["-c".to_owned(), config.display().to_string()];
-    let server = Server::start(&program, &args, &folder.join("log"), &Syncs::Plain)?;
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
-    super::ready(address)?;
-    Ok(Mosquitto {
-        address,
-        server,
-        _folder: folder,
-    })
+    let (folder, address) = (super::folder(options, "mosquitto")?, reserved_address());
+    let port = address.port();
+    let config = format!("listener {port} 127.0.0.1\nallow_anonymous true\n{more}");
+    Peer::start(&program, &config, folder, address, &Syncs::Plain).ready()
 }
 
 /// Name and version for the table.
 pub fn version() -> String {
-    let help = Command::new("/usr/sbin/mosquitto").arg("-h").output();
-    let text = help.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    text.unwrap_or_default()
-        .lines()
-        .next()
-        .unwrap_or("mosquitto")
-        .to_owned()
+    let help = String::from_utf8(tools::run("/usr/sbin/mosquitto", &["-h"]).stdout).unwrap();
+    help.lines().next().unwrap_or("mosquitto").to_owned()
 }

@@ -3,18 +3,20 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use edge_site::referee::Line;
 use serde_json::Value;
+use tempfile::TempDir;
+use test_support::gateways::Referee;
+use test_support::lan::{Lan, REFEREE};
+use test_support::{eventually, tools};
 
-use super::Folder;
 use super::gateway::{self, Gateway, Setup, data};
 use crate::Options;
-use crate::network::{self, Network};
-use crate::process::{self, Server, Syncs};
+use crate::syncs::Syncs;
 
 /// A site agrees on something within this time, also on slow disks.
 const AGREED_MAX: Duration = Duration::from_secs(120);
@@ -27,23 +29,10 @@ const SUM_BYTES: usize = 32;
 pub struct Site<'o> {
     options: &'o Options,
     syncs: Syncs,
-    gateways: Vec<Place>,
-    referee: Option<Referee>,
-    /// Gateway 1 is on machine 1, and so on.
-    pub network: Network,
-}
-
-/// A gateway's machine.
-struct Place {
-    folder: Folder,
-    /// None while it is dead.
-    gateway: Option<Gateway>,
-}
-
-struct Referee {
-    address: String,
-    folder: Folder,
-    _server: Server,
+    /// The gateways, each none while it is dead. Gateway 1 is at place 1, and so on.
+    gateways: Vec<(Option<Gateway>, TempDir)>,
+    referee: Option<(Referee, TempDir)>,
+    pub lan: Lan,
 }
 
 impl Site<'_> {
@@ -51,27 +40,30 @@ impl Site<'_> {
     pub fn of<'o>(options: &'o Options, gateways: u8, syncs: &Syncs) -> io::Result<Site<'o>> {
         let site = Site::begun(options, gateways, syncs)?;
         for number in 2..=gateways {
-            site.join(number)?;
+            site.join(number);
         }
-        site.wait_whole()?;
+        site.wait_whole();
         Ok(site)
     }
 
     /// The same while only the first one belongs to it. The others wait for [`Site::join`].
     pub fn begun<'o>(options: &'o Options, gateways: u8, syncs: &Syncs) -> io::Result<Site<'o>> {
-        let network = Network::new(gateways + 1)?;
-        let referee = (gateways == 2).then(|| Referee::start(options, &network, gateways + 1));
+        let (lan, folder) = (Lan::new(gateways), super::folder(options, "referee")?);
+        lan.enter_switch();
+        let referee = (gateways == 2).then(|| {
+            let program = test_support::process::under(&lan.at(REFEREE), &options.program);
+            let address = format!("{}:4883", Lan::address(REFEREE));
+            (Referee::start(program, &address, folder.path()), folder)
+        });
         let mut site = Site {
             options,
             syncs: syncs.clone(),
             gateways: Vec::new(),
-            referee: referee.transpose()?,
-            network,
+            referee,
+            lan,
         };
         for number in 1..=gateways {
-            let folder = Folder::create(options, &format!("site-{number}"))?;
-            let gateway = None;
-            site.gateways.push(Place { folder, gateway });
+            site.gateways.push((None, super::folder(options, "site")?));
             site.start(number)?;
         }
         Ok(site)
@@ -79,44 +71,43 @@ impl Site<'_> {
 
     /// Starts a gateway, also again on what it left.
     pub fn start(&mut self, number: u8) -> io::Result<()> {
-        self.network.mend(number)?;
-        let ip = network::address(number);
+        self.lan.set_plugged(number, true);
+        let ip = Lan::address(number);
         let referee = self.referee.as_ref();
-        let referee = referee.map_or(String::new(), |it| format!("referee = {:?}\n", it.address));
+        let referee = referee.map_or(String::new(), |it| {
+            format!("referee = {:?}\n", it.0.address)
+        });
         let setup = Setup {
             config: &format!("[site]\nname = \"bench\"\nlisten = \"{ip}:4883\"\n{referee}"),
             syncs: self.syncs.clone(),
             ip,
             ..Setup::default()
         };
-        let folder = &self.gateways[usize::from(number) - 1].folder;
+        let (gateway, folder) = &mut self.gateways[usize::from(number) - 1];
         let start = || gateway::start(self.options, folder, &setup);
-        let gateway = self.network.at(number, start)?;
-        self.gateways[usize::from(number) - 1].gateway = Some(gateway);
+        *gateway = Some(self.lan.run_at(number, start)?);
         Ok(())
     }
 
     /// Takes a gateway in: it copies the log, and decides with the others when this returns.
-    pub fn join(&self, number: u8) -> io::Result<()> {
-        let said = self.command(1, &["invite", "--name", "gw1"])?;
+    pub fn join(&self, number: u8) {
+        let said = self.command(1, &["invite", "--name", "gw1"]);
         let token = said.split_whitespace().last().unwrap_or_default();
-        let name = format!("gw{number}");
-        self.command(number, &["join", token, "--name", &name])?;
-        Ok(())
+        self.command(number, &["join", token, "--name", &format!("gw{number}")]);
     }
 
     /// `edge-broker site …` at a gateway.
-    fn command(&self, number: u8, words: &[&str]) -> io::Result<String> {
-        let data = data(self.gateways[usize::from(number) - 1].folder.path());
+    fn command(&self, number: u8, words: &[&str]) -> String {
+        let data = data(self.gateways[usize::from(number) - 1].1.path());
         let mut command = Command::new(&self.options.program);
-        process::run(command.arg("site").args(words).args(["--data", &data]))
+        tools::stdout_of(command.arg("site").args(words).args(["--data", &data]))
     }
 
     /// A gateway that runs.
     pub fn gateway(&self, number: u8) -> io::Result<&Gateway> {
         let place = &self.gateways[usize::from(number) - 1];
         let dead = || io::Error::other(format!("gateway {number} is dead"));
-        place.gateway.as_ref().ok_or_else(dead)
+        place.0.as_ref().ok_or_else(dead)
     }
 
     /// The gateway that leads, as it says itself, and one that does not.
@@ -139,7 +130,7 @@ impl Site<'_> {
     }
 
     /// Waits until every gateway hears all others, and none lacks anything. Then any may die.
-    pub fn wait_whole(&self) -> io::Result<()> {
+    pub fn wait_whole(&self) {
         let count = self.gateways.len();
         let is_well = |one: &Value| {
             let silent_ms = one["silent_ms"].as_u64().unwrap_or(u64::MAX);
@@ -149,49 +140,32 @@ impl Site<'_> {
             let members = self.members(number);
             members.len() == count && members.iter().all(is_well)
         };
-        process::wait_for("all gateways are there", AGREED_MAX, || {
-            let knows_both = |referee: &Referee| referee.knows_both();
-            (1..=count as u8).all(is_whole) && self.referee.as_ref().is_none_or(knows_both)
-        })
+        eventually("all gateways are there", AGREED_MAX, || {
+            let is_known = self
+                .referee
+                .as_ref()
+                .is_none_or(|it| knows_both(it.1.path()));
+            ((1..=count as u8).all(is_whole) && is_known).then_some(())
+        });
     }
 
     /// Ends a gateway with everything on its machine: nothing more comes from there, not even the
     /// end of a connection.
-    pub fn kill(&mut self, number: u8) -> io::Result<()> {
-        self.network.cut(number)?;
-        self.gateways[usize::from(number) - 1].gateway = None; // SIGKILL
-        Ok(())
+    pub fn kill(&mut self, number: u8) {
+        self.lan.set_plugged(number, false);
+        self.gateways[usize::from(number) - 1].0 = None; // SIGKILL
     }
 }
 
-impl Referee {
-    fn start(options: &Options, network: &Network, machine: u8) -> io::Result<Referee> {
-        let folder = Folder::create(options, "referee")?;
-        let address = format!("{}:4883", network::address(machine));
-        let data = data(folder.path());
-        let args = ["referee", "--listen", &address, "--data", &data].map(str::to_owned);
-        let log = folder.join("log");
-        let start = || Server::start(&options.program, &args, &log, &Syncs::Plain);
-        let server = network.at(machine, start)?;
-        process::wait_for("the referee", AGREED_MAX, || {
-            fs::read_to_string(&log).is_ok_and(|said| said.contains(&address))
-        })?;
-        Ok(Referee {
-            address,
-            folder,
-            _server: server,
-        })
-    }
-
-    /// Whether it would let any of the two go on alone.
-    fn knows_both(&self) -> bool {
-        let files = fs::read_dir(data(self.folder.path())).into_iter().flatten();
-        let paths = files.flatten().map(|file| file.path());
-        let mut lines = paths.filter(|path| path.extension().is_some_and(|name| name == "line"));
-        lines
-            .next()
-            .is_none_or(|path| line_of(&path).is_some_and(|line| line.alone.is_none()))
-    }
+/// Whether the referee of this folder would let any of the two go on alone.
+fn knows_both(folder: &Path) -> bool {
+    let paths = fs::read_dir(folder)
+        .unwrap()
+        .flatten()
+        .map(|file| file.path());
+    let mut lines = paths.filter(|path| path.extension().is_some_and(|name| name == "line"));
+    let has_both = |path: PathBuf| line_of(&path).is_some_and(|line| line.alone.is_none());
+    lines.next().is_none_or(has_both)
 }
 
 /// The line that a referee keeps for a site, without a look at its sum.

@@ -10,8 +10,9 @@ use crate::load::{self, Listeners, Load, Outcome};
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
 use crate::peers::{mosquitto, nats, rumqttd};
-use crate::process::{Server, Syncs};
+use crate::syncs::Syncs;
 use crate::table::Table;
+use test_support::process::Process;
 
 /// Subscribers of the one publisher.
 const FANS: usize = 50;
@@ -96,7 +97,7 @@ fn measure(
     table: &mut Table,
     name: &str,
     address: SocketAddr,
-    server: &Server,
+    server: &Process,
     options: &Options,
 ) -> io::Result<Rates> {
     let load = |clients, listeners| Load {

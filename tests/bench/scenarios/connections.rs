@@ -45,9 +45,8 @@ pub fn run(options: &Options) -> io::Result<Table> {
         }
         told.resident("… with a subscription each");
         for (number, stream) in clients.iter_mut().enumerate() {
-            let mut out = Vec::new();
             let topic = format!("device/{number:05}/state");
-            client::publish(&mut out, &topic, PAYLOAD, Some(1));
+            let out = client::publish(&topic, PAYLOAD, 1);
             stream.write_all(&out).await?;
         }
         for stream in &mut clients {
@@ -57,7 +56,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
         io::Result::Ok(())
     })?;
     told.resident("all gone");
-    gateway.server.stop();
+    gateway.server.terminate();
     Ok(table)
 }
 
@@ -80,7 +79,7 @@ impl Told<'_> {
 
 fn measure(gateway: &Gateway) -> f64 {
     std::thread::sleep(SETTLE);
-    megabytes(gateway.server.resident())
+    megabytes(gateway.server.memory_bytes())
 }
 
 /// Each connection is a file here, too.

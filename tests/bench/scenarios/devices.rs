@@ -18,7 +18,7 @@ use super::connections::raise_file_limit;
 use super::{fresh, megabytes};
 use crate::peers::gateway::{Gateway, Setup, data};
 use crate::table::Table;
-use crate::{Options, client, process};
+use crate::{Options, client};
 
 const DEVICES: usize = 10_000;
 const KEY_HEX: &str = "07070707070707070707070707070707";
@@ -34,20 +34,29 @@ struct Tally {
     bytes: AtomicU64,
 }
 
+/// Gives all threads of a process these cores, such as "0" or "1-3"; too many do no harm.
+fn pin(pid: u32, cores: &str) {
+    let pid = pid.to_string();
+    test_support::tools::output_of(
+        "taskset",
+        &["--all-tasks", "--cpu-list", "--pid", cores, &pid],
+    );
+}
+
 /// `devices`.
 pub fn run(options: &Options) -> io::Result<Table> {
     raise_file_limit()?;
     let mut table = Table::new("devices");
     for kind in ["firmware-client, sealed", "MQTT 3.1.1, QoS 1"] {
-        let port = test_support::port::reserve()?;
+        let port = test_support::reserved_address().port();
         let config = format!("[device]\nlistener = \"127.0.0.1:{port}\"\n");
         let setup = Setup {
             config: &config,
             ..Setup::default()
         };
         let (gateway, folder) = fresh(options, "devices", &setup)?;
-        process::pin(gateway.server.pid(), "0")?;
-        process::pin(std::process::id(), "1-1023")?;
+        pin(gateway.server.pid(), "0");
+        pin(std::process::id(), "1-1023");
         let is_mqtt = kind.starts_with("MQTT");
         let address = match is_mqtt {
             true => gateway.address,
@@ -57,8 +66,8 @@ pub fn run(options: &Options) -> io::Result<Table> {
             }
         };
         measure(options, &gateway, (kind, is_mqtt, address), &mut table);
-        gateway.server.stop();
-        process::pin(std::process::id(), "0-1023")?;
+        gateway.server.terminate();
+        pin(std::process::id(), "0-1023");
     }
     Ok(table)
 }
@@ -107,7 +116,7 @@ fn measure(
         "B",
         String::new(),
     );
-    let resident = megabytes(gateway.server.resident());
+    let resident = megabytes(gateway.server.memory_bytes());
     table.row(row("memory"), resident, "MB", String::new());
     drop(tasks);
 }
@@ -216,13 +225,11 @@ async fn mqtt(number: usize, address: SocketAddr, tally: &Tally) -> io::Result<(
     wait_for_turn(number).await;
     let begun = Instant::now();
     let mut line = client::connect(address, &name(number)).await?;
-    let topic = format!("dev/{}/t", name(number));
+    let out = client::publish(&format!("dev/{}/t", name(number)), PAYLOAD, 1);
     let mut next = begun + Duration::from_secs(1);
     loop {
         smol::Timer::at(next).await;
         next += Duration::from_secs(1);
-        let mut out = Vec::new();
-        client::publish(&mut out, &topic, PAYLOAD, Some(1));
         line.write_all(&out).await?;
         let mut puback = [0; 4];
         line.read_exact(&mut puback).await?;

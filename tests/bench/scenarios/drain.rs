@@ -4,14 +4,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use tempfile::TempDir;
+use test_support::relay::Link;
+
 use super::{NEVER_WAIT, fill};
 use crate::Options;
 use crate::load::{self, Load, Until};
 use crate::payload::Kind;
 use crate::peers::gateway::{Gateway, Setup};
 use crate::peers::kafka::{self, Kafka};
-use crate::peers::{Folder, gateway};
-use crate::relay::Relay;
+use crate::peers::{self, gateway};
 use crate::table::Table;
 
 const RECORD_BYTES: usize = 200;
@@ -29,10 +31,12 @@ pub fn local(options: &Options) -> io::Result<Table> {
     let records = RECORDS;
     for partitions in [1, 16] {
         let name = format!("drain-{partitions}");
-        let folder = Folder::create(options, &name)?;
+        let folder = peers::folder(options, &name)?;
         let config = config(partitions, &name);
         store(options, &folder, &config, records)?;
-        kafka.create(&format!("{name}-mqtt"), partitions)?;
+        kafka
+            .broker
+            .create_topic(&format!("{name}-mqtt"), partitions, &[]);
         let ours = drain(options, &folder, &config, kafka.address, records)?;
         arrived(&kafka, &format!("{name}-mqtt"), records)?;
         let more = format!("{records} records of {RECORD_BYTES} B");
@@ -52,14 +56,13 @@ pub fn far(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("drain-far");
     let kafka = kafka::start(options)?;
     kafka.warm_up()?;
-    let _relay = Relay::start(kafka.relay_port, kafka.behind_relay, ROUND_TRIP)?;
-    let bootstrap = SocketAddr::from(([127, 0, 0, 1], kafka.relay_port));
+    let bootstrap = kafka.broker.relay(Link::Far(ROUND_TRIP)).address;
     let records = if options.full { RECORDS } else { SMALL_SHORT };
     let partitions = 16;
-    let folder = Folder::create(options, "drain-far")?;
+    let folder = peers::folder(options, "drain-far")?;
     let config = config(partitions, "drain-far");
     let per_batch = store_small(options, &folder, &config, records)?;
-    kafka.create("drain-far-mqtt", partitions)?;
+    kafka.broker.create_topic("drain-far-mqtt", partitions, &[]);
     let ours = drain(options, &folder, &config, bootstrap, records)?;
     arrived(&kafka, "drain-far-mqtt", records)?;
     let more =
@@ -85,7 +88,7 @@ fn compare(
     ours: f64,
 ) -> io::Result<()> {
     let topic = format!("perf-{partitions}");
-    kafka.create(&topic, partitions)?;
+    kafka.broker.create_topic(&topic, partitions, &[]);
     let theirs = kafka.producer_perf(bootstrap, &topic, records, RECORD_BYTES)?;
     let more = "acks=all, its defaults, starting up included".to_owned();
     table.row(
@@ -101,19 +104,19 @@ fn compare(
 }
 
 /// Stores a backlog at full speed while there is no central.
-fn store(options: &Options, folder: &Folder, config: &str, records: u64) -> io::Result<()> {
+fn store(options: &Options, folder: &TempDir, config: &str, records: u64) -> io::Result<()> {
     let setup = Setup {
         config,
         ..Setup::default()
     };
     let gateway = gateway::start(options, folder, &setup)?;
     fill(&gateway, Kind::Random, RECORD_BYTES, records)?;
-    gateway.server.stop();
+    gateway.server.terminate();
     Ok(())
 }
 
 /// The same with at most one message of each client in a commit; records per commit.
-fn store_small(options: &Options, folder: &Folder, config: &str, records: u64) -> io::Result<f64> {
+fn store_small(options: &Options, folder: &TempDir, config: &str, records: u64) -> io::Result<f64> {
     let setup = Setup {
         config,
         ..Setup::default()
@@ -128,14 +131,14 @@ fn store_small(options: &Options, folder: &Folder, config: &str, records: u64) -
     };
     load::run(load)?;
     let per_commit = gateway.number("/log/records") / gateway.number("/log/commits").max(1.0);
-    gateway.server.stop();
+    gateway.server.terminate();
     Ok(per_commit)
 }
 
 /// Starts the gateway with central and takes the time from that until nothing waits.
 fn drain(
     options: &Options,
-    folder: &Folder,
+    folder: &TempDir,
     config: &str,
     central: SocketAddr,
     records: u64,
@@ -154,7 +157,7 @@ fn drain(
 
 /// Asks Kafka itself: a drain that leaves records behind is not fast.
 fn arrived(kafka: &Kafka, topic: &str, records: u64) -> io::Result<()> {
-    match kafka.records(topic)? {
+    match kafka.records(topic) {
         found if found >= records => Ok(()),
         found => Err(io::Error::other(format!(
             "{found} of {records} records arrived"

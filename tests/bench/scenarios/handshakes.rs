@@ -5,10 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
+use test_support::{eventually, reserved_address, tools};
+
 use crate::Options;
-use crate::peers::gateway::data;
-use crate::peers::{Folder, mosquitto};
-use crate::process::{self, Server, Syncs};
+use crate::peers::gateway::{data, starter};
+use crate::peers::{self, mosquitto};
 use crate::table::Table;
 
 /// Clients at the same time.
@@ -18,29 +19,24 @@ const SECONDS: &str = "5";
 /// `handshakes`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("handshakes");
-    let folder = Folder::create(options, "handshakes")?;
+    let folder = peers::folder(options, "handshakes")?;
     let data = data(folder.path());
-    process::run(Command::new(&options.program).args(["certificate", "--data", &data]))?;
+    tools::stdout_of(Command::new(&options.program).args(["certificate", "--data", &data]));
     let file = |name: &str| format!("{data}/tls/server.{name}");
     let ours = {
-        let (address, config) = (free()?, folder.join("edge-broker.toml"));
+        let address = reserved_address();
         let listener = format!(
             "[[mqtt.listener]]\naddress = \"{address}\"\ncert_file = {:?}\nkey_file = {:?}\n",
             file("crt"),
             file("key")
         );
-        std::fs::write(&config, listener)?;
-        let config = config.display().to_string();
-        let args = ["serve", "--data", &data, "--config", &config];
-        let args = args.map(str::to_owned);
-        let log = folder.join("log");
-        let _server = Server::start(&options.program, &args, &log, &Syncs::Plain)?;
+        let _server = starter(options, &folder).listeners(&listener).spawn();
         handshakes(address)?
     };
     let what = format!("edge-broker: handshakes, {CLIENTS} clients");
     table.row(what, ours, "/s", String::new());
     if !options.alone {
-        let address = free()?;
+        let address = reserved_address();
         let listener = format!(
             "user root\nlistener {} 127.0.0.1\ncertfile {}\nkeyfile {}\n",
             address.port(),
@@ -57,13 +53,9 @@ pub fn run(options: &Options) -> io::Result<Table> {
     Ok(table)
 }
 
-fn free() -> io::Result<SocketAddr> {
-    Ok(([127, 0, 0, 1], test_support::port::reserve()?).into())
-}
-
 fn handshakes(address: SocketAddr) -> io::Result<f64> {
-    let is_open = || TcpStream::connect(address).is_ok();
-    process::wait_for("the door opens", Duration::from_secs(10), is_open)?;
+    let dial = || TcpStream::connect(address).ok();
+    eventually("the door opens", Duration::from_secs(10), dial);
     let clients = [(); CLIENTS].map(|()| std::thread::spawn(move || client(address)));
     let rates = clients.map(|client| client.join().unwrap_or(Ok(0.0)));
     rates.into_iter().sum()
@@ -73,7 +65,7 @@ fn handshakes(address: SocketAddr) -> io::Result<f64> {
 fn client(address: SocketAddr) -> io::Result<f64> {
     let address = address.to_string();
     let args = ["s_time", "-connect", &address, "-new", "-time", SECONDS];
-    let said = process::run(Command::new("openssl").args(args))?;
+    let said = tools::output_of("openssl", &args);
     // "1234 connections in 5 real seconds, 0 bytes read per connection"
     let line = said.lines().find(|line| line.contains("real seconds"));
     let mut words = line.unwrap_or_default().split_whitespace();

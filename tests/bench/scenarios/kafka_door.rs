@@ -17,8 +17,9 @@ use crate::Options;
 use crate::peers::gateway::Setup;
 use crate::peers::kafka;
 use crate::peers::kafka_tools::Tools;
-use crate::process::{self, Server, Syncs};
+use crate::syncs::Syncs;
 use crate::table::Table;
+use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, fetching, offset_at, producing, record};
 use test_support::raw_kafka::{Client, PATIENCE, text};
 
@@ -77,7 +78,7 @@ struct Figures {
 }
 
 fn compare(mut table: Table, options: &Options, syncs: &Syncs) -> io::Result<Table> {
-    let address = SocketAddr::from(([127, 0, 0, 1], test_support::port::reserve()?));
+    let address = test_support::reserved_address();
     let setup = Setup {
         kafka: Some(address),
         syncs: syncs.clone(),
@@ -164,9 +165,14 @@ impl Run {
         })
     }
 
-    fn at_rest(&self, table: &mut Table, server: &Server, start: Duration) {
+    fn at_rest(&self, table: &mut Table, server: &Process, start: Duration) {
         self.row(table, "start", start.as_secs_f64(), "s");
-        self.row(table, "memory at rest", megabytes(server.resident()), "MB");
+        self.row(
+            table,
+            "memory at rest",
+            megabytes(server.memory_bytes()),
+            "MB",
+        );
     }
 
     /// Runs every load once without keeping its figure, which warms up the paths for small batches
@@ -183,12 +189,12 @@ impl Run {
         Ok(())
     }
 
-    fn all(&self, table: &mut Table, server: &Server, start: Duration) -> io::Result<Figures> {
+    fn all(&self, table: &mut Table, server: &Process, start: Duration) -> io::Result<Figures> {
         let produced = self.produce(table)?;
         let consumed = (!self.is_slow).then(|| self.consume(table)).transpose()?;
         self.latency(table, "end to end")?;
         self.beside_idle_consumers(table, server)?;
-        let memory_mb = megabytes(server.resident_max());
+        let memory_mb = megabytes(server.peak_bytes());
         self.row(table, "memory at most", memory_mb, "MB");
         Ok(Figures {
             produced,
@@ -260,7 +266,7 @@ impl Run {
     }
 
     /// The consumers poll an empty topic and wait 500 ms each time, as the Java client does.
-    fn beside_idle_consumers(&self, table: &mut Table, server: &Server) -> io::Result<()> {
+    fn beside_idle_consumers(&self, table: &mut Table, server: &Process) -> io::Result<()> {
         let is_over = AtomicBool::new(false);
         let poll = |topic: &str| {
             let mut client = Client::connect(self.address);
@@ -305,9 +311,9 @@ impl Run {
         ends.topics[0].partitions.extend((0..partitions).map(of));
         let is_there = || {
             let found = &client.ask(7, &ends).topics[0].partitions;
-            found.iter().all(|one| one.error_code == 0)
+            found.iter().all(|one| one.error_code == 0).then_some(())
         };
-        process::wait_for(&topic, 6 * PATIENCE, is_there)?;
+        test_support::eventually(&topic, 6 * PATIENCE, is_there);
         let result = work(&topic)?;
         let delete = DeleteTopicsRequest::default().with_topic_names(vec![text(&topic)]);
         Client::connect(self.address).ask(5, &delete.with_timeout_ms(9000));

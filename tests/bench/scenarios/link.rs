@@ -1,15 +1,15 @@
 //! The cost of the link to central: bytes of the sockets, both ways, per payload byte.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
+
+use test_support::relay::Link;
 
 use super::{fresh, paced};
 use crate::Options;
 use crate::load;
 use crate::peers::gateway::Setup;
 use crate::peers::kafka;
-use crate::relay::Relay;
 use crate::table::Table;
 
 const PAYLOAD_BYTES: usize = 176;
@@ -20,8 +20,8 @@ const MONTH_S: f64 = 30.0 * 86_400.0;
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("link");
     let kafka = kafka::start(options)?;
-    let relay = Relay::start(kafka.relay_port, kafka.behind_relay, Duration::ZERO)?;
-    let central = Some(SocketAddr::from(([127, 0, 0, 1], kafka.relay_port)).to_string());
+    let relay = kafka.broker.relay(Link::Far(Duration::ZERO));
+    let central = Some(relay.address.to_string());
     let setup = Setup {
         config: CONFIG,
         central,

@@ -7,7 +7,7 @@ use super::{fill, megabytes};
 use crate::Options;
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
-use crate::peers::{Folder, gateway, kafka};
+use crate::peers::{self, gateway, kafka};
 use crate::table::Table;
 
 const BACKLOG_BYTES: u64 = 2_000_000_000;
@@ -17,7 +17,7 @@ const MESSAGE_BYTES: usize = 256;
 /// `memory`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("memory");
-    let folder = Folder::create(options, "memory")?;
+    let folder = peers::folder(options, "memory")?;
     let backlog = if options.full {
         BACKLOG_BYTES
     } else {
@@ -26,7 +26,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     {
         let gateway = gateway::start(options, &folder, &Setup::default())?;
         std::thread::sleep(Duration::from_secs(5));
-        let idle = megabytes(gateway.server.resident());
+        let idle = megabytes(gateway.server.memory_bytes());
         table.goal(
             "idle, 5 s after the start",
             (idle, "MB"),
@@ -39,14 +39,14 @@ pub fn run(options: &Options) -> io::Result<Table> {
             MESSAGE_BYTES,
             backlog / MESSAGE_BYTES as u64,
         )?;
-        let peak = megabytes(gateway.server.resident_max());
+        let peak = megabytes(gateway.server.peak_bytes());
         table.goal("peak at full speed", (peak, "MB"), "< 100", peak < 100.0);
         let text = format!("{:.0} MB stored", megabytes(backlog));
         table.row("rate meanwhile", rate, "msg/s", text);
         std::thread::sleep(Duration::from_secs(5));
-        let after = megabytes(gateway.server.resident());
+        let after = megabytes(gateway.server.memory_bytes());
         table.row("5 s after the load", after, "MB", String::new());
-        gateway.server.stop();
+        gateway.server.terminate();
     }
     let kafka = kafka::start(options)?;
     let central = Some(kafka.address.to_string());
@@ -57,7 +57,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     };
     let gateway = gateway::start(options, &folder, &setup)?;
     super::drain::wait_drained(&gateway)?;
-    let peak = megabytes(gateway.server.resident_max());
+    let peak = megabytes(gateway.server.peak_bytes());
     let what = format!("peak while {:.0} MB drain", megabytes(backlog));
     table.goal(what, (peak, "MB"), "< 100", peak < 100.0);
     Ok(table)

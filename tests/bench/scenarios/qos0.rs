@@ -8,7 +8,7 @@ use super::fresh;
 use crate::Options;
 use crate::load;
 use crate::peers::gateway::Setup;
-use crate::process::Syncs;
+use crate::syncs::Syncs;
 use crate::table::Table;
 
 const SLOW: Duration = Duration::from_millis(500);

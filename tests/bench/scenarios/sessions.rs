@@ -13,7 +13,7 @@ use super::{fill, fresh, megabytes};
 use crate::load::{self, Listeners, Load};
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
-use crate::peers::{Folder, gateway, mosquitto};
+use crate::peers::{self, gateway, mosquitto};
 use crate::table::Table;
 use crate::{Options, client};
 
@@ -34,7 +34,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("sessions");
     let (gateway, _folder) = fresh(options, "sessions", &Setup::default())?;
     let ours = measure(&mut table, "edge-broker", gateway.address, options)?;
-    gateway.server.stop();
+    gateway.server.terminate();
     if !options.alone {
         let peer = mosquitto::start_with(options, MOSQUITTO)?;
         let theirs = measure(&mut table, "Mosquitto", peer.address, options)?;
@@ -137,7 +137,7 @@ async fn storm(address: SocketAddr) -> io::Result<f64> {
             let mut out = Vec::new();
             for number in 0..1000 {
                 let topic = format!("cmd/{}", window * 1000 + number);
-                client::publish(&mut out, &topic, &[b'x'; 100], Some(number as u16 + 1));
+                out.extend(client::publish(&topic, &[b'x'; 100], number as u16 + 1));
             }
             publisher.write_all(&out).await?;
             publisher.read_exact(&mut [0; 4000]).await?;
@@ -162,17 +162,8 @@ async fn take_all(address: SocketAddr, number: usize) -> io::Result<()> {
             count => read.extend_from_slice(&bytes[..count]),
         }
         let mut acks = Vec::new();
-        let mut at = 0;
-        while let Some((first, body, length)) = client::first_packet(&read[at..]) {
-            if first >> 4 == 3
-                && let Some([high, low]) = client::packet_id(body)
-            {
-                acks.extend_from_slice(&[0x40, 2, high, low]);
-                taken += 1;
-            }
-            at += length;
-        }
-        read.drain(..at);
+        read.drain(..client::acknowledge(&read, &mut acks));
+        taken += acks.len() / 4;
         stream.write_all(&acks).await?;
     }
     Ok(())
@@ -180,9 +171,9 @@ async fn take_all(address: SocketAddr, number: usize) -> io::Result<()> {
 
 /// A gateway with many kept sessions and a large log is killed.
 fn restart(table: &mut Table, options: &Options) -> io::Result<()> {
-    let folder = Folder::create(options, "restart")?;
+    let folder = peers::folder(options, "restart")?;
     let running = gateway::start(options, &folder, &Setup::default())?;
-    let before = running.server.resident();
+    let before = running.server.memory_bytes();
     let address = running.address;
     let clients = smol::block_on(async {
         let mut clients = Vec::with_capacity(KEPT);
@@ -194,7 +185,7 @@ fn restart(table: &mut Table, options: &Options) -> io::Result<()> {
         io::Result::Ok(clients)
     })?;
     std::thread::sleep(Duration::from_secs(7));
-    let each = (running.server.resident() - before) as f64 / KEPT as f64 / 1000.0;
+    let each = (running.server.memory_bytes() - before) as f64 / KEPT as f64 / 1000.0;
     let what = format!("{KEPT} connected clients with a kept session and a subscription");
     table.goal(what, (each, "KB each"), "<= 5", each <= 5.0);
     drop(clients);
@@ -213,8 +204,8 @@ fn restart(table: &mut Table, options: &Options) -> io::Result<()> {
         used / 1e6
     );
     table.goal(what, (ready_s, "s"), "< 2", ready_s < 2.0);
-    let peak = megabytes(running.server.resident_max());
+    let peak = megabytes(running.server.peak_bytes());
     table.row("peak memory of that start", peak, "MB", String::new());
-    running.server.stop();
+    running.server.terminate();
     Ok(())
 }

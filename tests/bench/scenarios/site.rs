@@ -5,15 +5,16 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use test_support::lan::Lan;
+
 use super::{fill, fresh, megabytes, paced};
 use crate::Options;
 use crate::load::{self, Load, Outcome, Until};
-use crate::network::Network;
 use crate::payload::Kind;
 use crate::peers::gateway::{Gateway, Setup};
 use crate::peers::nats;
 use crate::peers::site::Site;
-use crate::process::Syncs;
+use crate::syncs::Syncs;
 use crate::table::Table;
 
 /// Gateways of a site, and its name in the table.
@@ -35,7 +36,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("site");
     if !options.alone {
         // The networks of the machines reach no registry.
-        nats::install(options)?;
+        nats::install(options);
     }
     let mut rates = Vec::new();
     let (gateway, folder) = fresh(options, "site-alone", &Setup::default())?;
@@ -78,9 +79,9 @@ fn publish(table: &mut Table, name: &str, to: &Gateway, options: &Options) -> io
 fn idle(table: &mut Table, pair: &Site<'_>, options: &Options) {
     std::thread::sleep(SETTLED);
     let seconds = if options.full { 120 } else { 10 };
-    let before = pair.network.passed(2);
+    let before = pair.lan.passed(2);
     std::thread::sleep(Duration::from_secs(seconds));
-    let kb = (pair.network.passed(2) - before) as f64 / seconds as f64 / 1e3;
+    let kb = (pair.lan.passed(2) - before) as f64 / seconds as f64 / 1e3;
     table.goal("idle traffic of a pair", (kb, "KB/s"), "<= 2", kb <= 2.0);
 }
 
@@ -88,7 +89,7 @@ fn idle(table: &mut Table, pair: &Site<'_>, options: &Options) {
 fn quiet(table: &mut Table, name: &str, site: &Site<'_>, options: &Options) -> io::Result<()> {
     let (leader, other) = site.roles()?;
     let (leading, following) = (site.gateway(leader)?, site.gateway(other)?);
-    let idle = megabytes(following.server.resident());
+    let idle = megabytes(following.server.memory_bytes());
     let what = format!("memory of an idle follower, {name}");
     table.goal(what, (idle, "MB"), "<= 60", idle <= 60.0);
     let mut p50_ms = |door: &str, gateway| -> io::Result<f64> {
@@ -111,9 +112,10 @@ fn ms(outcome: &Outcome, quantile: f64) -> f64 {
 
 /// The best rate at any door of a NATS cluster: only one of its servers leads the stream.
 fn beside_nats(table: &mut Table, options: &Options, syncs: &Syncs) -> io::Result<f64> {
-    let network = Network::new(3)?;
+    let lan = Lan::new(3);
+    lan.enter_switch();
     let mut best = Outcome::default();
-    for server in &nats::cluster(options, &network, syncs)? {
+    for server in &nats::cluster(options, &lan, syncs)? {
         let load = Load::full_speed(server.address, Kind::Json, options.seconds);
         let outcome = load::run(load)?;
         if outcome.rate() > best.rate() {
@@ -169,9 +171,10 @@ fn copy(table: &mut Table, options: &Options) -> io::Result<()> {
     let (meanwhile, took) = std::thread::scope(|scope| {
         let joining = scope.spawn(|| {
             let begun = Instant::now();
-            let joined = site.join(2);
+            // The load ends also if the join fails.
+            let joined = scope.spawn(|| site.join(2)).join();
             COPIED.store(true, Ordering::Relaxed);
-            joined.map(|()| begun.elapsed())
+            joined.ok().map(|()| begun.elapsed())
         });
         let until = Until::Told(&COPIED);
         let meanwhile = load::run(Load {
@@ -179,9 +182,7 @@ fn copy(table: &mut Table, options: &Options) -> io::Result<()> {
             warm_up: Duration::ZERO,
             ..load
         });
-        let took = joining
-            .join()
-            .unwrap_or_else(|_| Err(io::Error::other("no copy")));
+        let took = joining.join().unwrap().ok_or(io::Error::other("no copy"));
         (meanwhile, took)
     });
     let (meanwhile, took_s) = (meanwhile?, took?.as_secs_f64());

@@ -8,7 +8,7 @@ use crate::Options;
 use crate::client;
 use crate::load;
 use crate::peers::site::Site;
-use crate::process::{self, Syncs};
+use crate::syncs::Syncs;
 use crate::table::Table;
 use load_generator::histogram::Histogram;
 
@@ -75,7 +75,7 @@ fn kill(site: &mut Site<'_>, number: usize, waits: &mut Waits) -> io::Result<()>
     let _held = smol::block_on(client::connect(dies, &comes))?;
     std::thread::sleep(KNOWN_WITHIN + Duration::from_millis(fastrand::u64(..500)));
     let begun = Instant::now();
-    site.kill(leader)?;
+    site.kill(leader);
     let ack = |device: &str| {
         // An error counts as the longest wait.
         let acked = load::first_ack(door, device, PATIENCE);
@@ -83,7 +83,7 @@ fn kill(site: &mut Site<'_>, number: usize, waits: &mut Waits) -> io::Result<()>
     };
     std::thread::scope(|scope| {
         let (there, comes) = (scope.spawn(|| ack(&there)), scope.spawn(|| ack(&comes)));
-        process::wait_for("another one leads", PATIENCE, || site.roles().is_ok())?;
+        test_support::eventually("another one leads", PATIENCE, || site.roles().ok());
         waits.led.add(begun.elapsed().as_micros() as u64);
         let failed = |_| io::Error::other("no device");
         waits.there.add(there.join().map_err(failed)?);
@@ -91,5 +91,6 @@ fn kill(site: &mut Site<'_>, number: usize, waits: &mut Waits) -> io::Result<()>
         Ok::<(), io::Error>(())
     })?;
     site.start(leader)?;
-    site.wait_whole()
+    site.wait_whole();
+    Ok(())
 }

@@ -10,7 +10,7 @@ use crate::load::{self, Load, Outcome, Until};
 use crate::payload::{BOTH, Kind};
 use crate::peers::gateway::Setup;
 use crate::peers::{mosquitto, nats};
-use crate::process::Syncs;
+use crate::syncs::Syncs;
 use crate::table::Table;
 
 /// An SD card, roughly.
@@ -31,7 +31,7 @@ fn ours(options: &Options, kind: Kind, setup: &Setup<'_>) -> io::Result<(Outcome
         "{} {:.0} messages a sync, {:.0} MB peak",
         outcome.latencies(),
         gateway.number("/log/records") / commits,
-        super::megabytes(gateway.server.resident_max()),
+        super::megabytes(gateway.server.peak_bytes()),
     );
     Ok((outcome, more))
 }

@@ -6,7 +6,7 @@ use super::{fill, megabytes};
 use crate::Options;
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
-use crate::peers::{Folder, gateway};
+use crate::peers::{self, gateway};
 use crate::table::Table;
 
 const LOG_BYTES: u64 = 2_000_000_000;
@@ -16,7 +16,7 @@ const MESSAGE_BYTES: usize = 256;
 /// `start`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("start");
-    let folder = Folder::create(options, "start")?;
+    let folder = peers::folder(options, "start")?;
     let wanted = if options.full {
         LOG_BYTES
     } else {
@@ -40,9 +40,9 @@ pub fn run(options: &Options) -> io::Result<Table> {
         used / 1e6
     );
     table.goal(what, (killed_s, "s"), "< 2", killed_s < 2.0);
-    let peak = megabytes(gateway.server.resident_max());
+    let peak = megabytes(gateway.server.peak_bytes());
     table.row("peak memory of that start", peak, "MB", String::new());
-    gateway.server.stop();
+    gateway.server.terminate();
     let gateway = gateway::start(options, &folder, &Setup::default())?;
     let clean_s = gateway.ready_after.as_secs_f64();
     table.goal("after SIGTERM", (clean_s, "s"), "< 2", clean_s < 2.0);

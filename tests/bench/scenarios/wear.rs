@@ -128,7 +128,7 @@ struct Counted {
 impl Counted {
     fn of(gateway: &Gateway) -> Counted {
         Counted {
-            written: gateway.server.written() as f64,
+            written: gateway.server.figure("io", "write_bytes:").unwrap_or(0) as f64,
             records: gateway.number("/log/records"),
             commits: gateway.number("/log/commits"),
         }

@@ -73,7 +73,7 @@ impl Target {
             "{said:#?}"
         );
         let longest = longest.expect("the honest client is served");
-        let peak = peak_bytes(self.gateway.pid());
+        let peak = self.gateway.peak_bytes();
         assert!(
             is_emulated() || peak < MEMORY_BYTES_MAX,
             "{attack}: {peak} bytes"
@@ -123,13 +123,6 @@ fn limited(setup: Setup) -> Setup {
 /// An emulator's own memory would count, too.
 fn is_emulated() -> bool {
     std::env::var_os("EDGE_BROKER_PROGRAM").is_some()
-}
-
-fn peak_bytes(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kib = line.and_then(|line| line.split_whitespace().next());
-    kib.unwrap().parse::<u64>().unwrap() * 1024
 }
 
 /// Many systems begin with 1,024.

@@ -63,7 +63,7 @@ pub fn notes(folder: &Path) -> Value {
 pub fn after_a_boot(data: &Path) -> Setup {
     let (setup, words) = (Setup::on(data), boot_command());
     match can_boot() {
-        true => setup.under(&words.iter().map(String::as_str).collect::<Vec<_>>()),
+        true => setup.under(&words),
         false => setup,
     }
 }

@@ -77,7 +77,7 @@ fn update(count: u8, is_leader_first: bool) {
         fleet.so_far(),
         repeats.len()
     );
-    proved("site-long", &text);
+    proved("lan-long", &text);
 }
 
 #[test]

@@ -21,11 +21,13 @@ mod wear;
 use std::io;
 use std::time::Duration;
 
+use tempfile::TempDir;
+
 use crate::Options;
 use crate::load::{Load, Until};
 use crate::payload::Kind;
 use crate::peers::gateway::{Gateway, Setup};
-use crate::peers::{Folder, gateway};
+use crate::peers::{self, gateway};
 use crate::table::Table;
 
 /// One named measurement.
@@ -175,8 +177,8 @@ fn fill(gateway: &Gateway, kind: Kind, bytes: usize, count: u64) -> io::Result<f
 }
 
 /// A gateway on a fresh folder.
-fn fresh(options: &Options, name: &str, setup: &Setup<'_>) -> io::Result<(Gateway, Folder)> {
-    let folder = Folder::create(options, name)?;
+fn fresh(options: &Options, name: &str, setup: &Setup<'_>) -> io::Result<(Gateway, TempDir)> {
+    let folder = peers::folder(options, name)?;
     let gateway = gateway::start(options, &folder, setup)?;
     Ok((gateway, folder))
 }
