@@ -62,7 +62,7 @@ pub fn publish(topic: &str, payload: &[u8], packet_id: u16) -> Vec<u8> {
     mqtt::publish(4, topic, payload, 1, false, packet_id)
 }
 
-/// Appends a PUBACK for each whole PUBLISH at QoS 1, and gives the number of bytes that it has read.
+/// Appends a PUBACK for each whole PUBLISH at QoS 1, and says how many bytes it has read.
 pub fn acknowledge(bytes: &[u8], acks: &mut Vec<u8>) -> usize {
     let mut unread = bytes;
     while let Some((first, body, rest)) = split_frame(unread) {

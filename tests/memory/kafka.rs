@@ -63,6 +63,11 @@ impl Desk {
 
     /// The count of what `make` leaves behind, divided by the truth. Renews the figures of before.
     fn ratio(&self, before: &mut (f64, f64), make: fn(&Desk)) -> f64 {
+        // A sample is too high while a checkpoint is in flight, so the smaller of two counts.
+        let again = self.bytes();
+        if again.0 < before.0 {
+            *before = again;
+        }
         make(self);
         // On a slow machine a checkpoint may still be on its way to the disk.
         let until = Instant::now() + Duration::from_secs(5);
