@@ -550,7 +550,7 @@ fn run(seed: u64) -> u32 {
 }
 
 #[test]
-fn whatever_happens_the_newest_of_every_key_is_there() {
+fn simulation_keeps_the_newest_of_every_key() {
     let mut rewritten = 0;
     for seed in OLD_SEEDS.into_iter().chain(seeds()) {
         rewritten += run(seed);

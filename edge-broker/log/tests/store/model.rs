@@ -362,7 +362,7 @@ fn live(
 }
 
 #[test]
-fn what_was_durable_is_there_and_nothing_else() {
+fn simulation_keeps_what_was_durable_and_nothing_else() {
     for seed in OLD_SEEDS.into_iter().chain(seeds()) {
         run(seed);
     }
