@@ -87,7 +87,8 @@ impl Lan {
 
     /// Bytes that passed the cable of a place so far, both ways, with the headers of Ethernet.
     pub fn passed(&self, place: u8) -> u64 {
-        let text = tools::stdout_of(self.command(place, "cat").arg("/proc/net/dev"));
+        let read = || std::fs::read_to_string("/proc/thread-self/net/dev");
+        let text = self.run_at(place, read).unwrap();
         let (_, line) = text.split_once("eth0:").expect("its card");
         // The first number of each half: received, and sent.
         let numbers = line.split_whitespace().step_by(8).take(2);

@@ -4,7 +4,7 @@
 //! client ◀─ link ─▶ door ─▶ SiteCore      QoS 2 in both directions, a will, and "online"
 //! ```
 //! The cores, their spools and the rules of `basis` are the product's own. `door` is a model of the
-//! asynchronous part of the MQTT door, which the group `site` tests with real processes. The
+//! asynchronous part of the MQTT door, which the group `lan` tests with real processes. The
 //! assertions are about what the clients see.
 
 #[path = "../../../../bridge/src/session/replica.rs"]
