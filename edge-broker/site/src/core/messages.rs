@@ -263,7 +263,7 @@ pub enum SiteOp {
         /// Its name.
         name: String,
     },
-    /// People have seen the records of [`LETTERS`](crate::topics::LETTERS) below an offset.
+    /// People have seen the records of [`LETTERS`](crate::LETTERS) below an offset.
     Seen {
         /// Of which partition.
         tp: TopicPartition,
