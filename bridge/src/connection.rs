@@ -52,6 +52,10 @@ use crate::retained::refuse_together;
 use crate::session::clients::{About, Registered};
 use crate::subscription::mailbox::{Mailbox, PUT_BYTES_MAX};
 
+/// The byte stream of a connection.
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Unpin> Transport for S {}
+
 /// One connection after its CONNECT.
 pub(crate) struct Connection<S> {
     hub: Arc<Hub>,
@@ -117,7 +121,7 @@ fn lost() -> Close {
     Close::gateway(Reason::UNSPECIFIED, "the connection was lost")
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     pub(crate) fn new(
         hub: Arc<Hub>,
         stream: S,
@@ -481,7 +485,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.handle_spent(now_ms, sent, outcome)?;
             }
         }
-        Ok(self.poll_reaching(cx, now_ms)? || progress)
+        Ok(self.poll_ack_wait(cx, now_ms)? || progress)
     }
 
     /// Messages at QoS 0 that rode with an append, or wait behind it, learn of a refusal.

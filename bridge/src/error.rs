@@ -42,11 +42,7 @@ impl From<BindError> for StartError {
 impl From<RouteError> for StartError {
     fn from(error: RouteError) -> StartError {
         match error {
-            RouteError::Invalid {
-                key,
-                allowed,
-                value,
-            } => StartError::config(key, allowed, value),
+            RouteError::Invalid(key, allowed, value) => StartError::config(key, allowed, value),
             RouteError::Conflict(topic, setting, routes) => {
                 let [first, second] = routes.map(Box::new);
                 StartError::RouteConflict {

@@ -64,13 +64,8 @@ impl Hub {
         let spool = Arc::new(Spool::new(site.clone()));
         let subscriptions = Subscriptions::new(router.clone(), spool.clone(), site.memory().kept());
         let subscriptions = Arc::new(subscriptions);
-        let index_bytes_max = config.mqtt.retained_index_bytes_max;
-        let retained = Retained::new(
-            site.clone(),
-            monitor.clone(),
-            spool.clone(),
-            index_bytes_max,
-        );
+        let bytes_max = config.mqtt.retained_index_bytes_max;
+        let retained = Retained::new(site.clone(), monitor.clone(), spool.clone(), bytes_max);
         let retained = Arc::new(retained);
         let sessions = SessionStore::new(
             site.clone(),

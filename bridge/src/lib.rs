@@ -26,6 +26,7 @@ mod listener;
 mod message;
 mod metrics;
 mod order;
+mod poll;
 mod protocol;
 mod publish;
 mod qos0;
@@ -334,7 +335,7 @@ impl Bridge {
         user: Vec<(Bytes, Bytes)>,
         retain: bool,
     ) -> Result<Published, TopicError> {
-        let bad = mqtt_topic.is_empty() || mqtt_topic.contains(['+', '#', '\0']);
+        let bad = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
         let is_refused = self.hub.config.mqtt.refuse_control_characters
             && !codec::text::is_accepted(mqtt_topic.as_bytes());
         if bad || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {

@@ -27,18 +27,17 @@ use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
 use edge_site::Memory;
 use smol::channel::Sender;
 use smol::future::FutureExt;
-use smol::io::{AsyncRead, AsyncWrite};
 
 pub use self::bind::ClientDoor;
 use self::bind::Socket;
 pub(crate) use self::bind::bind;
+use self::login::log_in;
 pub(crate) use self::peer::Peer;
 use self::session::Placed;
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
-use crate::connection::{Connection, read_some};
+use crate::connection::{Connection, Transport, read_some};
 use crate::hub::Hub;
-use crate::listener::login::log_in;
 use crate::message::name;
 use crate::protocol::{Limits, Protocol, admit};
 use crate::publish::send_will;
@@ -211,7 +210,7 @@ struct Guest<S> {
     layers: Layers,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
+impl<S: Transport> Guest<S> {
     /// The CONNECT, and then the rest, which is boxed: thousands of silent sockets have no room for
     /// it.
     async fn greet(mut self, waiting: Waiting) -> Option<Box<Connection<S>>> {
@@ -434,7 +433,7 @@ fn assigned_id() -> String {
         .collect()
 }
 
-async fn read_connect<S: AsyncRead + Unpin>(
+async fn read_connect<S: Transport>(
     stream: &mut S,
     received: &mut BytesMut,
     bytes_max: usize,
@@ -466,11 +465,7 @@ async fn read_connect<S: AsyncRead + Unpin>(
 }
 
 /// Sends a CONNACK that says no, and gives it a moment to leave.
-async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: &mut S,
-    version: Version,
-    reason: Reason,
-) {
+async fn refuse<S: Transport>(stream: &mut S, version: Version, reason: Reason) {
     let mut bytes = BytesMut::new();
     let connack = ConnAck {
         reason,

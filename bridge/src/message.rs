@@ -502,6 +502,11 @@ pub(crate) fn unpinned(publish: &Publish, client_id: &Bytes, stored_ms: i64) -> 
     }
 }
 
+/// A client id or filter as a string. The codec has checked that it is UTF-8.
+pub(crate) fn string(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
 /// A client id or MQTT topic for the log: bounded, without control characters.
 pub(crate) fn name(text: &[u8]) -> String {
     if text.is_empty() {

@@ -42,7 +42,7 @@ pub use self::listing::{SessionInfo, SessionState};
 pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
 use crate::codec::packet::Will;
 use crate::config::MqttConfig;
-use crate::message::name;
+use crate::message::{name, string};
 use crate::metrics::Monitor;
 use crate::protocol::{Opened, Session};
 use crate::router::Router;
@@ -199,7 +199,7 @@ impl SessionStore {
         let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
         if is_logged && !asked.is_claimed {
             let kept = ClientChange::Kept(asked.expiry_s);
-            self.site.note_client(&text(client_id), kept);
+            self.site.note_client(&string(client_id), kept);
         }
         Some(found)
     }
@@ -271,7 +271,7 @@ impl SessionStore {
 
     /// The log learns that a session is over, before its client is told that it has a new one.
     async fn store_end(&self, client_id: &Bytes) {
-        let stored = self.say(vec![(text(client_id), vec![ClientChange::Ended])]);
+        let stored = self.say(vec![(string(client_id), vec![ClientChange::Ended])]);
         let stored = door::within(END_TIMEOUT, stored).await;
         if !matches!(stored, Some(Ok(_))) && self.monitor.may_say(client_id, "session end") {
             let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);
@@ -287,7 +287,7 @@ impl SessionStore {
                 self.claims.forget(client_id);
             }
             let gone = ClientChange::Ended;
-            self.site.note_client(&text(client_id), gone);
+            self.site.note_client(&string(client_id), gone);
         }
     }
 
@@ -298,7 +298,7 @@ impl SessionStore {
             self.end(mailbox, &session, session.cause_of_end());
             return self
                 .site
-                .note_client(&text(&client_id), ClientChange::Ended);
+                .note_client(&string(&client_id), ClientChange::Ended);
         }
         session.park();
         // The session charges its will from here on.
@@ -311,7 +311,8 @@ impl SessionStore {
         if let Some(known) = lock(&self.known).get_mut(&client_id) {
             known.away = Some(self.hold_away(session, since_ms));
         }
-        self.site.note_client(&text(&client_id), ClientChange::Left);
+        self.site
+            .note_client(&string(&client_id), ClientChange::Left);
     }
 
     /// One more than there may be: the session that waits for the longest time is over.
@@ -347,7 +348,8 @@ impl SessionStore {
             "the session of client {} is over, {why}; {waited} messages waited for it",
             name(client_id)
         );
-        self.site.note_client(&text(client_id), ClientChange::Ended);
+        self.site
+            .note_client(&string(client_id), ClientChange::Ended);
         self.claims.forget(client_id);
         session.take_will()
     }
@@ -412,7 +414,7 @@ impl SessionStore {
             }
             let place = place.max((one.floor > place.unwrap_or(before)).then_some(one.floor));
             if place != std::mem::replace(&mut one.place, place) {
-                places.push((text(client_id), place));
+                places.push((string(client_id), place));
             }
         }
         let is_news = !places.is_empty() || (mark > before && !known.is_empty());
@@ -441,9 +443,4 @@ enum Taken {
     /// Another connection has it.
     InUse,
     Waiting(Arc<Mailbox>, Box<Session>),
-}
-
-/// A client id was found to be UTF-8 when it came.
-fn text(client_id: &Bytes) -> String {
-    String::from_utf8_lossy(client_id).into_owned()
 }

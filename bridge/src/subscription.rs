@@ -16,10 +16,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use door::Trie;
 use edge_site::heap::slot_bytes;
 use edge_site::{Gauge, Held, LogPosition};
 
 pub use self::listing::SubscriptionInfo;
+use self::mailbox::{Mailbox, Put, Relief, Source};
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
 use crate::message::{Delivery, Message, MqttRecord};
@@ -27,8 +29,6 @@ use crate::protocol::Subscription;
 use crate::retained::{Moment, Retained};
 use crate::router::Router;
 use crate::spool::Spool;
-use crate::subscription::mailbox::{Mailbox, Put, Relief, Source};
-use door::Trie;
 
 /// All subscriptions.
 pub(crate) struct Subscriptions {

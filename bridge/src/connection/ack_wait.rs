@@ -7,10 +7,9 @@ use std::task::{Context, Poll};
 
 use edge_site::{AckLevel, Appended, Ticket};
 use smol::future::Boxed;
-use smol::io::{AsyncRead, AsyncWrite};
 
 use super::batcher::Sent;
-use super::{Connection, Polled, UnderWay};
+use super::{Connection, Polled, Transport, UnderWay};
 use crate::codec::packet::Publish;
 use crate::message::Outcome;
 use crate::protocol::{Close, Queued};
@@ -25,7 +24,7 @@ pub(super) struct AckWait {
     reached: Boxed<Outcome>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     /// The ticket of an append is spent.
     pub(super) fn handle_spent(
         &mut self,
@@ -46,7 +45,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    pub(super) fn poll_reaching(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+    pub(super) fn poll_ack_wait(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let mut progress = false;
         while let Some(first) = self.ack_wait.front_mut()
             && let Poll::Ready(outcome) = first.reached.as_mut().poll(cx)
@@ -93,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Memory of all that waits behind such a publish.
-    pub(super) fn reaching_bytes(&self) -> usize {
+    pub(super) fn ack_wait_bytes(&self) -> usize {
         match self.ack_wait.is_empty() {
             true => 0,
             false => {

@@ -11,10 +11,9 @@ use std::time::Duration;
 
 use smol::Timer;
 use smol::future::Boxed;
-use smol::io::{AsyncRead, AsyncWrite};
 use smol::lock::{Semaphore, SemaphoreGuardArc};
 
-use super::{Connection, READ_BYTES};
+use super::{Connection, READ_BYTES, Transport};
 use crate::codec::frame_bytes;
 
 /// A connection without a permit holds at most so much of what its client sent.
@@ -76,7 +75,7 @@ impl Permit {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     /// Begins or ends backpressure, by the memory that all connections hold now.
     pub(super) fn look_at_memory(&mut self) {
         match self.hub.site.memory().wants_backpressure() {

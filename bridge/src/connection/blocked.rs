@@ -8,10 +8,9 @@ use std::task::{Context, Poll};
 use door::wall_ms;
 use edge_site::{LossCause, Refused, Ticket, TopicError};
 use smol::channel::Receiver;
-use smol::io::{AsyncRead, AsyncWrite};
 
 use super::batcher::Sent;
-use super::{Connection, Polled};
+use super::{Connection, Polled, Transport};
 use crate::codec::frame_bytes;
 use crate::codec::packet::{Publish, QoS, Version};
 use crate::message::Outcome;
@@ -48,7 +47,7 @@ type Found = (Target, Option<InLine>);
 /// Not acknowledged bytes of one connection; beyond it its socket waits.
 const UNDER_WAY_BYTES_MAX: usize = 1 << 20;
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     pub(super) fn is_blocked(&self) -> bool {
         let Blocked {
             room,

@@ -8,12 +8,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
-use smol::io::{AsyncRead, AsyncWrite};
 
-use super::Connection;
-use super::UnderWay;
 use super::blocked::{AwaitedRoom, Blocked};
 use super::retained::RetainedStream;
+use super::{Connection, Transport, UnderWay};
 use crate::codec::packet::{QoS, Will};
 use crate::delivery::catch_up::CatchUp;
 use crate::hub::Hub;
@@ -45,7 +43,7 @@ struct Kept {
     pending_acks: Vec<(u64, PendingAck)>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     /// Nothing more is taken from the client and nothing more is for it. What was held for that
     /// goes at once: the last appends and words may take seconds.
     pub(super) fn let_go(&mut self) {

@@ -1,13 +1,12 @@
 //! Closes a connection in order: the last appends, their acknowledgements, and the DISCONNECT.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use door::{linger, within};
-use smol::io::{AsyncRead, AsyncWrite};
 
-use super::Connection;
+use super::{Connection, Transport};
 use crate::codec::packet::Reason;
+use crate::poll::until;
 use crate::protocol::{Cause, Close};
 use crate::publish::send_will;
 
@@ -20,7 +19,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stopping gateway waits for what is being stored.
 const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     /// The last words; then what is left of it is settled.
     pub(super) async fn end(mut self: Box<Self>, close: Close) {
         // It was not said yet if nothing came after the CONNECT.
@@ -89,15 +88,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Hands publishes to the site that were taken off the socket, though their client is gone.
     async fn finish_appends(&mut self) {
-        let work = std::future::poll_fn(|cx| {
+        let work = until(|cx| {
             let now_ms = self.hub.monitor.now_ms();
             // Again while something moves: only what was polled to no avail wakes us.
             while self.poll_blocked(cx, now_ms).unwrap_or(true) {}
-            if self.is_blocked() {
-                Poll::Pending
-            } else {
-                Poll::Ready(())
-            }
+            !self.is_blocked()
         });
         within(APPEND_TIMEOUT, work).await;
     }
@@ -108,27 +103,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             true => STOP_TIMEOUT,
             false => FLUSH_TIMEOUT,
         };
-        let work = std::future::poll_fn(|cx| {
+        let work = until(|cx| {
             let _ = self.poll_tickets(cx, self.hub.monitor.now_ms());
             self.poll_write(cx);
             // Appends that were given up will never be acknowledged.
-            if self.protocol.unacked() == 0 || self.under_way.is_empty() {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
+            self.protocol.unacked() == 0 || self.under_way.is_empty()
         });
         within(timeout_after, work).await;
     }
 
     /// Lets the last bytes leave.
     async fn flush(&mut self) {
-        let work = std::future::poll_fn(|cx| {
+        let work = until(|cx| {
             self.poll_write(cx);
-            match self.protocol.transmit().is_empty() {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            }
+            self.protocol.transmit().is_empty()
         });
         within(FLUSH_TIMEOUT, work).await;
     }

@@ -2,14 +2,12 @@
 
 use std::fmt;
 
-use smol::io::{AsyncRead, AsyncWrite};
-
-use super::Connection;
+use super::{Connection, Transport};
 use crate::codec::packet::Publish;
 use crate::message::name;
 use crate::protocol::{Cause, Close, MEMORY_BYTES_MAX};
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     pub(super) fn name(&self) -> String {
         name(self.protocol.client_id())
     }

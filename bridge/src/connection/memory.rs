@@ -27,9 +27,8 @@ use bytes::BytesMut;
 use door::rights::Rights;
 use door::{Layers, Stream};
 use edge_site::heap::block_bytes;
-use smol::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, READ_BYTES, UnderWay};
+use super::{Connection, READ_BYTES, Transport, UnderWay};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::session::clients::Footprint;
 use crate::subscription::mailbox::Mailbox;
@@ -50,7 +49,7 @@ pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     /// Notes the memory that this client takes beside its mailbox, and what is under way. If memory
     /// is nearly used, the client that holds the most is closed.
     pub(super) fn note_held(&mut self) {
@@ -79,7 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             + self.sending_bytes()
             + in_flight
             + self.blocked_bytes()
-            + self.reaching_bytes()
+            + self.ack_wait_bytes()
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()

@@ -5,9 +5,8 @@ use std::task::{Context, Poll};
 
 use edge_site::LossCause;
 use edge_site::state::ClientChange;
-use smol::io::{AsyncRead, AsyncWrite};
 
-use super::{Connection, Polled};
+use super::{Connection, Polled, Transport};
 use crate::codec::packet::{Limit, Reason, Version};
 use crate::codec::text::is_accepted;
 use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
@@ -23,7 +22,7 @@ const LIVE_IN_A_ROW_MAX: u32 = 4;
 /// …and so many retained ones.
 const RETAINED_IN_A_ROW_MAX: usize = 16;
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     pub(super) fn subscribe(&mut self, granted: &[Subscription]) {
         for subscription in granted {
             let hub = &self.hub;

@@ -111,8 +111,7 @@ fn soon(what: &str, is_so: impl Fn() -> bool) {
 #[test]
 fn a_task_that_panics_leaves_nothing_behind_but_its_will() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = door.subscriber("watcher", "state", 1);
     smol::block_on(door.bridge.publish("else", "x".into(), Vec::new(), true)).unwrap();
     let hub = door.bridge.hub.clone();
     let (connect, begun) = (with_will("dev7"), Instant::now());

@@ -4,13 +4,11 @@ use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
 
-use smol::io::{AsyncRead, AsyncWrite};
-
-use super::Connection;
+use super::{Connection, Transport};
 use crate::codec::packet::Reason;
 use crate::protocol::Close;
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: Transport> Connection<S> {
     pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
         // Not while the gateway makes the client wait.
         let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();

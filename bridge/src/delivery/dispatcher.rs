@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::{Signal, filters_overlap};
 use edge_site::{
     CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicPartition,
     TopicTable,
@@ -26,7 +27,6 @@ use crate::message::{MqttRecord, messages_of};
 use crate::router::DecodedBatch;
 use crate::subscription::Receiver;
 use crate::subscription::mailbox::{PUT_BYTES_MAX, Source};
-use door::{Signal, filters_overlap};
 use smol::future::or;
 
 /// A disk that cannot be read is tried again after this time.

@@ -14,6 +14,7 @@ use edge_site::{Held, LossCause};
 use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
 use crate::hub::Hub;
 use crate::message::name;
+use crate::poll::until;
 use crate::protocol::{Protocol, Subscription};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::Group;
@@ -84,20 +85,9 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
 ///
 /// It needs no waker: only the distribution sets messages aside, and that is polled right before.
 async fn review_unreadable(hub: &Hub, group: &Group) {
-    let when = |is_so: bool| {
-        if is_so {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
-    };
     loop {
-        poll_fn(|_| when(group.has_unreadable())).await;
-        door::within(
-            REVIEW_INTERVAL,
-            poll_fn(|_| when(group.stall() == (true, true))),
-        )
-        .await;
+        until(|_| group.has_unreadable()).await;
+        door::within(REVIEW_INTERVAL, until(|_| group.stall() == (true, true))).await;
         Box::pin(review(hub, group)).await;
         if hub.sessions.are_shared() && !group.has_reader() {
             // Another gateway may have a member that can use them.

@@ -1,12 +1,11 @@
 //! From an admitted CONNECT to its session, which in a site has to be claimed in the log.
 
 use smol::future::poll_once;
-use smol::io::{AsyncRead, AsyncWrite};
 
 use super::{Admitted, CONNECT_BYTES_MAX, Guest};
 use crate::cluster::{Arrival, Claimed};
 use crate::codec::packet::{Reason, Violation};
-use crate::connection::{footprint, read_some};
+use crate::connection::{Transport, footprint, read_some};
 use crate::hub::Hub;
 use crate::protocol::Limits;
 use crate::session::clients::{NoPlace, Registered};
@@ -33,7 +32,7 @@ fn still_in_use() -> NoPlace {
     busy("an earlier connection of the same client is not done yet")
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Guest<S> {
+impl<S: Transport> Guest<S> {
     /// `is_taken`: a session that waits is that of another user.
     pub(super) async fn open_session<'h>(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 
 use super::acks::AckQueue;
 use super::outbound::Aliases;
@@ -14,6 +14,7 @@ use crate::codec::packet::{
     ConnAck, Connect, Granted, Limit, Publish, Reason, Reply, Version, Violation,
 };
 use crate::config::MqttConfig;
+use crate::message::string;
 use crate::protocol::Session;
 
 /// The longest client id. It is kept for as long as its client is there, and goes into every
@@ -73,7 +74,7 @@ impl Limits {
             receive_maximum: self.in_flight_max,
             packet_bytes_max: self.packet_bytes_max as u32,
             topic_alias_max: TOPIC_ALIAS_MAX,
-            assigned_client_id: assigned.then(|| text(&session.client_id)),
+            assigned_client_id: assigned.then(|| string(&session.client_id)),
             session_expiry_s: (!is_as_wanted).then_some(session.expiry_s),
             keep_alive_s: (keep_alive_s != connect.keep_alive_s).then_some(keep_alive_s),
         }
@@ -191,8 +192,4 @@ impl Protocol {
         protocol.resume();
         protocol
     }
-}
-
-fn text(id: &Bytes) -> String {
-    String::from_utf8_lossy(id).into_owned()
 }

@@ -136,11 +136,9 @@ impl Batch {
             self.not_permitted.push(message.number);
             return Ok(());
         }
-        let record = AsRecord::new(&publish, &self.client_id, &target.key, &target.topic.config);
-        check_size(
-            record.bytes(),
-            target.topic.config.max_message_bytes as usize,
-        )?;
+        let config = &target.topic.config;
+        let record = AsRecord::new(&publish, &self.client_id, &target.key, config);
+        check_size(record.bytes(), config.max_message_bytes as usize)?;
         line_up(&mut self.lines, hub, &publish.topic).await;
         let (item, number) = (self.request.items.len(), message.number as i64);
         let writer = (&*numbers.device, numbers.boot);

@@ -20,6 +20,7 @@ use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use door::filter_matches;
 use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
@@ -28,7 +29,6 @@ use self::spooled::Spooled;
 pub(crate) use self::stamp::Stamp;
 use crate::message::Message;
 use crate::order::AppendNumber;
-use door::filter_matches;
 
 /// A moment in the order in which retained messages become visible.
 ///

@@ -160,7 +160,10 @@ impl Claims {
     /// The change that makes the leader leave out the first record of a request if the client has
     /// moved on. With `unless_away`, only a client that is connected elsewhere keeps it out.
     pub(crate) fn fence(&self, client_id: &Bytes, unless_away: bool) -> Option<Change> {
-        let (client, fence) = (super::text(client_id), ClientChange::Fence { unless_away });
+        let (client, fence) = (
+            super::string(client_id),
+            ClientChange::Fence { unless_away },
+        );
         self.has_epochs()
             .then(|| Change::client(Some(0), &client, fence))
     }

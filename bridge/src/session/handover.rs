@@ -12,7 +12,7 @@ use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
-use super::{Basis, Known, Logged, SessionStore, Taken, View, text};
+use super::{Basis, Known, Logged, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
 use crate::subscription::shared::{filter_of, is_group};
 
@@ -46,7 +46,7 @@ impl SessionStore {
 
     /// Looks a client up in the log and in memory.
     pub(crate) async fn view(&self, client_id: &Bytes) -> View {
-        let (client, own) = (text(client_id), self.site.store_id());
+        let (client, own) = (string(client_id), self.site.store_id());
         let asked = self.site.ask(move |state| View {
             seen: state.applied_index,
             site_ms: state.site_time_ms,
@@ -118,7 +118,7 @@ impl SessionStore {
 
     /// The frame in which a client's session was last claimed or adopted; 0 = not known.
     pub(crate) async fn claimed_in(&self, client_id: &Bytes) -> u64 {
-        let client = text(client_id);
+        let client = string(client_id);
         let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
         epoch.await.unwrap_or_default().claimed
     }
@@ -132,7 +132,7 @@ impl SessionStore {
     ) -> Result<(), Refused> {
         let (tell, told) = bounded(1);
         lock(&self.awaited).insert(client_id.clone(), tell);
-        self.say(vec![(text(client_id), vec![request])]).await?;
+        self.say(vec![(string(client_id), vec![request])]).await?;
         told.recv().await.map_err(|_| Refused::Unknown)
     }
 
@@ -144,7 +144,7 @@ impl SessionStore {
 
     /// Reads a session from the log, for [`SessionStore::restore_fetched`].
     pub(crate) async fn fetch(&self, client_id: &Bytes) -> Option<Fetched> {
-        let client = text(client_id);
+        let client = string(client_id);
         let found = self.site.ask(move |state| {
             let mut session = state.clients.get(&client)?.clone();
             let mark = state.clients.mark_of(session.gateway);

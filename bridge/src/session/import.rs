@@ -10,7 +10,7 @@ use door::lock;
 use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
-use super::{Basis, Known, SessionStore, text};
+use super::{Basis, Known, SessionStore, string};
 
 /// The place of a session that is being stored. Dropped before it is kept, it is free again.
 struct Place<'s> {
@@ -23,7 +23,7 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         if !self.is_kept {
             lock(&self.sessions.known).remove(self.client_id);
-            let client = text(self.client_id);
+            let client = string(self.client_id);
             self.sessions.site.note_client(&client, ClientChange::Ended);
         }
     }
@@ -40,7 +40,7 @@ impl SessionStore {
     ) -> Option<Result<(), Refused>> {
         let mut place = self.reserve(client_id)?;
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        let client = text(client_id);
+        let client = string(client_id);
         let changes = changes(&kept).into_iter();
         request.changes = changes
             .map(|change| Change::client(None, &client, change))

@@ -10,7 +10,7 @@ use door::accounts::Identity;
 use edge_site::Level;
 use edge_site::state::ClientChange;
 
-use super::{END_TIMEOUT, SessionStore, text};
+use super::{END_TIMEOUT, SessionStore, string};
 
 /// The owner of a session according to the log.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl SessionStore {
         if !will_be_kept && !self.knows(client_id) && !self.are_shared() {
             return Ownership::default();
         }
-        let client = text(client_id);
+        let client = string(client_id);
         let asked = self.site.ask(move |state| {
             let is_kept = state
                 .clients
@@ -68,7 +68,7 @@ impl SessionStore {
             return;
         }
         let owner = ClientChange::Owner(who.as_str().to_owned());
-        self.site.note_client(&text(client_id), owner);
+        self.site.note_client(&string(client_id), owner);
         if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {
             // If the log takes nothing now, the note is stored as soon as it does.
             let _ = door::within(END_TIMEOUT, self.say(Vec::new())).await;
@@ -81,7 +81,7 @@ impl SessionStore {
         &self,
         filter: &Bytes,
     ) -> Option<Vec<(String, Option<Identity>)>> {
-        let filter = text(filter);
+        let filter = string(filter);
         let asked = self.site.ask(move |state| {
             let all = state.clients.iter();
             let subscribers = all.filter(|(_, one)| one.subscriptions.contains_key(&filter));

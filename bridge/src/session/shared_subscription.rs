@@ -4,9 +4,7 @@
 //! In a site of several gateways the log says which of them serves a group. That one gives it back
 //! when no client of the group is there, and the next one goes on from the same place.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,9 +13,10 @@ use edge_site::LossCause;
 use edge_site::state::ClientChange;
 
 use super::handover::NOT_AS_IN_THE_LOG;
-use super::{Known, SessionStore, text};
+use super::{Known, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::codec::topic::shared;
+use crate::poll::until;
 use crate::protocol::{GROUP_QOS, Subscription};
 use crate::subscription::backlog::Backlog;
 use crate::subscription::shared::{Group, client_id};
@@ -76,7 +75,7 @@ impl SessionStore {
         self.serve(&group, begins, place);
         // Its place is kept under that name. What it subscribes to follows from its sessions.
         let kept = ClientChange::Kept(u32::MAX);
-        self.site.note_client(&text(&client_id), kept);
+        self.site.note_client(&string(&client_id), kept);
         group
     }
 
@@ -114,10 +113,7 @@ impl SessionStore {
                 mailbox.attach();
                 return true;
             }
-            let over = poll_fn(|cx| match group.is_over(cx) {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            });
+            let over = until(|cx| group.is_over(cx));
             if door::within(CLAIM_INTERVAL, over).await.is_some() {
                 return false;
             }
@@ -137,7 +133,7 @@ impl SessionStore {
     /// Another gateway may do the same meanwhile. Then the later claim in the log wins, and the
     /// group can get messages twice.
     async fn claim_without_leader(&self, group: &Group) -> Option<Option<u64>> {
-        let name = text(&group.mailbox.client_id);
+        let name = string(&group.mailbox.client_id);
         let client = name.clone();
         let asked = self.site.ask(move |state| {
             let session = state.clients.get(&client)?;
@@ -153,7 +149,7 @@ impl SessionStore {
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<u64>> {
-        let name = text(&group.mailbox.client_id);
+        let name = string(&group.mailbox.client_id);
         // It may have been given back here a moment ago: the log has that then.
         self.say(Vec::new()).await.ok()?;
         loop {
@@ -192,7 +188,7 @@ impl SessionStore {
         let place = first.map_or(mark, |first| first.min(mark));
         self.stop_serving(group);
         let free = ClientChange::HandedOver { to: 0, place };
-        let name = text(&group.mailbox.client_id);
+        let name = string(&group.mailbox.client_id);
         if let Err(error) = self.tell(name, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
         }
@@ -224,7 +220,7 @@ impl SessionStore {
             }
             self.discard_group(&group, cause);
             lock(&self.known).remove(&group.mailbox.client_id);
-            let name = text(&group.mailbox.client_id);
+            let name = string(&group.mailbox.client_id);
             self.site.note_client(&name, ClientChange::Ended);
         }
     }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Subscriber, Subscriptions};
+use crate::message::string;
 use crate::protocol::Subscription;
 
 /// One filter that one client subscribed to.
@@ -27,8 +28,8 @@ impl SubscriptionInfo {
     pub(crate) fn of_shared(client_id: &[u8], subscription: &Subscription) -> SubscriptionInfo {
         let filter = &subscription.filter;
         SubscriptionInfo {
-            filter: text(&filter.filter),
-            client_id: text(client_id),
+            filter: string(&filter.filter),
+            client_id: string(client_id),
             qos: filter.qos as u8,
             no_local: filter.no_local,
             retain_as_published: filter.retain_as_published,
@@ -40,8 +41,8 @@ impl SubscriptionInfo {
 impl Subscriber {
     fn info(&self, filter: &[u8], client_id: &[u8]) -> SubscriptionInfo {
         SubscriptionInfo {
-            filter: text(filter),
-            client_id: text(client_id),
+            filter: string(filter),
+            client_id: string(client_id),
             qos: self.qos as u8,
             no_local: self.no_local,
             retain_as_published: self.retain_as_published,
@@ -70,8 +71,4 @@ impl Subscriptions {
             false
         });
     }
-}
-
-fn text(text: &[u8]) -> String {
-    String::from_utf8_lossy(text).into_owned()
 }

@@ -61,9 +61,7 @@ fn a_client_that_leaves_right_behind_its_unsubscribe_gets_nothing_more() {
 #[test]
 fn jobs_that_were_done_before_a_start_do_not_come_again_after_the_next_one() {
     let door = Door::open();
-    let (mut worker, _) = door.returning("worker");
-    worker.subscribe("$share/g/job/+", 1);
-    worker.leave();
+    door.subscribe_and_leave("worker", "$share/g/job/+", 1);
     door.client("dev7").publish("job/1", "x");
     // A place that holds the others up for a while is the group's own.
     (0..2).for_each(|_| door.bridge.hub.sessions.note_places());
@@ -81,9 +79,7 @@ fn jobs_that_were_done_before_a_start_do_not_come_again_after_the_next_one() {
 #[test]
 fn a_job_that_expired_is_lost_once() {
     let door = Door::open();
-    let (mut worker, _) = door.returning("worker");
-    worker.subscribe("$share/g/job/+", 1);
-    worker.leave();
+    door.subscribe_and_leave("worker", "$share/g/job/+", 1);
     let mut device = door.client_v5("dev7");
     let body = [&text(b"job/1")[..], &[0, 1, 5, 2, 0, 0, 0, 1], b"x"].concat();
     device.send(&frame(0x32, &body));

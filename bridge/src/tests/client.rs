@@ -11,7 +11,7 @@ use edge_site::{Record, Site, SiteConfig};
 use test_support::mqtt;
 pub(crate) use test_support::mqtt::frame;
 
-use crate::{Bridge, BridgeConfig, ListenerConfig, start};
+use crate::{Bridge, BridgeConfig, ListenerConfig, RouteConfig, start};
 
 /// A running door with its site.
 pub(crate) struct Door {
@@ -95,21 +95,38 @@ impl Door {
 
     /// A 3.1.1 client with a clean session.
     pub(crate) fn client(&self, id: &str) -> Client {
-        let mut client = self.socket();
-        client.send(&connect_v4(id, 60));
+        let mut client = self.socket_with(&connect_v4(id, 60));
         client.expect(&[0x20, 2, 0, 0]);
+        client
+    }
+
+    /// Such a client with one subscription.
+    pub(crate) fn subscriber(&self, id: &str, filter: &str, qos: u8) -> Client {
+        let mut client = self.client(id);
+        client.subscribe(filter, qos);
+        client
+    }
+
+    /// An MQTT 5 client with these properties in its CONNECT.
+    pub(crate) fn client_v5_with(&self, id: &str, properties: &[u8]) -> Client {
+        let mut client = self.socket_with(&connect_v5(id, properties));
+        client.version = 5;
+        let connack = client.packet();
+        assert_eq!(&connack[..1], [0x20]);
+        assert_eq!(connack[3], 0, "{connack:02x?}");
+        client
+    }
+
+    /// A socket that has sent these bytes.
+    pub(crate) fn socket_with(&self, bytes: &[u8]) -> Client {
+        let mut client = self.socket();
+        client.send(bytes);
         client
     }
 
     /// A client of MQTT 5 that asks where its messages are; reads its CONNACK.
     pub(crate) fn client_v5(&self, id: &str) -> Client {
-        let mut client = self.socket();
-        client.version = 5;
-        client.send(&connect_v5(id, &[23, 1]));
-        let connack = client.packet();
-        assert_eq!(&connack[..1], [0x20]);
-        assert_eq!(connack[3], 0, "{connack:02x?}");
-        client
+        self.client_v5_with(id, &[23, 1])
     }
 
     pub(crate) fn socket(&self) -> Client {
@@ -236,15 +253,8 @@ impl Client {
 
     /// Publishes at QoS 1 and waits for the acknowledgement.
     pub(crate) fn publish(&mut self, topic: &str, payload: &str) {
-        let pkid = self.next_pkid();
-        self.send(&publish(
-            self.version,
-            0x32,
-            topic,
-            pkid,
-            payload.as_bytes(),
-        ));
-        let ack = self.packet();
+        self.throw(0x32, topic, payload);
+        let (ack, pkid) = (self.packet(), self.pkid);
         assert_eq!(
             (ack[0], &ack[2..4]),
             (0x40, &pkid.to_be_bytes()[..]),
@@ -316,10 +326,21 @@ impl Client {
     }
 }
 
+/// The next payloads, in the order in which they come.
+pub(crate) fn payloads<const N: usize>(client: &mut Client) -> [String; N] {
+    std::array::from_fn(|_| client.message().2)
+}
+
+pub(crate) fn route(filter: &str, topic: &str) -> RouteConfig {
+    RouteConfig {
+        filter: filter.to_owned(),
+        topic: topic.to_owned(),
+        ..RouteConfig::default()
+    }
+}
+
 pub(crate) fn text(text: &[u8]) -> Vec<u8> {
-    let mut bytes = (text.len() as u16).to_be_bytes().to_vec();
-    bytes.extend_from_slice(text);
-    bytes
+    [&(text.len() as u16).to_be_bytes(), text].concat()
 }
 
 pub(crate) fn connect_v4(id: &str, keep_alive_s: u16) -> Vec<u8> {

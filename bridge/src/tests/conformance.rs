@@ -160,8 +160,7 @@ fn a_second_connect_and_a_wrong_protocol_name_end_the_connection() {
         twice.expect_end(0x82);
         let mut misnamed = hello;
         misnamed[4..8].copy_from_slice(b"MQTX");
-        let mut other = door.socket();
-        other.send(&misnamed);
+        let mut other = door.socket_with(&misnamed);
         other.expect_closed();
     }
 }
@@ -386,10 +385,7 @@ fn a_topic_alias_ends_with_its_connection_and_is_never_0() {
 #[test]
 fn a_client_gets_no_more_at_once_than_it_takes() {
     let door = Door::open();
-    let mut client = door.socket();
-    client.version = 5;
-    client.send(&connect_v5("hmi", &[33, 0, 2]));
-    client.packet();
+    let mut client = door.client_v5_with("hmi", &[33, 0, 2]);
     client.subscribe("a", 2);
     let mut device = door.client("dev7");
     for payload in ["1", "2", "3"] {
@@ -405,13 +401,11 @@ fn a_client_gets_no_more_at_once_than_it_takes() {
 #[test]
 fn a_delayed_will_waits_no_longer_than_its_session() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = door.subscriber("watcher", "state", 1);
     for (expiry_s, at_least_ms) in [(0, 0), (1, 900)] {
         let will = [&[5, 24, 0, 0, 0, 60][..], &text(b"state"), &text(b"gone")].concat();
         let payload = [&[5, 17, 0, 0, 0, expiry_s][..], &text(b"dev7"), &will].concat();
-        let mut client = door.socket();
-        client.send(&connect(5, 0b110, 60, &payload));
+        let mut client = door.socket_with(&connect(5, 0b110, 60, &payload));
         assert_eq!(client.packet()[3], 0);
         drop(client);
         let begun = std::time::Instant::now();

@@ -16,8 +16,7 @@ use edge_site::{Site, SiteConfig};
 use test_support::mqtt::{self, Client, End, Hello, Packet};
 use test_support::notebook::Notebook;
 
-use super::client::Door;
-use crate::RouteConfig;
+use super::client::{Door, route};
 
 /// Worlds are made for so long.
 const RUN: Duration = Duration::from_secs(3);
@@ -148,11 +147,7 @@ fn open(disk: &MemDisk) -> Door {
     let (site, _) = Site::open_on(disk.clone(), site_config).unwrap();
     let mut config = Door::config();
     // Messages of several topics of the log have the same packet ids.
-    config.routes = vec![RouteConfig {
-        filter: "+/+".to_owned(),
-        topic: "log-{2}".to_owned(),
-        ..RouteConfig::default()
-    }];
+    config.routes = vec![route("+/+", "log-{2}")];
     Door::on(site, config)
 }
 

@@ -4,15 +4,13 @@ use std::time::{Duration, Instant};
 
 use edge_site::LossCause;
 
-use super::client::{Client, Door, frame, publish, subscribe, text};
+use super::client::{Client, Door, frame, publish, route, subscribe, text};
 
 #[test]
 fn a_subscriber_gets_what_matches_at_the_lower_quality() {
     let door = Door::open();
-    let mut zero = door.client("zero");
-    zero.subscribe("a/+", 0);
-    let mut one = door.client("one");
-    one.subscribe("a/#", 1);
+    let mut zero = door.subscriber("zero", "a/+", 0);
+    let mut one = door.subscriber("one", "a/#", 1);
     let mut device = door.client("dev7");
     device.publish("a/b", "x");
     device.publish("b/b", "not for them");
@@ -28,8 +26,7 @@ fn a_subscriber_gets_what_matches_at_the_lower_quality() {
 #[test]
 fn qos_0_comes_at_once_and_not_again_when_it_is_committed() {
     let door = Door::open();
-    let mut light = door.client("light");
-    light.subscribe("switch", 1);
+    let mut light = door.subscriber("light", "switch", 1);
     let mut switch = door.client("switch");
     let begun = Instant::now();
     switch.throw(0x30, "switch", "on");
@@ -88,8 +85,7 @@ fn properties_reach_subscribers_of_both_versions() {
     let door = Door::open();
     let mut five = door.client_v5("five");
     five.subscribe("a", 1);
-    let mut four = door.client("four");
-    four.subscribe("a", 1);
+    let mut four = door.subscriber("four", "a", 1);
     let mut device = door.client_v5("dev7");
     let mut properties = vec![1, 1];
     for (id, value) in [(3, "text/plain"), (8, "answers"), (9, "42")] {
@@ -140,8 +136,7 @@ fn a_client_is_told_what_it_gets_where_that_is_not_what_it_wants() {
         config.mqtt.session_expiry_s_max = 60;
         config.mqtt.keep_alive_s_max = 30;
     });
-    let mut client = door.socket();
-    client.send(&super::client::connect_v5("dev7", &[17, 0, 0, 1, 0]));
+    let mut client = door.socket_with(&super::client::connect_v5("dev7", &[17, 0, 0, 1, 0]));
     let connack = client.packet();
     for property in [&[17, 0, 0, 0, 60][..], &[19, 0, 30], &[33, 0, 64]] {
         let is_told = connack.windows(property.len()).any(|w| w == property);
@@ -159,10 +154,7 @@ fn a_client_is_told_what_it_gets_where_that_is_not_what_it_wants() {
 #[test]
 fn a_topic_comes_once_and_then_as_its_alias() {
     let door = Door::open();
-    let mut client = door.socket();
-    client.version = 5;
-    client.send(&super::client::connect_v5("dev7", &[34, 0, 1]));
-    client.packet();
+    let mut client = door.client_v5_with("dev7", &[34, 0, 1]);
     client.subscribe("#", 0);
     let mut without = door.client_v5("without");
     without.subscribe("#", 0);
@@ -181,8 +173,7 @@ fn a_topic_comes_once_and_then_as_its_alias() {
 #[test]
 fn a_slow_subscriber_gets_every_qos_1_message_once_and_in_order() {
     let door = Door::open();
-    let mut slow = door.client("slow");
-    slow.subscribe("flood", 1);
+    let mut slow = door.subscriber("slow", "flood", 1);
     let mut device = door.client("dev7");
     let count = 4000_u32;
     let filler = "x".repeat(500);
@@ -215,8 +206,7 @@ fn a_slow_subscriber_gets_every_qos_1_message_once_and_in_order() {
 #[test]
 fn a_slow_subscriber_loses_qos_0_and_it_is_counted() {
     let door = Door::open();
-    let mut slow = door.client("slow");
-    slow.subscribe("flood", 0);
+    let mut slow = door.subscriber("slow", "flood", 0);
     let mut device = door.client("dev7");
     let filler = "x".repeat(50_000);
     for _ in 0..400 {
@@ -249,8 +239,7 @@ fn a_slow_subscriber_loses_qos_0_and_it_is_counted() {
 fn a_fast_subscriber_at_qos_0_misses_nothing_of_a_burst() {
     for first in [0x30, 0x32] {
         let door = Door::open();
-        let mut fast = door.client("fast");
-        fast.subscribe("#", 0);
+        let mut fast = door.subscriber("fast", "#", 0);
         let mut device = door.client("dev7");
         let burst: Vec<u8> = (1..=3000)
             .flat_map(|pkid| publish(4, first, "s/1/temp", pkid, b"21.5"))
@@ -267,11 +256,7 @@ fn a_fast_subscriber_at_qos_0_misses_nothing_of_a_burst() {
 #[test]
 fn a_gap_that_retention_made_for_a_subscriber_is_in_the_ledger_with_its_topic() {
     let door = Door::with(|config| {
-        config.routes = vec![crate::RouteConfig {
-            filter: "apart/#".to_owned(),
-            topic: "apart".to_owned(),
-            ..Default::default()
-        }];
+        config.routes = vec![route("apart/#", "apart")];
     });
     let mut device = door.client("dev7");
     device.publish("a", "gone");
@@ -288,10 +273,7 @@ fn a_gap_that_retention_made_for_a_subscriber_is_in_the_ledger_with_its_topic() 
 #[test]
 fn a_client_that_takes_only_small_packets_gets_only_those_and_the_others_are_counted() {
     let door = Door::open();
-    let mut client = door.socket();
-    client.version = 5;
-    client.send(&super::client::connect_v5("small", &[39, 0, 0, 0, 50]));
-    client.packet();
+    let mut client = door.client_v5_with("small", &[39, 0, 0, 0, 50]);
     client.subscribe("a", 1);
     let mut device = door.client("dev7");
     device.publish("a", &"x".repeat(100));

@@ -26,8 +26,7 @@ fn a_level_that_is_not_spoken_is_answered_in_the_form_of_3_1_1() {
 #[test]
 fn a_bridge_gets_none_of_its_own_messages_and_keeps_the_retain_flag() {
     let door = Door::open();
-    let mut bridge = door.socket();
-    bridge.send(&connect(0x84, 2, 60, &text(b"bridge")));
+    let mut bridge = door.socket_with(&connect(0x84, 2, 60, &text(b"bridge")));
     bridge.expect(&[0x20, 2, 0, 0]);
     bridge.subscribe("#", 1);
     bridge.publish("own", "stored");
@@ -49,8 +48,7 @@ fn a_malformed_connect_of_3_1_1_is_closed_without_an_answer_and_mqtt_5_is_told()
     let door = Door::open();
     // A reserved bit, a will's quality without a will, a password without a user name.
     for flags in [0x03, 0x0a, 0x42] {
-        let mut old = door.socket();
-        old.send(&connect(4, flags, 60, &text(b"dev7")));
+        let mut old = door.socket_with(&connect(4, flags, 60, &text(b"dev7")));
         old.expect_closed();
     }
     let mut new = door.socket();
@@ -65,8 +63,7 @@ fn a_malformed_connect_of_3_1_1_is_closed_without_an_answer_and_mqtt_5_is_told()
 fn what_is_no_mqtt_is_closed() {
     let door = Door::open();
     for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"\x16\x03\x01\x02\0\x01"] {
-        let mut client = door.socket();
-        client.send(bytes);
+        let mut client = door.socket_with(bytes);
         client.expect_closed();
     }
 }

@@ -31,8 +31,7 @@ fn session(client: &str, filter: &str) -> (String, ClientSession) {
 
 /// A client that comes back to its session.
 fn returning(door: &Door, id: &str) -> Client {
-    let mut client = door.socket();
-    client.send(&connect(4, 0, 60, &text(id.as_bytes())));
+    let mut client = door.socket_with(&connect(4, 0, 60, &text(id.as_bytes())));
     client.expect(&[0x20, 2, 1, 0]);
     client
 }
@@ -40,8 +39,7 @@ fn returning(door: &Door, id: &str) -> Client {
 #[test]
 fn a_message_that_waited_goes_to_its_client_alone_also_over_a_restart() {
     let door = Door::open();
-    let mut other = door.client("other");
-    other.subscribe("a/#", 1);
+    let mut other = door.subscriber("other", "a/#", 1);
     let sessions = vec![
         session("hmi", "a/#"),
         session("panel", "a/#"),

@@ -2,7 +2,7 @@
 
 use edge_site::{AckLevel, SiteConfig, TopicWhenFull};
 
-use super::client::{Door, connect, frame, publish, text};
+use super::client::{Door, connect, frame, publish, route, text};
 use crate::RouteConfig;
 
 fn headers(record: &edge_site::Record) -> Vec<(String, String)> {
@@ -73,8 +73,7 @@ fn mqtt_5_is_told_where_the_message_is_if_it_asks_for_problem_information() {
     ] {
         assert!(ack.contains(word), "{word} in {ack:?}");
     }
-    let mut quiet = door.socket();
-    quiet.send(&super::client::connect_v5("quiet", &[]));
+    let mut quiet = door.socket_with(&super::client::connect_v5("quiet", &[]));
     quiet.packet();
     quiet.send(&publish(5, 0x32, "a", 7, b"x"));
     quiet.expect(&[0x40, 2, 0, 7]);
@@ -98,17 +97,13 @@ fn routes_decide_topic_key_and_level() {
     let door = Door::with(|config| {
         config.routes = vec![
             RouteConfig {
-                filter: "alarms/+/#".to_owned(),
-                topic: "alarms.{1}".to_owned(),
                 key: "{client}".to_owned(),
                 forward: Some(false),
-                ..Default::default()
+                ..route("alarms/+/#", "alarms.{1}")
             },
             RouteConfig {
-                filter: "fast/#".to_owned(),
-                topic: "fast".to_owned(),
                 ack: AckLevel::Memory,
-                ..Default::default()
+                ..route("fast/#", "fast")
             },
         ];
     });
@@ -263,22 +258,14 @@ pub(super) fn door_with_a_short_queue() -> Door {
     };
     let mut config = Door::config();
     config.routes = vec![
+        route("new/+", "new.{1}"),
         RouteConfig {
-            filter: "new/+".to_owned(),
-            topic: "new.{1}".to_owned(),
-            ..Default::default()
-        },
-        RouteConfig {
-            filter: "fast/#".to_owned(),
-            topic: "fast".to_owned(),
             ack: AckLevel::Memory,
-            ..Default::default()
+            ..route("fast/#", "fast")
         },
         RouteConfig {
-            filter: "kept/#".to_owned(),
-            topic: "kept".to_owned(),
             when_full: Some(TopicWhenFull::Refuse),
-            ..Default::default()
+            ..route("kept/#", "kept")
         },
     ];
     Door::on_site(tempfile::tempdir().unwrap(), site_config, config)

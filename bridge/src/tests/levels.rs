@@ -3,17 +3,15 @@
 use edge_site::{AckLevel, AppendRequest, LETTERS, TopicPartition};
 use smol::block_on;
 
-use super::client::{Client, Door, publish};
+use super::client::{Client, Door, publish, route};
 use crate::RouteConfig;
 
 /// A door that routes `orders/#` to central, and the partition of that route.
 fn open() -> (Door, TopicPartition) {
     let door = Door::with(|config| {
         let route = RouteConfig {
-            filter: "orders/#".into(),
-            topic: "orders".into(),
             ack: AckLevel::Central,
-            ..RouteConfig::default()
+            ..route("orders/#", "orders")
         };
         config.routes.insert(0, route);
     });

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use door::Anonymous;
 
 use super::backpressure::soon;
-use super::client::{Client, Door, connect, connect_v4, connect_v5, publish, subscribe, text};
+use super::client::{
+    Client, Door, connect, connect_v4, connect_v5, publish, route, subscribe, text,
+};
 use crate::listener::{Peer, let_in};
 
 #[test]
@@ -13,12 +15,10 @@ fn nobody_without_account_where_it_is_forbidden() {
     let door = Door::with(|config| {
         config.mqtt.listener[0].allow_anonymous = Anonymous::No;
     });
-    let mut old = door.socket();
-    old.send(&connect_v4("dev7", 60));
+    let mut old = door.socket_with(&connect_v4("dev7", 60));
     old.expect(&[0x20, 2, 0, 5]);
     old.expect_closed();
-    let mut new = door.socket();
-    new.send(&connect_v5("dev7", &[]));
+    let mut new = door.socket_with(&connect_v5("dev7", &[]));
     assert_eq!(new.packet()[3], 0x87);
 }
 
@@ -27,8 +27,7 @@ fn one_client_too_many_is_told_so_and_others_stay() {
     let door = Door::with(|config| config.mqtt.connections_max = 2);
     let mut first = door.client("1");
     let _second = door.client("2");
-    let mut third = door.socket();
-    third.send(&connect_v5("3", &[]));
+    let mut third = door.socket_with(&connect_v5("3", &[]));
     assert_eq!(third.packet()[3], 0x89);
     let _again = door.client("2");
     first.expect_alive();
@@ -81,11 +80,7 @@ fn clients_that_wait_for_their_refusal_are_few_too() {
         config.mqtt.listener[0].allow_anonymous = Anonymous::No;
     });
     let refused: Vec<Client> = (0..8)
-        .map(|n| {
-            let mut client = door.socket();
-            client.send(&connect_v4(&format!("dev{n}"), 60));
-            client
-        })
+        .map(|n| door.socket_with(&connect_v4(&format!("dev{n}"), 60)))
         .collect();
     std::thread::sleep(Duration::from_millis(600));
     assert!(door.bridge.stats().pre_auth >= 1);
@@ -99,8 +94,7 @@ fn clients_that_wait_for_their_refusal_are_few_too() {
 #[test]
 fn a_socket_without_connect_closes_in_time() {
     let door = Door::with(|config| config.mqtt.connect_timeout_s = 1);
-    let mut socket = door.socket();
-    socket.send(&[0x10]);
+    let mut socket = door.socket_with(&[0x10]);
     let begun = Instant::now();
     socket.expect_closed();
     assert!(begun.elapsed().as_millis() >= 900);
@@ -194,11 +188,9 @@ fn clients_without_an_id_get_one_or_are_told_why_not() {
     let door = Door::open();
     let mut old = door.client("");
     old.expect_alive();
-    let mut unclean = door.socket();
-    unclean.send(&connect(4, 0, 60, &text(b"")));
+    let mut unclean = door.socket_with(&connect(4, 0, 60, &text(b"")));
     unclean.expect(&[0x20, 2, 0, 2]);
-    let mut new = door.socket();
-    new.send(&connect_v5("", &[]));
+    let mut new = door.socket_with(&connect_v5("", &[]));
     let connack = String::from_utf8_lossy(&new.packet()).into_owned();
     assert!(connack.contains("edge-"), "{connack:?}");
     assert_eq!(door.bridge.stats().connected, 2);
@@ -209,12 +201,10 @@ fn client_ids_are_bounded() {
     let door = Door::open();
     let (longest, too_long) = ("x".repeat(1024), "x".repeat(1025));
     let _taken = door.client(&longest);
-    let mut old = door.socket();
-    old.send(&connect_v4(&too_long, 60));
+    let mut old = door.socket_with(&connect_v4(&too_long, 60));
     old.expect(&[0x20, 2, 0, 2]);
     old.expect_closed();
-    let mut new = door.socket();
-    new.send(&connect_v5(&too_long, &[]));
+    let mut new = door.socket_with(&connect_v5(&too_long, &[]));
     assert_eq!(new.packet()[3], 0x85);
     new.expect_closed();
     assert_eq!(door.bridge.stats().connected, 1);
@@ -223,8 +213,7 @@ fn client_ids_are_bounded() {
 #[test]
 fn a_mistake_closes_one_connection_and_nobody_else_sees_it() {
     let door = Door::open();
-    let mut good = door.client("good");
-    good.subscribe("a", 1);
+    let mut good = door.subscriber("good", "a", 1);
     let mut bad = door.client_v5("bad");
     bad.send(&[0xf1, 0]);
     bad.expect(&[0xe0, 2, 0x8c, 0]);
@@ -239,11 +228,7 @@ fn a_mistake_closes_one_connection_and_nobody_else_sees_it() {
 #[test]
 fn a_message_larger_than_its_topic_takes_concerns_only_itself() {
     let door = Door::with(|config| {
-        config.routes = vec![crate::RouteConfig {
-            filter: "small/#".to_owned(),
-            topic: "small".to_owned(),
-            ..Default::default()
-        }];
+        config.routes = vec![route("small/#", "small")];
     });
     let settings = [("max.message.bytes".to_owned(), "1024".to_owned())].into();
     smol::block_on(door.site.alter_topic("small", None, &settings)).unwrap();
@@ -323,8 +308,7 @@ fn full_door() -> Door {
 #[test]
 fn a_full_store_refuses_holds_and_stays_live() {
     let door = full_door();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("switch", 1);
+    let mut watcher = door.subscriber("watcher", "switch", 1);
     let mut old = door.client("old");
     let begun = Instant::now();
     old.throw(0x32, "a", "x");

@@ -7,8 +7,7 @@ fn qos_0_goes_first_then_new_clients_then_who_holds_the_most() {
     let door = Door::open();
     let doors = door.site.memory().doors().clone();
     let percent = doors.bytes_max() / 100;
-    let mut listener = door.client("listener");
-    listener.subscribe("#", 0);
+    let mut listener = door.subscriber("listener", "#", 0);
     let mut talker = door.client("talker");
     let mut greedy = door.client_v5("greedy");
 
@@ -23,8 +22,7 @@ fn qos_0_goes_first_then_new_clients_then_who_holds_the_most() {
     assert_eq!(door.bridge.stats().shed, 1);
 
     doors.add(10 * percent);
-    let mut late = door.socket();
-    late.send(&connect_v5("late", &[]));
+    let mut late = door.socket_with(&connect_v5("late", &[]));
     assert_eq!(late.packet()[3], 0x89);
 
     doors.add(6 * percent);

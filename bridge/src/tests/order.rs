@@ -7,19 +7,10 @@ use edge_log::sim::MemDisk;
 use edge_site::{Site, SiteConfig};
 
 use super::backpressure::soon;
-use super::client::{Client, Door, connect, connect_v5, publish, text};
-
-/// The next payloads, in the order in which they come.
-fn payloads<const N: usize>(client: &mut Client) -> [String; N] {
-    std::array::from_fn(|_| client.message().2)
-}
+use super::client::{Client, Door, connect, payloads, publish, text};
 
 fn watchers(door: &Door, topic: &str) -> [Client; 2] {
-    [0, 1].map(|qos| {
-        let mut client = door.client(&format!("watcher{qos}"));
-        client.subscribe(topic, qos);
-        client
-    })
+    [0, 1].map(|qos| door.subscriber(&format!("watcher{qos}"), topic, qos))
 }
 
 /// Each time: QoS 0 went to subscribers at once, QoS 1 when it was stored.
@@ -86,11 +77,7 @@ fn without_subscribers_nothing_is_held_for_long() {
 fn what_is_switched_off_after_the_acknowledgement_ends_off() {
     let door = Door::open();
     let crowd: Vec<Client> = (0..20)
-        .map(|number| {
-            let mut client = door.client(&format!("crowd{number}"));
-            client.subscribe("news", 0);
-            client
-        })
+        .map(|number| door.subscriber(&format!("crowd{number}"), "news", 0))
         .collect();
     let mut watchers = watchers(&door, "light");
     let mut switch = door.client("switch");
@@ -114,10 +101,7 @@ fn what_is_switched_off_after_the_acknowledgement_ends_off() {
 #[test]
 fn a_subscriber_whose_window_is_full_gets_the_last_state_last() {
     let door = Door::open();
-    let mut slow = door.socket();
-    slow.version = 5;
-    slow.send(&connect_v5("slow", &[33, 0, 1]));
-    slow.packet();
+    let mut slow = door.client_v5_with("slow", &[33, 0, 1]);
     slow.subscribe("light", 1);
     let mut switch = door.client("switch");
     for payload in ["1", "2", "3"] {
@@ -152,8 +136,7 @@ fn a_device_that_comes_back_under_another_name_is_online() {
             assert_eq!(payloads(watcher), ["offline", "online"], "round {round}");
         }
     }
-    let mut late = door.client("late");
-    late.subscribe("state", 1);
+    let mut late = door.subscriber("late", "state", 1);
     assert_eq!(late.message().2, "online");
     late.expect_silence(50);
 }
@@ -210,16 +193,13 @@ fn who_subscribes_during_a_stall_gets_the_retained_message_that_did_not_wait() {
     ];
     let mut switch = door.client("switch");
     switch.send(&both.concat());
-    let mut early = door.client("early");
-    early.subscribe("light", 1);
+    let mut early = door.subscriber("early", "light", 1);
     assert_eq!(watcher.message().2, "off");
-    let mut late = door.client("late");
-    late.subscribe("light", 1);
+    let mut late = door.subscriber("late", "light", 1);
     assert_eq!(late.message(), (1, "light".to_owned(), "off".to_owned()));
     assert_eq!(payloads(&mut early), ["off", "on"]);
     assert_eq!(watcher.message().2, "on");
-    let mut last = door.client("last");
-    last.subscribe("light", 1);
+    let mut last = door.subscriber("last", "light", 1);
     assert_eq!(last.message().2, "off");
 }
 
@@ -301,10 +281,7 @@ fn every_subscriber_ends_on_the_last_message_of_each_topic_and_gets_none_twice()
         let door = quick_door(seed);
         door.client("first").publish("t/0", "0 0");
         let subscribe = |(name, qos, window, pause_ms): (&'static str, u8, u8, u64)| {
-            let mut client = door.socket();
-            client.version = 5;
-            client.send(&connect_v5(name, &[33, 0, window]));
-            client.packet();
+            let mut client = door.client_v5_with(name, &[33, 0, window]);
             client.subscribe("#", qos);
             let pause = Some(Duration::from_millis(pause_ms)).filter(|pause| !pause.is_zero());
             thread::spawn(move || listen(client, name, pause, seed))

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use edge_site::{AckLevel, AppendRequest, Compression, Header, Record};
 use kafka_wire::BatchBuilder;
 
-use super::client::{Client, Door, subscribe, text};
+use super::client::{Client, Door, route, subscribe, text};
 use crate::RouteConfig;
 
 fn record(key: Option<&str>, value: &str, headers: &[(&str, &[u8])]) -> Record {
@@ -48,22 +48,15 @@ fn expect(client: &mut Client, messages: &[(u8, &str, &str)]) {
 }
 
 fn routes() -> Vec<RouteConfig> {
-    vec![RouteConfig {
-        filter: "plant/+".to_owned(),
-        topic: "plant.{1}".to_owned(),
-        ..RouteConfig::default()
-    }]
+    vec![route("plant/+", "plant.{1}")]
 }
 
 #[test]
 fn a_header_or_a_route_brings_a_record_to_subscribers_here_and_away() {
     let door = Door::with(|config| config.routes = routes());
-    let mut live = door.client("live");
-    live.subscribe("#", 1);
+    let mut live = door.subscriber("live", "#", 1);
     for id in ["away", "away over a restart"] {
-        let (mut client, _) = door.returning(id);
-        client.subscribe("#", 1);
-        client.leave();
+        door.subscribe_and_leave(id, "#", 1);
     }
     let late = record(None, "2", &[("trace", b"7"), ("mqtt.topic", b"b")]);
     let quick = record(None, "3", &[("mqtt.qos", b"0"), ("mqtt.topic", b"c")]);
@@ -89,8 +82,7 @@ fn a_header_or_a_route_brings_a_record_to_subscribers_here_and_away() {
 #[test]
 fn a_topic_that_no_client_may_publish_to_reaches_nobody() {
     let door = Door::open();
-    let mut client = door.client("hmi");
-    client.subscribe("#", 1);
+    let mut client = door.subscriber("hmi", "#", 1);
     client.subscribe("$SYS/forged", 1);
     let long = vec![b'a'; 65_536];
     let bad: [&[u8]; 9] = [
@@ -132,8 +124,7 @@ fn headers_of_the_gateway_mean_nothing_in_a_record_of_a_kafka_client() {
     ];
     door.produce("mqtt", &[record(None, "1", &forged)]);
     client.expect(&[0x30, 5, 0, 1, b'a', 0, b'1']);
-    let mut later = door.client("later");
-    later.subscribe("a", 1);
+    let mut later = door.subscriber("later", "a", 1);
     later.expect_silence(50);
 }
 

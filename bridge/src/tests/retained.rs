@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use edge_site::{Compression, SiteConfig, StoreConfig};
 
-use super::client::{Client, Door, frame, publish, text};
-use crate::RouteConfig;
+use super::client::{Client, Door, frame, publish, route, text};
 
 fn set(client: &mut Client, topic: &str, payload: &str) {
     client.throw(0x33, topic, payload);
@@ -20,8 +19,7 @@ fn a_new_subscription_gets_the_last_retained_message() {
     set(&mut device, "a/1", "new");
     set(&mut device, "a/2", "two");
     set(&mut device, "b", "else");
-    let mut client = door.client("late");
-    client.subscribe("a/#", 1);
+    let mut client = door.subscriber("late", "a/#", 1);
     let got = [client.message(), client.message()];
     assert_eq!(got[0], (3, "a/1".to_owned(), "new".to_owned()));
     assert_eq!(got[1], (3, "a/2".to_owned(), "two".to_owned()));
@@ -41,8 +39,7 @@ fn an_empty_payload_clears_and_only_with_the_flag() {
     device.publish("a", "");
     assert_eq!(door.bridge.stats().retained, 1);
     set(&mut device, "a", "");
-    let mut client = door.client("late");
-    client.subscribe("a", 1);
+    let mut client = door.subscriber("late", "a", 1);
     client.expect_silence(100);
     assert_eq!(door.records("mqtt").len(), 3);
 }
@@ -54,8 +51,7 @@ fn qos_0_is_retained_at_once() {
     set(&mut device, "warm/up", "x");
     device.throw(0x31, "a", "zero");
     device.expect_alive();
-    let mut client = door.client("late");
-    client.subscribe("a", 1);
+    let mut client = door.subscriber("late", "a", 1);
     assert_eq!(client.message(), (1, "a".to_owned(), "zero".to_owned()));
 }
 
@@ -70,8 +66,7 @@ fn retained_messages_are_there_after_a_restart() {
     set(&mut device, "many/8", "changed");
     let door = Door::reopen(door.close(), |_| {});
     assert_eq!(door.bridge.stats().retained, 49);
-    let mut client = door.client("late");
-    client.subscribe("many/8", 1);
+    let mut client = door.subscriber("late", "many/8", 1);
     assert_eq!(client.message().2, "changed");
     client.subscribe("many/+", 1);
     for _ in 0..49 {
@@ -92,8 +87,7 @@ fn retained_messages_go_on_after_their_topic_was_deleted() {
     smol::block_on(door.site.delete_topic("_retained")).unwrap();
     set(&mut device, "a", "4");
     set(&mut device, "b", "x");
-    let mut client = door.client("late");
-    client.subscribe("#", 1);
+    let mut client = door.subscriber("late", "#", 1);
     let got = [client.message(), client.message()];
     assert_eq!(got[0], (3, "a".to_owned(), "4".to_owned()));
     assert_eq!(got[1], (3, "b".to_owned(), "x".to_owned()));
@@ -107,8 +101,7 @@ fn retained_messages_go_on_after_their_topic_was_deleted() {
 #[test]
 fn mqtt_5_says_when_it_wants_retained_messages() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("a", 1);
+    let mut watcher = door.subscriber("watcher", "a", 1);
     set(&mut door.client("dev7"), "a", "x");
     // It has gone by live.
     watcher.message();
@@ -147,11 +140,7 @@ fn a_topic_that_is_set_again_and_again_takes_nothing_of_others() {
         ..SiteConfig::default()
     };
     let mut config = Door::config();
-    config.routes = vec![RouteConfig {
-        filter: "state/#".to_owned(),
-        topic: "states".to_owned(),
-        ..RouteConfig::default()
-    }];
+    config.routes = vec![route("state/#", "states")];
     let door = Door::on_site(tempfile::tempdir().unwrap(), site_config.clone(), config);
     let settings = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     smol::block_on(door.site.alter_topic("states", None, &settings)).unwrap();
@@ -178,8 +167,7 @@ fn a_topic_that_is_set_again_and_again_takes_nothing_of_others() {
     let begun = std::time::Instant::now();
     let door = Door::on_site(folder, site_config, Door::config());
     assert!(begun.elapsed().as_secs() < 2, "{:?}", begun.elapsed());
-    let mut client = door.client("late");
-    client.subscribe("#", 1);
+    let mut client = door.subscriber("late", "#", 1);
     let topics: BTreeSet<String> = (0..26).map(|_| client.message().1).collect();
     assert_eq!(topics.len(), 26);
     client.expect_silence(100);
@@ -201,8 +189,7 @@ fn a_new_subscription_gets_no_message_both_retained_and_live() {
         }
     });
     for round in 0..60 {
-        let mut client = door.client(&format!("late{round}"));
-        client.subscribe("r", 0);
+        let mut client = door.subscriber(&format!("late{round}"), "r", 0);
         let got: Vec<u32> = (0..3)
             .map_while(|_| client.message_within(50))
             .map(|message| message.2.parse().unwrap())
@@ -228,8 +215,7 @@ fn beyond_its_room_the_index_keeps_no_more_topics_and_loses_none() {
     // All of them were delivered and stored; those that are kept can still be replaced.
     assert_eq!(door.records("mqtt").len(), 20);
     set(&mut device, "a/00", "new");
-    let mut client = door.client("late");
-    client.subscribe("a/00", 1);
+    let mut client = door.subscriber("late", "a/00", 1);
     assert_eq!(client.message(), (3, "a/00".to_owned(), "new".to_owned()));
     // One that is cleared makes room for another, once live delivery has passed it.
     set(&mut device, "a/01", "");
@@ -248,8 +234,7 @@ fn beyond_its_room_the_index_keeps_no_more_topics_and_loses_none() {
 #[test]
 fn a_message_that_fits_into_a_frame_once_is_retained() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("a", 1);
+    let mut watcher = door.subscriber("watcher", "a", 1);
     let mut device = door.client("dev7");
     let large = |letter: &str| letter.repeat(900_000);
     // Neighbours in one read; at QoS 0 as well.
@@ -272,8 +257,7 @@ fn a_message_that_fits_into_a_frame_once_is_retained() {
     super::backpressure::soon("all are stored", || door.records("_retained").len() == 5);
     assert_eq!(door.records("mqtt").len(), 5);
     let door = Door::reopen(door.close(), |_| {});
-    let mut late = door.client("late");
-    late.subscribe("#", 1);
+    let mut late = door.subscriber("late", "#", 1);
     let mut got: Vec<_> = (0..3).map(|_| late.message()).collect();
     got.sort();
     let got: Vec<_> = got.iter().map(|m| (&m.1[..], &m.2[..3])).collect();
@@ -284,8 +268,7 @@ fn a_message_that_fits_into_a_frame_once_is_retained() {
 #[test]
 fn a_message_too_large_to_be_kept_is_delivered_and_clears_what_was_kept() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("#", 1);
+    let mut watcher = door.subscriber("watcher", "#", 1);
     let mut device = door.client("dev7");
     set(&mut device, "a", "old");
     watcher.message();

@@ -7,14 +7,20 @@ use super::client::{Client, Door, connect, connect_v5, frame, publish, subscribe
 impl Door {
     /// A 3.1.1 client that wants its session; says whether it was there.
     pub(super) fn returning(&self, id: &str) -> (Client, bool) {
-        let mut client = self.socket();
-        client.send(&connect(4, 0, 60, &text(id.as_bytes())));
+        let mut client = self.socket_with(&connect(4, 0, 60, &text(id.as_bytes())));
         let connack = client.packet();
         assert_eq!((connack[0], connack[3]), (0x20, 0), "{connack:02x?}");
         (client, connack[2] == 1)
     }
 
-    /// The same in MQTT 5, whose session is kept for so many seconds.
+    /// Leaves a session with one subscription behind.
+    pub(super) fn subscribe_and_leave(&self, id: &str, filter: &str, qos: u8) {
+        let (mut client, _) = self.returning(id);
+        client.subscribe(filter, qos);
+        client.leave();
+    }
+
+    /// A returning client of MQTT 5, whose session is kept for so many seconds.
     pub(super) fn returning_v5(&self, id: &str, clean: bool, expiry_s: u32) -> (Client, bool) {
         let mut client = self.socket();
         client.version = 5;
@@ -165,9 +171,7 @@ fn a_client_that_goes_without_waiting_for_its_suback_is_subscribed() {
 #[test]
 fn a_clean_start_ends_the_session_before() {
     let door = Door::open();
-    let (mut hmi, _) = door.returning("hmi");
-    hmi.subscribe("a", 1);
-    hmi.leave();
+    door.subscribe_and_leave("hmi", "a", 1);
     door.client("dev7").publish("a", "old");
     drop(door.client("hmi"));
     let (mut hmi, was_there) = door.returning("hmi");
@@ -192,8 +196,7 @@ fn a_session_ends_when_its_client_is_away_for_too_long() {
 #[test]
 fn a_delayed_will_is_sent_unless_the_client_is_back_in_time() {
     let door = Door::open();
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = door.subscriber("watcher", "state", 1);
     let with_will = |id: &str, delay_s: u8| {
         let will = [
             &[5, 24, 0, 0, 0, delay_s][..],
@@ -206,8 +209,7 @@ fn a_delayed_will_is_sent_unless_the_client_is_back_in_time() {
         connect(5, 0b110, 60, &payload)
     };
     for id in ["stays away", "comes back"] {
-        let mut client = door.socket();
-        client.send(&with_will(id, 2));
+        let mut client = door.socket_with(&with_will(id, 2));
         assert_eq!(client.packet()[3], 0);
     }
     assert!(door.returning_v5("comes back", false, 60).1);
@@ -259,9 +261,7 @@ fn a_message_of_a_group_goes_to_a_client_that_may_read_it() {
 #[test]
 fn jobs_wait_for_a_group_whose_clients_are_all_away() {
     let door = Door::open();
-    let (mut worker, _) = door.returning("worker");
-    worker.subscribe("$share/g/job/+", 1);
-    worker.leave();
+    door.subscribe_and_leave("worker", "$share/g/job/+", 1);
     door.client("dev7").publish("job/1", "x");
     let door = Door::reopen(door.close(), |_| {});
     door.client("dev7").publish("job/2", "y");
@@ -294,8 +294,7 @@ fn a_message_that_expired_is_not_delivered_and_another_one_says_how_long_it_is_g
 #[test]
 fn figures_of_the_gateway_come_at_once_for_those_who_ask() {
     let door = Door::open();
-    let mut check = door.client("health check");
-    check.subscribe("$SYS/broker/uptime", 0);
+    let mut check = door.subscriber("health check", "$SYS/broker/uptime", 0);
     let (flags, topic, payload) = check.message();
     assert_eq!((flags, &*topic), (1, "$SYS/broker/uptime"));
     assert!(payload.ends_with(" seconds"), "{payload}");
@@ -305,9 +304,7 @@ fn figures_of_the_gateway_come_at_once_for_those_who_ask() {
 #[test]
 fn a_client_comes_back_to_more_than_fits_in_memory() {
     let door = Door::open();
-    let (mut hmi, _) = door.returning("hmi");
-    hmi.subscribe("a", 1);
-    hmi.leave();
+    door.subscribe_and_leave("hmi", "a", 1);
     let mut device = door.client("dev7");
     let payload = "x".repeat(1000);
     for round in 0..20 {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use edge_site::SiteConfig;
 use test_support::site::{Gateways, PATIENCE};
 
-use super::client::{Client, Door, connect, publish, text};
+use super::client::{Client, Door, connect, payloads, publish, text};
 use crate::BridgeConfig;
 use crate::hub::Hub;
 
@@ -78,10 +78,6 @@ fn with_will(door: &Door, id: &str, delay_s: u8) -> Client {
     client
 }
 
-fn payloads<const N: usize>(client: &mut Client) -> [String; N] {
-    std::array::from_fn(|_| client.message().2)
-}
-
 /// It had a session at each gateway, and each had other messages.
 #[test]
 fn a_session_follows_its_client_from_gateway_to_gateway() {
@@ -114,8 +110,7 @@ fn a_session_follows_its_client_from_gateway_to_gateway() {
 fn a_client_that_comes_to_another_gateway_closes_its_older_connection() {
     let plant = Plant::open(2);
     let [a, b] = &plant.doors[..] else { panic!() };
-    let mut watcher = b.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = b.subscriber("watcher", "state", 1);
     let mut older = with_will(a, "dev7", 0);
     // The other gateways know of it from the next frame on.
     a.client("dev8").publish("other", "x");
@@ -149,8 +144,7 @@ fn where_a_gateway_is_gone_its_clients_leave_their_wills_unless_they_came_back()
     let plant = Plant::with(3, |config| config.mqtt.will_after_s = 4);
     let gone = plant.gateways.leader();
     let [b, c] = [1, 2].map(|step| &plant.doors[(gone + step) % 3]);
-    let mut watcher = c.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = c.subscriber("watcher", "state", 1);
     let _stays_away = with_will(&plant.doors[gone], "stays away", 0);
     let _comes_back = with_will(&plant.doors[gone], "comes back", 0);
     let (mut hmi, _) = plant.doors[gone].returning("hmi");
@@ -176,8 +170,7 @@ fn where_a_gateway_is_gone_its_clients_leave_their_wills_unless_they_came_back()
 fn qos_0_is_at_once_with_subscribers_of_all_gateways_and_in_its_place() {
     let plant = Plant::open(2);
     let [a, b] = &plant.doors[..] else { panic!() };
-    let mut lamp = b.client("lamp");
-    lamp.subscribe("light", 1);
+    let mut lamp = b.subscriber("lamp", "light", 1);
     let mut switch = a.client("switch");
     switch.publish("light", "the topic is there");
     assert_eq!(lamp.message().2, "the topic is there");
@@ -220,8 +213,7 @@ fn a_retained_message_is_there_for_subscribers_at_all_gateways() {
         if round < 4 {
             assert_eq!(device.packet()[0], 0x40);
         }
-        let mut late = to.client("late");
-        late.subscribe(&topic, 1);
+        let mut late = to.subscriber("late", &topic, 1);
         assert_eq!(late.message().2, payload, "round {round}");
         assert_eq!(dashboard.message().2, payload, "round {round}");
         late.expect_silence(100);
@@ -233,13 +225,11 @@ fn a_retained_message_is_there_for_subscribers_at_all_gateways() {
 fn a_job_goes_to_one_worker_of_the_whole_site() {
     let plant = Plant::open(2);
     let [a, b] = &plant.doors[..] else { panic!() };
-    let mut first = a.client("first");
-    first.subscribe("$share/g/job/+", 1);
+    let mut first = a.subscriber("first", "$share/g/job/+", 1);
     let mut device = b.client("dev7");
     device.publish("job/0", "0");
     assert_eq!(first.message().2, "0");
-    let mut second = b.client("second");
-    second.subscribe("$share/g/job/+", 1);
+    let mut second = b.subscriber("second", "$share/g/job/+", 1);
     for job in 1..5 {
         device.publish("job/1", &job.to_string());
         assert_eq!(first.message().2, job.to_string());
@@ -329,8 +319,7 @@ fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
     let plant = silent_plant(3);
     let gone = plant.gateways.leader();
     let other = &plant.doors[(gone + 1) % 3];
-    let mut watcher = other.client("watcher");
-    watcher.subscribe("state", 1);
+    let mut watcher = other.subscriber("watcher", "state", 1);
     let _clients = ["narrow", "good"].map(|id| with_will(&plant.doors[gone], id, 0));
     plant.doors[gone]
         .client("dev7")
@@ -349,8 +338,7 @@ fn a_member_that_may_read_nothing_does_not_keep_its_group_from_other_gateways() 
     let plant = silent_plant(2);
     let [a, b] = &plant.doors[..] else { panic!() };
     deny(&a.bridge.hub.config, "other", "#");
-    let mut other = a.client("other");
-    other.subscribe("$share/g/job/+", 1);
+    let _other = a.subscriber("other", "$share/g/job/+", 1);
     a.client("dev7").publish("earlier", "x");
     let (mut worker, _) = b.returning("worker");
     worker.subscribe("$share/g/job/+", 1);

@@ -2,7 +2,7 @@
 
 use edge_site::{Priority, TopicConfig};
 
-use super::client::Door;
+use super::client::{Door, route};
 use crate::RouteConfig;
 
 fn set(door: &Door, topic: &str, settings: &[(&str, &str)]) {
@@ -15,15 +15,6 @@ fn config_of(door: &Door, topic: &str) -> TopicConfig {
     door.site.topics().get(topic).unwrap().config.clone()
 }
 
-fn route(filter: &str, topic: &str) -> RouteConfig {
-    RouteConfig {
-        filter: filter.to_owned(),
-        topic: topic.to_owned(),
-        ..Default::default()
-    }
-}
-
-/// Every start used to undo it without a word, the built-in route for the topic `mqtt`.
 #[test]
 fn what_people_set_stays_over_restarts_where_no_route_names_it() {
     let routes = vec![route("alarms/#", "alarms")];

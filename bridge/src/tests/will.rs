@@ -7,16 +7,13 @@ use super::client::{Client, Door, connect, frame, text};
 fn with_will(door: &Door, id: &str, retain: bool) -> Client {
     let payload = [text(id.as_bytes()), text(b"state"), text(b"gone")].concat();
     let flags = 0x02 | 0x04 | 0x08 | if retain { 0x20 } else { 0 };
-    let mut client = door.socket();
-    client.send(&connect(4, flags, 60, &payload));
+    let mut client = door.socket_with(&connect(4, flags, 60, &payload));
     client.expect(&[0x20, 2, 0, 0]);
     client
 }
 
 fn watcher(door: &Door) -> Client {
-    let mut watcher = door.client("watcher");
-    watcher.subscribe("state", 1);
-    watcher
+    door.subscriber("watcher", "state", 1)
 }
 
 /// MQTT 3.1.1: MQTT-3.1.2-8, MQTT-3.1.2-17. MQTT 5: MQTT-3.1.2-8, MQTT-3.1.2-15.
@@ -29,8 +26,7 @@ fn a_client_that_vanishes_leaves_its_will() {
         watcher.message(),
         (2, "state".to_owned(), "gone".to_owned())
     );
-    let mut late = door.client("late");
-    late.subscribe("state", 1);
+    let mut late = door.subscriber("late", "state", 1);
     assert_eq!(late.message(), (3, "state".to_owned(), "gone".to_owned()));
 }
 
@@ -56,8 +52,7 @@ fn a_good_bye_of_mqtt_5_can_ask_for_the_will() {
         &text(b"gone"),
     ]
     .concat();
-    let mut client = door.socket();
-    client.send(&connect(5, 0x0e, 60, &payload));
+    let mut client = door.socket_with(&connect(5, 0x0e, 60, &payload));
     client.packet();
     client.send(&[0xe0, 1, 0x04]);
     assert_eq!(watcher.message().2, "gone");
@@ -84,11 +79,7 @@ fn of_many_connections_with_one_id_only_the_newest_waits() {
     // It does not close its side, so its end takes a moment.
     let _first = with_will(&door, "dev7", false);
     let begun = std::time::Instant::now();
-    let flood = (0..50).map(|_| {
-        let mut client = door.socket();
-        client.send(&super::client::connect_v4("dev7", 60));
-        client
-    });
+    let flood = (0..50).map(|_| door.socket_with(&super::client::connect_v4("dev7", 60)));
     let mut flood: Vec<Client> = flood.collect();
     let mut welcome: Vec<&mut Client> = flood
         .iter_mut()
@@ -139,8 +130,7 @@ fn a_silent_client_is_closed_after_one_and_a_half_keep_alives() {
     let door = Door::open();
     let mut watcher = watcher(&door);
     let payload = [text(b"dev7"), text(b"state"), text(b"gone")].concat();
-    let mut client = door.socket();
-    client.send(&connect(4, 0x0e, 1, &payload));
+    let mut client = door.socket_with(&connect(4, 0x0e, 1, &payload));
     client.expect(&[0x20, 2, 0, 0]);
     let begun = std::time::Instant::now();
     client.expect_closed();
@@ -152,8 +142,7 @@ fn a_silent_client_is_closed_after_one_and_a_half_keep_alives() {
 #[test]
 fn a_keep_alive_of_0_is_none() {
     let door = Door::open();
-    let mut client = door.socket();
-    client.send(&super::client::connect_v4("dev7", 0));
+    let mut client = door.socket_with(&super::client::connect_v4("dev7", 0));
     client.expect(&[0x20, 2, 0, 0]);
     client.expect_silence(1800);
     client.expect_alive();
@@ -163,8 +152,7 @@ fn a_keep_alive_of_0_is_none() {
 fn a_will_that_is_no_topic_is_refused() {
     let door = Door::open();
     let payload = [text(b"dev7"), text(b"a/#"), text(b"gone")].concat();
-    let mut client = door.socket();
-    client.send(&connect(4, 0x0e, 60, &payload));
+    let mut client = door.socket_with(&connect(4, 0x0e, 60, &payload));
     client.expect_closed();
     assert_eq!(frame(0xe0, &[]), [0xe0, 0]);
 }

@@ -38,15 +38,8 @@ impl Eq for RouteConfig {}
 /// A mistake in the routes.
 #[derive(Debug)]
 pub enum RouteError {
-    /// A value that cannot work.
-    Invalid {
-        /// The key, as written in the file.
-        key: String,
-        /// The values that are allowed.
-        allowed: String,
-        /// The value that is there.
-        value: String,
-    },
+    /// A key has a value that cannot work. The fields are the key, what it allows, and its value.
+    Invalid(String, String, String),
     /// Two routes give a topic (first field) different values of a setting (second field). The
     /// last field has the filter and the value of each route.
     Conflict(String, &'static str, Box<[(String, String); 2]>),
@@ -55,11 +48,7 @@ pub enum RouteError {
 impl fmt::Display for RouteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RouteError::Invalid {
-                key,
-                allowed,
-                value,
-            } => write!(f, "{key} {allowed}: {value}"),
+            RouteError::Invalid(key, allowed, value) => write!(f, "{key} {allowed}: {value}"),
             RouteError::Conflict(topic, setting, routes) => write!(
                 f,
                 "routes {:?} and {:?} give topic {topic} different {setting}; \

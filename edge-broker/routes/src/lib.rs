@@ -246,10 +246,9 @@ fn capture(filter: &[u8], topic: &Bytes) -> Option<Vec<Bytes>> {
 
 /// Its topic and its key each by themselves; with a filter that is none, only that is wrong.
 fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>> {
-    let wrong = |name: &str, allowed: &str, value: &str| RouteError::Invalid {
-        key: format!("route[{at}].{name}"),
-        allowed: allowed.to_owned(),
-        value: value.to_owned(),
+    let wrong = |name: &str, allowed: &str, value: &str| {
+        let key = format!("route[{at}].{name}");
+        RouteError::Invalid(key, allowed.to_owned(), value.to_owned())
     };
     let RouteConfig {
         filter, topic, key, ..
