@@ -2,6 +2,7 @@
 //!
 //! Bytes that are UTF-8 are a text; others are `{"hex": "00ff"}`. Pure.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use edge_site::RecordParts;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +41,7 @@ impl Blob {
     pub fn bytes(&self) -> Option<Vec<u8>> {
         match self {
             Blob::Text(text) => Some(text.clone().into_bytes()),
-            Blob::Hex { hex } => unhex(hex),
+            Blob::Hex { hex } => HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok(),
         }
     }
 
@@ -120,28 +121,7 @@ pub enum Streamed {
 
 /// Two digits a byte.
 pub fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes
-        .iter()
-        .fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text
-        .chars()
-        .map(|digit| digit.to_digit(16).map(|digit| digit as u8))
-        .collect();
-    let digits = digits.filter(|digits| digits.len().is_multiple_of(2))?;
-    Some(
-        digits
-            .chunks(2)
-            .map(|pair| pair[0] << 4 | pair[1])
-            .collect(),
-    )
+    HEXLOWER_PERMISSIVE.encode(bytes)
 }
 
 #[cfg(test)]

@@ -41,24 +41,19 @@ impl Device {
 
 /// Keys as pairs of digits.
 pub mod hex {
+    use data_encoding::HEXLOWER_PERMISSIVE;
     use firmware_client::proof::Key;
     use serde::{Deserialize, Deserializer, Serializer, de};
 
     /// A key in 32 digits.
     pub fn text(key: &Key) -> String {
-        key.iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER_PERMISSIVE.encode(key)
     }
 
     /// The key of such a text.
     pub fn parse(text: &str) -> Option<Key> {
-        let mut key = Key::default();
-        if text.len() != 2 * key.len() || !text.is_ascii() {
-            return None;
-        }
-        for (at, byte) in key.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-        }
-        Some(key)
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
+        bytes.try_into().ok()
     }
 
     /// For serde.

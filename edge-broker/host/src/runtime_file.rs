@@ -10,8 +10,8 @@
 //! Commands look into all, since their environment may be another than the gateway's.
 //! Called by `progress` and the admin socket.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -74,7 +74,7 @@ impl RuntimeFile {
     pub fn write(&self, text: &str) -> io::Result<()> {
         let mut outcome = Err(io::ErrorKind::NotFound.into());
         for path in &self.paths {
-            outcome = write(path, text);
+            outcome = door::replace_file(path, text.as_bytes(), |_| Ok(()));
             if outcome.is_ok() {
                 break;
             }
@@ -106,16 +106,6 @@ impl RuntimeFile {
             let _ = fs::remove_file(path);
         }
     }
-}
-
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let _ = fs::remove_file(&new);
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(0o600);
-    let mut file: File = options.open(&new)?;
-    file.write_all(text.as_bytes())?;
-    fs::rename(&new, path)
 }
 
 fn fnv1a(bytes: &[u8]) -> u64 {

@@ -90,39 +90,20 @@ pub fn short(value: f64) -> String {
 
 /// Milliseconds since 1970 → `2026-11-21T09:12:03.120Z`.
 pub fn show_time(unix_ms: i64) -> String {
-    let (days, ms) = (
-        unix_ms.div_euclid(86_400_000),
-        unix_ms.rem_euclid(86_400_000),
-    );
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z",
-        ms % 1_000
-    )
+    // A client may send any timestamp, and `time` ends with the year 9999. The calendar repeats
+    // every 400 years.
+    const CYCLE_MS: i64 = 146_097 * 86_400_000;
+    let since_cycle = time::Duration::milliseconds(unix_ms.rem_euclid(CYCLE_MS));
+    let at = time::UtcDateTime::UNIX_EPOCH + since_cycle;
+    let year = i64::from(at.year()) + 400 * unix_ms.div_euclid(CYCLE_MS);
+    let (month, day) = (u8::from(at.month()), at.day());
+    let (hour, minute, second, ms) = at.as_hms_milli();
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
 /// The same without the time of day: `2026-11-21`.
 pub fn show_day(unix_ms: i64) -> String {
     show_time(unix_ms).chars().take(10).collect()
-}
-
-/// Days since 1970 → year, month, day; Howard Hinnant's algorithm, valid for every i64 we meet.
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day_of_year - (153 * shifted + 2) / 5 + 1)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
+use data_encoding::BASE32_NOPAD;
 use peers::Key;
 use ring::hmac;
 
@@ -22,9 +23,6 @@ const ADDRESSES_MAX: usize = 2;
 const GROUP: usize = 5;
 /// Level of the format.
 const LEVEL: u8 = 1;
-
-/// Letters of base32 (RFC 4648), as in the names of nodes and keys.
-const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// The secret of an invitation.
 #[derive(Clone, PartialEq, Eq)]
@@ -100,7 +98,7 @@ impl fmt::Display for Token {
             .iter()
             .for_each(|address| put_address(&mut bytes, address));
         bytes.extend(checksum(&bytes));
-        let letters = base32(&bytes);
+        let letters = BASE32_NOPAD.encode(&bytes).to_ascii_lowercase();
         let groups: Vec<&str> = (0..letters.len())
             .step_by(GROUP)
             .map(|at| &letters[at..letters.len().min(at + GROUP)])
@@ -198,36 +196,12 @@ fn take<const LEN: usize>(from: &mut &[u8]) -> Option<[u8; LEN]> {
     Some(*taken)
 }
 
-fn base32(bytes: &[u8]) -> String {
-    let (mut text, mut bits, mut count) = (String::new(), 0_u32, 0);
-    for byte in bytes {
-        bits = bits << 8 | u32::from(*byte);
-        count += 8;
-        while count >= 5 {
-            count -= 5;
-            text.push(char::from(LETTERS[(bits >> count) as usize & 31]));
-        }
-        bits &= (1 << count) - 1;
-    }
-    if count > 0 {
-        text.push(char::from(LETTERS[(bits << (5 - count)) as usize & 31]));
-    }
-    text
-}
-
 /// None where a letter is none of ours. Bits that are left over do not count.
 fn from_base32(text: &str) -> Option<Vec<u8>> {
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
-    for letter in text.bytes() {
-        let letter = letter.to_ascii_lowercase();
-        let value = LETTERS.iter().position(|known| *known == letter)?;
-        bits = (bits << 5 | value as u32) & 0xfff;
-        count += 5;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
+    let mut letters = text.to_ascii_uppercase().into_bytes();
+    letters.resize(text.len().next_multiple_of(8), b'A');
+    let mut bytes = BASE32_NOPAD.decode(&letters).ok()?;
+    bytes.truncate(text.len() * 5 / 8);
     Some(bytes)
 }
 

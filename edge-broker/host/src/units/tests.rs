@@ -37,5 +37,6 @@ fn times_are_utc_with_milliseconds() {
     assert_eq!(show_time(0), "1970-01-01T00:00:00.000Z");
     assert_eq!(show_time(1_795_252_323_120), "2026-11-21T09:12:03.120Z");
     assert_eq!(show_time(951_782_400_000), "2000-02-29T00:00:00.000Z");
+    assert_eq!(show_time(i64::MAX), "292278994-08-17T07:12:55.807Z");
     assert_eq!(show_time(-1), "1969-12-31T23:59:59.999Z");
 }

@@ -1,9 +1,9 @@
 //! The folder of the certificates. Keys are for the owner of the data folder only: the gateway runs
 //! as that user, while the command is often called by root.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown, fchown};
 use std::path::{Path, PathBuf};
 
 use host::failure::{Exit, Failure};
@@ -46,14 +46,9 @@ impl Folder {
             .recursive(true)
             .mode(0o700)
             .create(&self.path)?;
-        self.give(&self.path)
-    }
-
-    fn give(&self, path: &Path) -> io::Result<()> {
-        match self.owner {
-            Some((user, group)) => chown(path, Some(user), Some(group)),
-            None => Ok(()),
-        }
+        self.owner.map_or(Ok(()), |(user, group)| {
+            chown(&self.path, Some(user), Some(group))
+        })
     }
 
     /// The path of a file in it.
@@ -84,24 +79,15 @@ impl Folder {
 
     /// A power cut leaves the old file or the new one, and a running gateway reads no half of it.
     fn write(&self, file: &str, text: &str, mode: u32) -> Result<(), Failure> {
-        let (path, new) = (self.path(file), self.path(&format!("{file}.new")));
-        let write = || {
-            let mut options = OpenOptions::new();
-            let mut out = options
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(mode)
-                .open(&new)?;
-            // Umask may have taken rights, and an older file may have others.
-            out.set_permissions(fs::Permissions::from_mode(mode))?;
-            out.write_all(text.as_bytes())?;
-            out.sync_all()?;
-            self.give(&new)?;
-            fs::rename(&new, &path)?;
-            fs::File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|error| self.failure(&path, &error))
+        let path = self.path(file);
+        let written = door::replace_file(&path, text.as_bytes(), |new| {
+            new.set_permissions(fs::Permissions::from_mode(mode))?;
+            new.sync_all()?;
+            self.owner
+                .map_or(Ok(()), |(user, group)| fchown(new, Some(user), Some(group)))
+        });
+        let synced = written.and_then(|()| fs::File::open(&self.path)?.sync_all());
+        synced.map_err(|error| self.failure(&path, &error))
     }
 
     fn failure(&self, path: &Path, error: &io::Error) -> Failure {
