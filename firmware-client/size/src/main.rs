@@ -140,6 +140,10 @@ pub extern "C" fn _start() -> ! {
                     .is_ok()
                     .into(),
             );
+            #[cfg(feature = "postcard")]
+            if let Some(Ok(value)) = client.command().map(|c| c.value::<(u32, f32)>()) {
+                let _ = client.publish_value(topic, b"", &value, level, now_ms);
+            }
         }
         let _ = client.drive(&mut Uart, now_ms);
         if let Some(command) = client.command() {
