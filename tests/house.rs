@@ -417,6 +417,103 @@ fn arrows_between_packages_are_as_listed() {
     }
 }
 
+/// The top-level modules that each one imports, with a file that does so.
+type Imports = BTreeMap<String, BTreeMap<String, String>>;
+
+#[test]
+fn modules_of_a_package_form_no_circle() {
+    let (all, mut found) = (sources(), Vec::new());
+    for manifest in manifests() {
+        let folder = manifest.with_file_name("src");
+        let folder = format!("{}/", folder.strip_prefix(root()).unwrap().display());
+        let imports = imports(&all, &folder);
+        for (from, targets) in &imports {
+            let returning = targets.iter().filter(|(to, _)| reaches(&imports, to, from));
+            found.extend(returning.map(|(to, file)| format!("{file}: {from} → {to}")));
+        }
+    }
+    none(
+        "a circle of imports: move what both need into a module of its own",
+        &found,
+    );
+}
+
+/// The imports between the modules in a package's `src`; a file and its folder are one module.
+fn imports(all: &[Source], folder: &str) -> Imports {
+    let code = |source: &Source| source.shipped_code().map(|line| line.1).collect::<String>();
+    let library = all.iter().find(|s| s.path == format!("{folder}lib.rs"));
+    let library = library.map(code).unwrap_or_default();
+    // An item that `lib.rs` re-exports belongs to the module that it comes from.
+    let owner = |name: &str| {
+        let uses = library.split(';').filter_map(|it| it.split_once("use "));
+        let mut uses = uses.map(|(_, path)| {
+            path.trim_start_matches("self::")
+                .trim_start_matches("crate::")
+        });
+        let exports = |path: &&str| {
+            path.split([',', '}'])
+                .any(|item| item.rsplit([':', '{', ' ']).next() == Some(name))
+        };
+        let is_module = library.contains(&format!("mod {name};"));
+        let path = uses.find(exports).filter(|_| !is_module);
+        path.map_or(name, first_word).to_owned()
+    };
+    let mut imports = Imports::new();
+    for source in all.iter().filter(|s| !s.is_test()) {
+        let Some(path) = source.path.strip_prefix(folder) else {
+            continue;
+        };
+        let up = "super::".repeat(path.trim_end_matches("/mod.rs").split('/').count());
+        let (from, code) = (first_word(path), code(source).replace(&up, "crate::"));
+        let targets = code
+            .split("crate::")
+            .skip(1)
+            .flat_map(first_segments)
+            .map(owner);
+        let targets = targets
+            .filter(|to| to != from)
+            .map(|to| (to, source.path.clone()));
+        imports.entry(from.to_owned()).or_default().extend(targets);
+    }
+    imports
+}
+
+/// `a::B` gives `a`, and `{a::{B, C}, d}` gives `a` and `d`.
+fn first_segments(path: &str) -> Vec<&str> {
+    let (mut names, mut depth) = (vec![first_word(path)], 0);
+    for (at, letter) in path.char_indices() {
+        depth += i32::from(letter == '{') - i32::from(letter == '}');
+        match (depth, letter) {
+            (..=0, _) => break,
+            (1, '{' | ',') => names.push(first_word(path[at + 1..].trim_start())),
+            _ => {}
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
+}
+
+fn first_word(text: &str) -> &str {
+    let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.next().unwrap_or_default()
+}
+
+fn reaches(imports: &Imports, from: &str, goal: &str) -> bool {
+    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+    while let Some(module) = next.pop() {
+        if seen.insert(module) {
+            next.extend(
+                imports
+                    .get(module)
+                    .into_iter()
+                    .flatten()
+                    .map(|(to, _)| to.as_str()),
+            );
+        }
+    }
+    seen.contains(goal)
+}
+
 /// The manifests of the workspace's members.
 fn manifests() -> Vec<PathBuf> {
     let text = fs::read_to_string(root().join("Cargo.toml")).unwrap();
