@@ -20,7 +20,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("alarm-codes", ""),
     ("door", "settings"),
     ("edge-log", "kafka-wire"),
-    ("edge-site", "edge-log kafka-wire settings"),
+    ("edge-site", "alarm-codes edge-log kafka-wire settings"),
     // Of the site it knows the line of a referee, and nothing else.
     ("peers", "door edge-site"),
     ("routes", "door edge-site settings"),

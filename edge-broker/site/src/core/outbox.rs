@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use alarm_codes::AlarmCode;
 use edge_log::TopicPartition;
 use raft::eraftpb;
 
@@ -100,7 +101,8 @@ impl<T> Outbox<T> {
         self.alarms.values()
     }
 
-    pub fn raise(&mut self, now: Now, code: &'static str, message: String, fix: &str) {
+    pub fn raise(&mut self, now: Now, code: AlarmCode, message: String, fix: &str) {
+        let code = code.as_str();
         let alarm = self.alarms.entry(code).or_insert_with(|| Alarm {
             code,
             since_ms: now.wall_ms,
@@ -114,12 +116,12 @@ impl<T> Outbox<T> {
         }
     }
 
-    pub fn clear(&mut self, code: &'static str) {
-        self.alarms.remove(code);
+    pub fn clear(&mut self, code: AlarmCode) {
+        self.alarms.remove(code.as_str());
     }
 
     /// Raises the alarm with this text and remedy, or clears it if there are none.
-    pub fn set_alarm(&mut self, now: Now, code: &'static str, what: Option<(String, &str)>) {
+    pub fn set_alarm(&mut self, now: Now, code: AlarmCode, what: Option<(String, &str)>) {
         match what {
             Some((text, fix)) => self.raise(now, code, text, fix),
             None => self.clear(code),

@@ -4,11 +4,13 @@
 //! They ride with the next frame, and ask for one of their own after a second. Nothing refuses
 //! them: while the log takes no writes they wait, and those that add up stay one entry.
 
+use alarm_codes::AlarmCode;
+
 use super::Appender;
 use crate::core::{Outbox, Replica};
 use crate::model::{Control, Level, LossCause, Now};
 
-const ALARM: &str = "messages.dropped";
+const ALARM: AlarmCode = AlarmCode::MessagesDropped;
 
 const FIX: &str = "edge-broker ledger names each cause and its remedy; the alarm ends by itself 15 \
                    minutes after the last drop";

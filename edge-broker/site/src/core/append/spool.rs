@@ -8,6 +8,7 @@
 //! A message that is acknowledged before it is committed is in the spool, and nowhere else: no
 //! gateway has to rescue what another leader's log overwrites.
 
+use alarm_codes::AlarmCode;
 use bytes::Bytes;
 use edge_log::{PersistError, ReadError};
 
@@ -208,7 +209,7 @@ impl<T> Appender<T> {
             )),
             (None, None) => None,
         };
-        out.set_alarm(now, "site.spool", trouble);
+        out.set_alarm(now, AlarmCode::SiteSpool, trouble);
     }
 
     fn forget_spool(&mut self, now: Now, out: &mut Outbox<T>) {

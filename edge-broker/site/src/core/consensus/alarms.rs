@@ -1,5 +1,7 @@
 //! Alarms of a site of several gateways: messages that are on one disk only, and why.
 
+use alarm_codes::AlarmCode;
+
 use super::heartbeat::AWAY_MS;
 use super::{Consensus, LocalState};
 use crate::core::{Outbox, Replica};
@@ -21,22 +23,26 @@ impl Consensus {
         out: &mut Outbox<T>,
     ) {
         if !self.has_peers() && replica.state.members.list.len() < 2 {
-            let codes = ["site.single_copy", "site.spooling", "site.referee"];
+            let codes = [
+                AlarmCode::SiteSingleCopy,
+                AlarmCode::SiteSpooling,
+                AlarmCode::SiteReferee,
+            ];
             return codes.iter().for_each(|code| out.clear(code));
         }
         match self.single_copy(replica) {
             Some(text) => {
                 let fix = self.single_copy_fix(local, replica);
-                out.raise(now, "site.single_copy", text, &fix);
+                out.raise(now, AlarmCode::SiteSingleCopy, text, &fix);
             }
-            None => out.clear("site.single_copy"),
+            None => out.clear(AlarmCode::SiteSingleCopy),
         }
         let spools = local.spools || self.cut_off_ms() >= AWAY_MS;
         let fix = "bring the other gateways or their links back; then the spool enters the log";
         let spool = spools.then(|| (SPOOLING.to_owned(), fix));
-        out.set_alarm(now, "site.spooling", spool);
+        out.set_alarm(now, AlarmCode::SiteSpooling, spool);
         let trouble = self.referee_trouble(now, local, replica);
-        out.set_alarm(now, "site.referee", trouble);
+        out.set_alarm(now, AlarmCode::SiteReferee, trouble);
     }
 
     /// One gateway alone decides what is committed, though the site has more.

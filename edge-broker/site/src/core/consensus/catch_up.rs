@@ -8,6 +8,8 @@
 //! The copy itself is the affair of [`crate::copy`]. While one is made, raft's log stands still
 //! here: with the next start another one takes its place.
 
+use alarm_codes::AlarmCode;
+
 use super::Consensus;
 use super::heartbeat::AWAY_MS;
 use crate::core::{Disk, Lack, Outbox, Output, Replica};
@@ -102,7 +104,7 @@ impl Consensus {
         if leads || first <= applied + 1 {
             self.catch_up.stuck = None;
             if std::mem::take(&mut self.catch_up.is_behind) {
-                out.clear("site.behind");
+                out.clear(AlarmCode::SiteBehind);
                 out.push(Output::Lacks(Lack::Nothing));
             }
             return;
@@ -117,7 +119,7 @@ impl Consensus {
                 "this gateway was away for too long: it has the log up to {applied}, and the \
                  others from {first} on"
             );
-            out.raise(now, "site.behind", text, BEHIND_FIX);
+            out.raise(now, AlarmCode::SiteBehind, text, BEHIND_FIX);
             out.push(Output::Lacks(Lack::Entries));
         }
     }

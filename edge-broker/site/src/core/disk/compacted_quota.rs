@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use alarm_codes::AlarmCode;
 use edge_log::TopicPartition;
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, key_and_value};
 
@@ -22,7 +23,7 @@ const ROUND_MS: u64 = 25;
 /// The longest one: a deleted topic, or central's progress, frees room without a new record.
 const ROUND_MS_MAX: u64 = 1000;
 
-const ALARM: &str = "storage.compacted";
+const ALARM: AlarmCode = AlarmCode::StorageCompacted;
 
 /// The keys of the compacted topics, and how far this gateway has read them.
 #[derive(Default)]

@@ -2,6 +2,7 @@
 //!
 //! In a site the other gateways may still have them, which is the business of `consensus::repair`.
 
+use alarm_codes::AlarmCode;
 use edge_log::{LostRange, TopicPartition};
 
 use super::Disk;
@@ -81,7 +82,7 @@ impl Disk {
         let aside = (aside > 0).then(|| format!("damaged files put aside: {aside}"));
         let parts: Vec<String> = self.lost.iter().cloned().chain(aside).collect();
         let alarm = (!parts.is_empty()).then(|| (parts.join("; "), QUARANTINED_FIX));
-        out.set_alarm(now, "storage.quarantined", alarm);
+        out.set_alarm(now, AlarmCode::StorageQuarantined, alarm);
     }
 }
 

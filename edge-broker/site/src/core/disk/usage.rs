@@ -1,5 +1,6 @@
 //! The store's report of its usage, and what follows from it: retention, compaction and alarms.
 
+use alarm_codes::AlarmCode;
 use edge_log::Usage;
 
 use super::Disk;
@@ -112,9 +113,9 @@ impl Disk {
             let days = self.days_left(now);
             let text = format!("{percent} % of storage.bytes_max used by what must stay{days}");
             let fix = "raise storage.bytes_max, lower retention, or let central catch up";
-            out.raise(now, "storage.filling", text, fix);
+            out.raise(now, AlarmCode::StorageFilling, text, fix);
         } else {
-            out.clear("storage.filling");
+            out.clear(AlarmCode::StorageFilling);
         }
         self.damage_alarm(now, out);
     }
@@ -127,7 +128,7 @@ impl Disk {
                 megabytes(self.usage.free_bytes),
                 megabytes(replica.config.site.store.free_bytes_min)
             );
-            out.raise(now, "storage.full", text, FILESYSTEM_FULL_FIX);
+            out.raise(now, AlarmCode::StorageFull, text, FILESYSTEM_FULL_FIX);
         } else if self.is_stuck() || self.harms {
             let text = format!(
                 "the store is full: {} of {} MB used, {} MB free on the filesystem",
@@ -135,9 +136,9 @@ impl Disk {
                 megabytes(self.usage.bytes_max),
                 megabytes(self.usage.free_bytes)
             );
-            out.raise(now, "storage.full", text, STORE_FULL_FIX);
+            out.raise(now, AlarmCode::StorageFull, text, STORE_FULL_FIX);
         } else {
-            out.clear("storage.full");
+            out.clear(AlarmCode::StorageFull);
         }
     }
 

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use alarm_codes::AlarmCode;
 use edge_log::{Durable, Entry, HardState, PersistError};
 use raft::eraftpb::{self, Message, MessageType};
 
@@ -228,7 +229,7 @@ impl Disk {
     ) -> Option<Persisted> {
         let active = self.writes.active.take()?;
         self.writes.failures = 0;
-        out.clear("storage.poisoned");
+        out.clear(AlarmCode::StoragePoisoned);
         self.note_writable(replica, out);
         // The disk counts everything since it was opened, maintenance too.
         let written = durable.device_bytes.saturating_sub(self.device_bytes);
@@ -255,7 +256,7 @@ impl Disk {
     fn note_writable<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         // The same alarm stands for a log that cannot be applied.
         if std::mem::take(&mut self.read_only) && replica.halted.is_none() {
-            out.clear("storage.readonly");
+            out.clear(AlarmCode::StorageReadOnly);
         }
     }
 
@@ -280,7 +281,7 @@ impl Disk {
                 self.writes.failures += 1;
                 let fix = remedy.as_deref().unwrap_or(FAILING_FIX);
                 let text = format!("the disk fails to write, tried again by itself: {cause}");
-                out.raise(now, "storage.poisoned", text, fix);
+                out.raise(now, AlarmCode::StoragePoisoned, text, fix);
                 after_ms = retry_after_ms;
             }
             PersistError::ReadOnly => self.note_read_only(now, replica, out),
@@ -291,7 +292,7 @@ impl Disk {
     fn note_filesystem_full<T>(&mut self, now: Now, cause: &str, out: &mut Outbox<T>) {
         self.filesystem_full = true;
         let text = format!("the filesystem is full: {cause}");
-        out.raise(now, "storage.full", text, FILESYSTEM_FULL_FIX);
+        out.raise(now, AlarmCode::StorageFull, text, FILESYSTEM_FULL_FIX);
         self.ask_for_report(out);
     }
 
@@ -299,7 +300,12 @@ impl Disk {
     pub fn note_read_only<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.read_only = true;
         if replica.halted.is_none() {
-            out.raise(now, "storage.readonly", READ_ONLY.into(), READ_ONLY_FIX);
+            out.raise(
+                now,
+                AlarmCode::StorageReadOnly,
+                READ_ONLY.into(),
+                READ_ONLY_FIX,
+            );
         }
     }
 

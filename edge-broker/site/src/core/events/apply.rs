@@ -1,5 +1,6 @@
 //! Applies committed entries, and follows Raft into the leadership and out of it.
 
+use alarm_codes::AlarmCode;
 use raft::{StateRole, eraftpb};
 
 use crate::core::rpc::Asker;
@@ -126,8 +127,12 @@ impl<T> SiteCore<T> {
 
     /// Apply stops here: nothing is skipped, nothing more is taken, what is there can be read.
     pub(super) fn halt(&mut self, error: ApplyError, now: Now) {
-        self.out
-            .raise(now, "storage.readonly", error.to_string(), error.fix());
+        self.out.raise(
+            now,
+            AlarmCode::StorageReadOnly,
+            error.to_string(),
+            error.fix(),
+        );
         if error.costs_place() {
             self.out.push(Output::Lacks(Lack::Place));
         }

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use alarm_codes::AlarmCode;
 use bytes::Bytes;
 use edge_log::FrameHeader;
 
@@ -135,6 +136,6 @@ impl<T> Leader<T> {
             node_id(from)
         );
         let fix = "update edge-broker on this gateway to the version that the other one runs";
-        out.raise(now, "site.unreadable", text, fix);
+        out.raise(now, AlarmCode::SiteUnreadable, text, fix);
     }
 }
