@@ -29,10 +29,11 @@ fn qos_0_goes_first_then_new_clients_then_who_holds_the_most() {
     greedy.send(&publish(5, 0x32, "a", 7, &[b'x'; 200_000])[..100_000]);
     greedy.expect(&[0xe0, 2, 0x97, 0]);
     greedy.expect_closed();
+
+    // While memory stays this short, the next client that holds anything would be closed, too.
+    doors.sub(97 * percent);
     talker.expect_alive();
     listener.expect_alive();
-
-    doors.sub(97 * percent);
     talker.throw(0x30, "a", "there is room again");
     assert_eq!(listener.message().2, "there is room again");
     let _late = door.client("late");
