@@ -88,7 +88,7 @@ impl<T> Leader<T> {
         let entries = entries.chain(&about).filter(is_readable);
         let data = proposer.encode(now, proposal, entries, &draft.batches, consensus);
         let Some(frame) = proposer.propose_tracked(data, consensus) else {
-            self.controls = controls;
+            self.controls.extend(controls);
             return Proposed::Refused;
         };
         self.note_proposed(frame.0, draft, replica, proposer, out);
