@@ -28,7 +28,7 @@ impl Consensus {
                 AlarmCode::SiteSpooling,
                 AlarmCode::SiteReferee,
             ];
-            return codes.iter().for_each(|code| out.clear(code));
+            return codes.into_iter().for_each(|code| out.clear(code));
         }
         match self.single_copy(replica) {
             Some(text) => {
