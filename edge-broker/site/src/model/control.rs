@@ -14,7 +14,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
 
 use bytes::Bytes;
 use edge_log::{TopicId, TopicPartition};
@@ -448,23 +447,12 @@ impl Control {
 }
 
 /// A control entry that this program does not know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("control entry of another program version; run the newer program again: {level}")]
 pub struct UnknownControl {
     /// The level that its reader needs.
     pub level: u8,
 }
-
-impl fmt::Display for UnknownControl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "control entry of another program version; run the newer program again: {}",
-            self.level
-        )
-    }
-}
-
-impl std::error::Error for UnknownControl {}
 
 #[cfg(test)]
 mod tests;

@@ -243,9 +243,10 @@ impl From<Refused> for TopicError {
 }
 
 /// Why records could not be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Below the start or above the committed end.
+    #[error("offset is out of range; read from within: {start}..{end}")]
     OffsetOutOfRange {
         /// First offset there is.
         start: i64,
@@ -253,70 +254,44 @@ pub enum ReadError {
         end: i64,
     },
     /// No such topic or partition.
+    #[error("no such topic or partition")]
     UnknownTopic,
     /// The store failed; the rest of it is still served.
+    #[error("storage cannot be read; check the card: {0}")]
     Storage(String),
     /// The gateway is stopping.
+    #[error("the gateway is stopping")]
     Stopping,
 }
 
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReadError::OffsetOutOfRange { start, end } => {
-                write!(
-                    f,
-                    "offset is out of range; read from within: {start}..{end}"
-                )
-            }
-            ReadError::UnknownTopic => f.write_str("no such topic or partition"),
-            ReadError::Storage(what) => write!(f, "storage cannot be read; check the card: {what}"),
-            ReadError::Stopping => f.write_str("the gateway is stopping"),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}
-
 /// Why the next frame could not be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameReadError {
     /// Retention took records that this reader had not come to. It reads on with what is left.
+    #[error("records are gone by retention; partitions: {}", partitions.len())]
     Gone {
         /// Their partitions.
         partitions: Vec<TopicPartition>,
     },
     /// The store failed.
+    #[error("storage cannot be read; check the card: {0}")]
     Storage(String),
     /// The gateway is stopping.
+    #[error("the gateway is stopping")]
     Stopping,
 }
 
-impl fmt::Display for FrameReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FrameReadError::Gone { partitions } => {
-                let count = partitions.len();
-                write!(f, "records are gone by retention; partitions: {count}")
-            }
-            FrameReadError::Storage(what) => {
-                write!(f, "storage cannot be read; check the card: {what}")
-            }
-            FrameReadError::Stopping => f.write_str("the gateway is stopping"),
-        }
-    }
-}
-
-impl std::error::Error for FrameReadError {}
-
 /// Why a site could not be opened at all. A damaged store is none of these.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process holds the folder.
+    #[error("{0}")]
     Locked(String),
     /// The folder cannot be used.
+    #[error("{0}")]
     Storage(String),
     /// The system does not let us use it: mostly it holds files of another user.
+    #[error("{what}; {remedy}")]
     Denied {
         /// The failed operation, with the file and its owner.
         what: String,
@@ -324,21 +299,9 @@ pub enum OpenError {
         remedy: String,
     },
     /// A number in the configuration cannot be.
+    #[error("{0}")]
     Config(String),
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            OpenError::Locked(what) | OpenError::Storage(what) | OpenError::Config(what) => {
-                f.write_str(what)
-            }
-            OpenError::Denied { what, remedy } => write!(f, "{what}; {remedy}"),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}
 
 impl From<edge_log::OpenError> for OpenError {
     fn from(error: edge_log::OpenError) -> Self {

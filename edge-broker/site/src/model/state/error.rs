@@ -1,56 +1,44 @@
 //! Why apply stops, and what to do then.
 
-use std::fmt;
-
 use edge_log::FrameError;
 
 use super::UnknownCheckpoint;
 use crate::model::control::UnknownControl;
 
 /// Why apply stops. Never skipped: what follows may depend on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// Written by another version of the program.
+    #[error("{0}")]
     Control(UnknownControl),
     /// The same of the state that the frames build on.
+    #[error("{0}")]
     Checkpoint(UnknownCheckpoint),
     /// A frame that cannot be read.
+    #[error("frame cannot be read: {0}")]
     Frame(FrameError),
     /// A batch in it that cannot be read.
+    #[error("batch in a frame cannot be read: {0}")]
     Batch(String),
     /// The disk lacks entries that it had: an older image of it was put back.
+    #[error(
+        "an older image of this disk was put back: its log ends at {last_index}, and had \
+         more once"
+    )]
     WentBack {
         /// The last one that is there.
         last_index: u64,
     },
     /// A person named another gateway while this one went on alone.
+    #[error(
+        "a person let another gateway of the site go on while this one did, too: what it \
+         took since is only here, and can be read"
+    )]
     Overruled,
     /// Raft could not be started on what was found.
+    #[error("raft could not be started: {0}")]
     Raft(String),
 }
-
-impl fmt::Display for ApplyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ApplyError::Control(unknown) => unknown.fmt(f),
-            ApplyError::Checkpoint(unknown) => unknown.fmt(f),
-            ApplyError::Frame(error) => write!(f, "frame cannot be read: {error}"),
-            ApplyError::WentBack { last_index } => write!(
-                f,
-                "an older image of this disk was put back: its log ends at {last_index}, and had \
-                 more once"
-            ),
-            ApplyError::Overruled => f.write_str(
-                "a person let another gateway of the site go on while this one did, too: what it \
-                 took since is only here, and can be read",
-            ),
-            ApplyError::Raft(error) => write!(f, "raft could not be started: {error}"),
-            ApplyError::Batch(error) => write!(f, "batch in a frame cannot be read: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for ApplyError {}
 
 impl ApplyError {
     /// Whether the store has no place in its site any more: the gateway has to join anew.

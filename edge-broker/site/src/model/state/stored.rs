@@ -1,7 +1,6 @@
 //! The stored form of the state: a version byte, then the parts one behind the other.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
@@ -133,20 +132,9 @@ impl State {
 }
 
 /// A checkpoint that is whole and that this program does not know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the checkpoint is of a newer version of the program, format: {version}")]
 pub struct UnknownCheckpoint {
     /// Its version byte.
     pub version: u8,
 }
-
-impl fmt::Display for UnknownCheckpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let version = self.version;
-        write!(
-            f,
-            "the checkpoint is of a newer version of the program, format: {version}"
-        )
-    }
-}
-
-impl std::error::Error for UnknownCheckpoint {}
