@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tempfile::TempDir;
 
 use super::slice::SledSlice;
 use crate::{
@@ -112,6 +113,33 @@ fn all_sealed(store: &Store<SledDisk>) -> bool {
     slices.iter().rev().skip(1).all(|slice| slice.sealed)
 }
 
+/// A filled store in a new folder, with all slices but the newest sealed.
+fn sealed_store() -> (TempDir, Store<SledDisk>) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = filled(dir.path());
+    maintain_until(&mut store, all_sealed);
+    (dir, store)
+}
+
+fn empty_disk() -> (TempDir, SledDisk) {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    (dir, disk)
+}
+
+/// Checks that the store has every entry that `filled` wrote.
+#[track_caller]
+fn assert_all_entries(store: &Store<SledDisk>) {
+    let found = store.reader().entries(1, 101, usize::MAX).unwrap();
+    assert_eq!(found, entries(1..101));
+}
+
+fn save_checkpoint(store: &mut Store<SledDisk>, index: u64) {
+    let (term, data) = (1, Bytes::from_static(b"state"));
+    let checkpoint = Checkpoint { index, term, data };
+    store.save_checkpoint(&checkpoint).unwrap();
+}
+
 fn slice_dirs(dir: &Path) -> Vec<PathBuf> {
     let mut dirs: Vec<PathBuf> = fs::read_dir(dir.join("slices"))
         .unwrap()
@@ -123,24 +151,16 @@ fn slice_dirs(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn what_is_persisted_is_there_after_reopening() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, store) = sealed_store();
     let store_id = store.identity.current().store_id;
-    assert_eq!(
-        store.reader().entries(1, 101, usize::MAX).unwrap(),
-        entries(1..101)
-    );
+    assert_all_entries(&store);
     store.close();
     let (store, again) = open(dir.path());
     assert!(again.clean && again.lost.is_empty(), "{again:?}");
     assert_eq!((again.first_index, again.last_index), (1, 100));
     assert_eq!(again.hard_state.commit, 90);
     assert_eq!((again.store_id, again.boot_count), (store_id, 2));
-    assert_eq!(
-        store.reader().entries(1, 101, usize::MAX).unwrap(),
-        entries(1..101)
-    );
+    assert_all_entries(&store);
     let batches = store.reader().read(PARTITION, 42, 25_000).unwrap();
     let offsets: Vec<i64> = batches.iter().map(|batch| batch.base_offset()).collect();
     assert_eq!(offsets, [42, 43]);
@@ -158,8 +178,7 @@ fn only_one_process_has_a_folder() {
 /// again each second: six tries left six folders of 16 kB, until a restart.
 #[test]
 fn a_slice_that_cannot_be_created_leaves_nothing_behind() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    let (dir, disk) = empty_disk();
     for number in 1..4 {
         // As far as its folder and `conf` it goes well.
         fs::create_dir_all(dir.path().join(format!("slices/{number}/db/in-the-way"))).unwrap();
@@ -172,8 +191,7 @@ fn a_slice_that_cannot_be_created_leaves_nothing_behind() {
 /// find the slice, and so for ever: retention had ended until a restart.
 #[test]
 fn a_removal_that_failed_halfway_is_finished_by_the_next_try() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    let (dir, disk) = empty_disk();
     drop(disk.create_slice(1, b"").unwrap());
     fs::rename(
         dir.path().join("slices/1"),
@@ -192,8 +210,7 @@ fn a_removal_that_failed_halfway_is_finished_by_the_next_try() {
 
 #[test]
 fn a_slice_that_is_in_quarantine_already_stays_there_under_its_name() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    let (dir, disk) = empty_disk();
     for name in ["quarantine/1", "quarantine/1.1"] {
         drop(disk.create_slice(1, b"").unwrap());
         assert_eq!(disk.quarantine_slice(1).unwrap(), name);
@@ -207,8 +224,7 @@ fn a_slice_that_is_in_quarantine_already_stays_there_under_its_name() {
 
 #[test]
 fn a_file_that_is_in_quarantine_already_stays_there_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    let (_dir, disk) = empty_disk();
     for name in ["quarantine/checkpoint-1", "quarantine/checkpoint-1.1"] {
         disk.replace_file("checkpoint/1", name.as_bytes()).unwrap();
         assert_eq!(disk.quarantine_file("checkpoint/1").unwrap(), name);
@@ -246,10 +262,7 @@ fn torn_conf_and_half_snapshots_do_not_hinder_opening() {
             recovery.lost.is_empty() && recovery.quarantined.is_empty(),
             "{recovery:?}"
         );
-        assert_eq!(
-            store.reader().entries(1, 101, usize::MAX).unwrap(),
-            entries(1..101)
-        );
+        assert_all_entries(&store);
         assert_eq!(recovery.previous_store_id, None);
     }
 }
@@ -315,24 +328,20 @@ fn sealing_and_reading_do_not_wait_for_each_other() {
     let number = store.usage().slices[0].number;
     let reading = store.shared.slice(number).unwrap();
     maintain_until(&mut store, all_sealed);
-    let found = store.reader().entries(1, 101, usize::MAX).unwrap();
-    assert_eq!(found, entries(1..101));
+    assert_all_entries(&store);
     drop(reading);
 }
 
 /// An open sled Db of 16 MB holds all of it in memory, and opening one reads and writes.
 #[test]
 fn reading_does_not_open_a_slice_with_sled() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, store) = sealed_store();
     let sealed = store.usage().slices.into_iter().filter(|s| s.sealed);
     let conf = |number: u64| dir.path().join(format!("slices/{number}/conf"));
     let confs: Vec<PathBuf> = sealed.map(|slice| conf(slice.number)).collect();
     assert!(confs.len() > 2);
     confs.iter().for_each(|conf| fs::remove_file(conf).unwrap());
-    let found = store.reader().entries(1, 101, usize::MAX).unwrap();
-    assert_eq!(found, entries(1..101));
+    assert_all_entries(&store);
     store.close();
     let (store, _) = open(dir.path());
     let batches = store.reader().read(PARTITION, 0, usize::MAX).unwrap();
@@ -342,16 +351,9 @@ fn reading_does_not_open_a_slice_with_sled() {
 
 #[test]
 fn a_damaged_slice_is_salvaged_and_what_is_lost_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, mut store) = sealed_store();
     let slice = store.usage().slices[1].clone();
-    let checkpoint = Checkpoint {
-        index: 100,
-        term: 1,
-        data: Bytes::from_static(b"state"),
-    };
-    store.save_checkpoint(&checkpoint).unwrap();
+    save_checkpoint(&mut store, 100);
     store.close();
     // Every copy of one frame's bytes is spoilt.
     let lost_index = slice.first_index + 3;
@@ -406,26 +408,14 @@ fn a_newest_slice_that_does_not_open_loses_nothing_it_still_has() {
     }
     let (store, recovery) = open(dir.path());
     assert_eq!(recovery.last_index, 100, "{recovery:?}");
-    assert_eq!(
-        store.reader().entries(1, 101, usize::MAX).unwrap(),
-        entries(1..101)
-    );
+    assert_all_entries(&store);
 }
 
 #[test]
 fn dead_slices_go_and_their_bytes_with_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, mut store) = sealed_store();
     let before = store.usage();
-    let data = Bytes::from_static(b"state");
-    store
-        .save_checkpoint(&Checkpoint {
-            index: 95,
-            term: 1,
-            data,
-        })
-        .unwrap();
+    save_checkpoint(&mut store, 95);
     store.set_starts(&BTreeMap::from([(PARTITION, 60)]));
     let first = |store: &Store<SledDisk>| store.usage().slices[0].first_index;
     let bytes = before.bytes_used;
@@ -438,22 +428,17 @@ fn dead_slices_go_and_their_bytes_with_them() {
         "the first live record is kept"
     );
     let first_index = store.reader().first_index();
+    let read_from_60 = |store: &Store<SledDisk>| store.reader().read(PARTITION, 60, 1).unwrap();
     assert_eq!(
         store.reader().entries(1, 101, 1),
         Err(ReadError::Compacted { first_index })
     );
-    assert_eq!(
-        store.reader().read(PARTITION, 60, 1).unwrap()[0].base_offset(),
-        60
-    );
+    assert_eq!(read_from_60(&store)[0].base_offset(), 60);
     drop(store);
     let (store, recovery) = open(dir.path());
     assert!(recovery.lost.is_empty(), "{recovery:?}");
     assert_eq!(recovery.first_index, first_index);
-    assert_eq!(
-        store.reader().read(PARTITION, 60, 1).unwrap()[0].base_offset(),
-        60
-    );
+    assert_eq!(read_from_60(&store)[0].base_offset(), 60);
 }
 
 /// The places of the values of a write in a `db` file, by part.
@@ -497,9 +482,7 @@ fn a_frame_of_which_sled_finds_only_the_beginning_is_still_there() {
 /// It could never be copied, was tried for ever, and held up the rescue of all others.
 #[test]
 fn a_slice_whose_db_file_is_gone_is_lost_by_name() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, mut store) = sealed_store();
     let slice = store.usage().slices[1].clone();
     fs::remove_file(dir.path().join(format!("slices/{}/db", slice.number))).unwrap();
     let reader = store.reader();
@@ -519,9 +502,7 @@ fn a_slice_whose_db_file_is_gone_is_lost_by_name() {
 /// A path that is no file was taken for a damaged one, as was a file of another user.
 #[test]
 fn something_else_in_the_place_of_a_file_is_named_and_nothing_is_touched() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = filled(dir.path());
-    maintain_until(&mut store, all_sealed);
+    let (dir, store) = sealed_store();
     store.close();
     let slices = slice_dirs(dir.path());
     let (sealed, newest) = (&slices[0], &slices[slices.len() - 1]);
@@ -545,16 +526,14 @@ fn something_else_in_the_place_of_a_file_is_named_and_nothing_is_touched() {
     }
     let (store, recovery) = open(dir.path());
     assert!(recovery.lost.is_empty() && recovery.quarantined.is_empty());
-    let found = store.reader().entries(1, 101, usize::MAX).unwrap();
-    assert_eq!(found, entries(1..101));
+    assert_all_entries(&store);
 }
 
 /// People delete the folder as the alarm tells them. A start that made it anew was refused where
 /// the disk was full.
 #[test]
 fn a_quarantine_is_made_when_something_is_put_there() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(dir.path(), &config()).unwrap();
+    let (dir, disk) = empty_disk();
     assert!(!dir.path().join("quarantine").exists());
     assert_eq!(disk.list_files("quarantine"), Ok(vec![]));
     disk.sync_names(&[]).unwrap();

@@ -103,52 +103,25 @@ fn a_length_beyond_the_slice_reserves_nothing() {
         .put(&mut payload);
         let value = encode_single(secret(), 41, 0, &payload);
         let values = Stored(HashMap::from([((41, 0), [value, vec![0; 30]].concat())]));
-        let error = read_frame(&values, 41).unwrap_err().to_string();
-        assert_eq!(
-            error.contains("longer than its slice"),
-            is_too_long,
-            "{error}"
-        );
-        let error = read_range(&values, 41, 0, data_bytes as usize).unwrap_err();
-        let error = error.to_string();
-        assert_eq!(
-            error.contains("longer than its slice"),
-            is_too_long,
-            "{error}"
-        );
+        let whole = read_frame(&values, 41).unwrap_err();
+        let range = read_range(&values, 41, 0, data_bytes as usize).unwrap_err();
+        for error in [whole, range] {
+            let is_told = error.to_string().contains("longer than its slice");
+            assert_eq!(is_told, is_too_long, "{error}");
+        }
     }
 }
 
 #[test]
 fn what_was_before_a_write_has_lower_numbers() {
     let possible = envelope(&[]);
-    let impossible = [
-        Envelope {
-            index: 0,
-            ..possible
-        },
-        Envelope {
-            index: u64::MAX,
-            ..possible
-        },
-        Envelope {
-            term: u64::MAX,
-            ..possible
-        },
-        Envelope {
-            previous: 41,
-            ..possible
-        },
-        Envelope {
-            durable: 41,
-            previous: 40,
-            ..possible
-        },
-        Envelope {
-            durable: u64::MAX,
-            previous: u64::MAX,
-            ..possible
-        },
+    let impossible: [fn(&mut Envelope); 6] = [
+        |envelope| envelope.index = 0,
+        |envelope| envelope.index = u64::MAX,
+        |envelope| envelope.term = u64::MAX,
+        |envelope| envelope.previous = 41,
+        |envelope| (envelope.durable, envelope.previous) = (41, 40),
+        |envelope| (envelope.durable, envelope.previous) = (u64::MAX, u64::MAX),
     ];
     let decode = |envelope: &Envelope| {
         let mut payload = Vec::new();
@@ -156,7 +129,9 @@ fn what_was_before_a_write_has_lower_numbers() {
         Envelope::decode(41, &payload)
     };
     assert_eq!(decode(&possible), Ok(possible));
-    for envelope in impossible {
+    for change in impossible {
+        let mut envelope = possible;
+        change(&mut envelope);
         assert!(decode(&envelope).is_err(), "{envelope:?}");
     }
     let value = encode_single(secret(), NUMBER_MAX + 1, 0, b"");

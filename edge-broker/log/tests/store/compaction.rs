@@ -5,10 +5,10 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
-use crate::support::{entry, frame, partition, small};
+use crate::support::{checkpoint, entry, frame, partition, seeds, small};
 use bytes::Bytes;
 use edge_log::sim::MemDisk;
-use edge_log::{Checkpoint, CompactTo, Entry, Maintained, Store, StoreConfig, TopicPartition};
+use edge_log::{CompactTo, Entry, Maintained, Store, StoreConfig, TopicPartition};
 use kafka_wire::{BatchBuilder, Compression, Record};
 
 /// A store with the records that were appended to it.
@@ -106,13 +106,7 @@ impl World {
     }
 
     fn checkpoint(&mut self, index: u64) {
-        let data = Bytes::from_static(b"state");
-        let checkpoint = Checkpoint {
-            index,
-            term: 1,
-            data,
-        };
-        let _ = self.store().save_checkpoint(&checkpoint);
+        let _ = self.store().save_checkpoint(&checkpoint(index));
     }
 
     fn tell(&mut self) {
@@ -225,11 +219,17 @@ fn fill(world: &mut World, rounds: i64, keys: i64) {
     }
 }
 
+/// A world with 4,000 records of so many keys, all of which may be compacted.
+fn settled(keys: i64) -> World {
+    let mut world = World::new(config());
+    fill(&mut world, 400, keys);
+    world.settle();
+    world
+}
+
 #[test]
 fn of_few_keys_little_is_left_and_the_newest_of_each_is_there() {
-    let mut world = World::new(config());
-    fill(&mut world, 400, 7);
-    world.settle();
+    let mut world = settled(7);
     let before = world.bytes();
     let done = world.maintain();
     world.check("compacted");
@@ -249,9 +249,7 @@ fn of_few_keys_little_is_left_and_the_newest_of_each_is_there() {
 /// Each run failed at the same slice, which no client read, and compaction never ended.
 #[test]
 fn a_sector_that_only_compaction_reads_costs_its_frame_and_ends_no_compaction() {
-    let mut world = World::new(config());
-    fill(&mut world, 400, 7);
-    world.settle();
+    let mut world = settled(7);
     let before = world.bytes();
     let number = world.disk.slices()[1];
     assert!(world.disk.spoil_value(number, 3, 0));
@@ -299,9 +297,7 @@ fn records_without_a_key_and_other_partitions_stay() {
 
 #[test]
 fn nothing_goes_at_or_above_the_offset_the_site_gave() {
-    let mut world = World::new(config());
-    fill(&mut world, 400, 3);
-    world.settle();
+    let mut world = settled(3);
     let below = 1234;
     let to = world.to.get_mut(&partition(0)).unwrap();
     to.below = below;
@@ -396,9 +392,7 @@ fn more_keys_than_fit_the_memory_are_compacted_too() {
 
 #[test]
 fn what_frees_nothing_is_not_rewritten_again_nor_after_a_restart() {
-    let mut world = World::new(config());
-    fill(&mut world, 400, 1_000_000);
-    world.settle();
+    let mut world = settled(1_000_000);
     assert_eq!(world.maintain().rewritten, 0, "all keys are different");
     fill(&mut world, 20, 7);
     world.settle();
@@ -415,9 +409,7 @@ fn what_frees_nothing_is_not_rewritten_again_nor_after_a_restart() {
 
 #[test]
 fn a_policy_that_is_taken_back_stops_compaction_at_once() {
-    let mut world = World::new(config());
-    fill(&mut world, 400, 7);
-    world.settle();
+    let mut world = settled(7);
     world.disk.advance_ms(1000);
     for _ in 0..5 {
         world.store().maintain();
@@ -432,12 +424,6 @@ const SEEDS: u64 = 1000;
 
 /// Each found a mistake once.
 const OLD_SEEDS: [u64; 0] = [];
-
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let first = number("EDGE_LOG_SEED").unwrap_or(0);
-    first..first + number("EDGE_LOG_SEEDS").unwrap_or(SEEDS)
-}
 
 fn random_batches(rng: &mut fastrand::Rng, world: &World) -> Vec<(TopicPartition, Vec<Record>)> {
     let keys = *rng.choice([2_u32, 10, 60].iter()).unwrap();
@@ -552,16 +538,16 @@ fn run(seed: u64) -> u32 {
 #[test]
 fn simulation_keeps_the_newest_of_every_key() {
     let mut rewritten = 0;
-    for seed in OLD_SEEDS.into_iter().chain(seeds()) {
+    for seed in OLD_SEEDS.into_iter().chain(seeds(SEEDS)) {
         rewritten += run(seed);
     }
     assert!(
-        u64::from(rewritten) >= seeds().count() as u64,
+        u64::from(rewritten) >= seeds(SEEDS).count() as u64,
         "{rewritten}"
     );
     println!(
         "proved sim: compaction: {} seeds of one store whose disk fails; \
          slices rewritten: {rewritten}",
-        seeds().count()
+        seeds(SEEDS).count()
     );
 }

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{self, append, maintain, offsets, one_batch, open, partition, small};
-use bytes::Bytes;
+use crate::support::{
+    append, batch, checkpoint, entry, fail_syncs_one_in, frame, lost_offsets, maintain, offsets,
+    one_batch, open, open_without_loss, partition, persist, sealed_store, set_start, small,
+    store_with,
+};
 use edge_log::sim::{Faults, MemDisk};
-use edge_log::{Checkpoint, Disk, HardState, PersistError, ReadError, Store, StoreConfig};
+use edge_log::{Disk, HardState, PersistError, ReadError, Store, StoreConfig};
 
 #[test]
 fn a_failed_sync_goes_on_in_a_proven_new_slice() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..5, 100);
+    let (disk, mut store, _) = store_with(1, 1..5, 100);
     disk.fail_syncs(1);
     append(&mut store, 5..6, 100);
     let usage = store.usage();
@@ -27,20 +28,14 @@ fn a_failed_sync_goes_on_in_a_proven_new_slice() {
     maintain(&mut store, &disk);
     assert!(store.usage().slices.iter().all(|slice| !slice.poisoned));
     assert_eq!(offsets(&store, 0), (0..8).collect::<Vec<_>>());
-    let (store, recovery) = open(&disk.power_cut());
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, _) = open_without_loss(&disk.power_cut());
     assert_eq!(offsets(&store, 0), (0..8).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_disk_that_goes_on_failing_is_tried_later_and_later() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..5, 100);
-    disk.set_faults(Faults {
-        sync_fails_one_in: 1,
-        ..Faults::default()
-    });
+    let (disk, mut store, _) = store_with(1, 1..5, 100);
+    fail_syncs_one_in(&disk, 1);
     let entry = one_batch(5, 4, 1, 100);
     let mut waits = Vec::new();
     for _ in 0..8 {
@@ -55,21 +50,17 @@ fn a_disk_that_goes_on_failing_is_tried_later_and_later() {
     );
     assert!(store.usage().poisoned);
     disk.set_faults(Faults::default());
-    store.persist(&[entry], None, false).unwrap();
+    persist(&mut store, entry);
     assert!(!store.usage().poisoned);
     assert_eq!(offsets(&store, 0), [0, 1, 2, 3, 4]);
-    let (store, recovery) = open(&disk.power_cut());
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, _) = open_without_loss(&disk.power_cut());
     assert_eq!(offsets(&store, 0), [0, 1, 2, 3, 4]);
 }
 
 /// Lets a minute pass on a disk whose syncs all fail, with the site's calls of `maintain`; returns
 /// how many syncs were tried.
 fn failing_minute(store: &mut Store<MemDisk>, disk: &MemDisk) -> u64 {
-    disk.set_faults(Faults {
-        sync_fails_one_in: 1,
-        ..Faults::default()
-    });
+    fail_syncs_one_in(disk, 1);
     let before = disk.stats().syncs;
     for _ in 0..1200 {
         disk.advance_ms(50);
@@ -82,9 +73,7 @@ fn failing_minute(store: &mut Store<MemDisk>, disk: &MemDisk) -> u64 {
 /// It was tried twenty times a second, and the status said that nothing can be stored.
 #[test]
 fn an_identity_file_that_cannot_be_synced_is_tried_later_and_later() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..5, 100);
+    let (disk, mut store, _) = store_with(1, 1..5, 100);
     let tried = failing_minute(&mut store, &disk);
     assert!((6..12).contains(&tried), "{tried}");
     assert!(!store.usage().poisoned, "appends were never refused");
@@ -99,9 +88,7 @@ fn an_identity_file_that_cannot_be_synced_is_tried_later_and_later() {
 #[test]
 fn an_end_of_the_log_that_cannot_be_copied_is_tried_later_and_later() {
     // The cut takes the mark that was written last, and not synced.
-    let disk = MemDisk::new(4);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..5, 100);
+    let (disk, store, _) = store_with(4, 1..5, 100);
     drop(store);
     let disk = disk.power_cut();
     disk.fail_syncs(100);
@@ -112,8 +99,7 @@ fn an_end_of_the_log_that_cannot_be_copied_is_tried_later_and_later() {
     disk.fail_syncs(0);
     disk.advance_ms(60_000);
     (0..5).for_each(|_| drop(store.maintain()));
-    let known = store.usage().slices.into_iter().map(|slice| slice.number);
-    assert_eq!(disk.slices(), known.collect::<Vec<_>>());
+    assert_eq!(disk.slices(), slice_numbers(&store));
     let (store, _) = open(&disk.power_cut());
     assert_eq!(offsets(&store, 0), [0, 1, 2, 3]);
 }
@@ -146,17 +132,12 @@ fn every_single_failing_sync_costs_nothing_that_was_answered_for() {
         disk.fail_sync_nth(nth);
         for index in 1..41 {
             let entry = one_batch(index, index as i64 - 1, 1, 5000);
-            store
-                .persist(
-                    &[entry],
-                    Some(HardState {
-                        term: 1,
-                        vote: 1,
-                        commit: 0,
-                    }),
-                    index % 7 == 0,
-                )
-                .unwrap();
+            let hard_state = Some(HardState {
+                term: 1,
+                vote: 1,
+                commit: 0,
+            });
+            store.persist(&[entry], hard_state, index % 7 == 0).unwrap();
             store.maintain();
         }
         let (store, recovery) = open(&disk.power_cut());
@@ -167,9 +148,7 @@ fn every_single_failing_sync_costs_nothing_that_was_answered_for() {
 
 #[test]
 fn a_lying_sync_is_found_out_and_named() {
-    let disk = MemDisk::new(3);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..11, 100);
+    let (disk, mut store, first) = store_with(3, 1..11, 100);
     disk.set_faults(Faults {
         sync_lies_one_in: 1,
         ..Faults::default()
@@ -190,16 +169,13 @@ fn a_lying_sync_is_found_out_and_named() {
     assert_eq!(found[..10], (0..10).collect::<Vec<_>>());
     // Told once.
     drop(store);
-    let (_, again) = open(&disk.restarted());
-    assert!(again.lost.is_empty(), "{again:?}");
+    let (_, again) = open_without_loss(&disk.restarted());
     assert_eq!(again.store_id, recovery.store_id);
 }
 
 #[test]
 fn a_missing_identity_beside_slices_begins_a_new_incarnation() {
-    let disk = MemDisk::new(3);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..4, 100);
+    let (disk, store, first) = store_with(3, 1..4, 100);
     drop(store);
     let disk = disk.restarted();
     assert!(disk.damage_file("identity", false));
@@ -210,8 +186,7 @@ fn a_missing_identity_beside_slices_begins_a_new_incarnation() {
     assert_eq!(offsets(&store, 0), [0, 1, 2]);
     append(&mut store, 4..6, 100);
     drop(store);
-    let (store, again) = open(&disk.restarted());
-    assert!(again.lost.is_empty(), "{again:?}");
+    let (store, again) = open_without_loss(&disk.restarted());
     assert_eq!(again.store_id, recovery.store_id);
     assert_eq!(offsets(&store, 0), [0, 1, 2, 3, 4]);
 }
@@ -219,10 +194,7 @@ fn a_missing_identity_beside_slices_begins_a_new_incarnation() {
 /// All writes of a slice name the store that its header names; another is not ours.
 #[test]
 fn a_new_incarnation_writes_to_a_slice_of_its_own() {
-    let disk = MemDisk::new(3);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
+    let (disk, store, first) = sealed_store(3);
     let slices = store.usage().slices;
     drop(store);
     // The oldest slice loses a write, the newest is whole.
@@ -240,8 +212,7 @@ fn a_new_incarnation_writes_to_a_slice_of_its_own() {
     let newest = store.usage().slices.pop().unwrap();
     assert_eq!((newest.first_index, newest.last_index), (31, 32));
     drop(store);
-    let (store, again) = open(&disk.restarted());
-    assert!(again.lost.is_empty(), "{again:?}");
+    let (store, again) = open_without_loss(&disk.restarted());
     assert_eq!(again.last_index, 32);
     assert_eq!(offsets(&store, 28), [28, 29, 30, 31]);
 }
@@ -249,11 +220,8 @@ fn a_new_incarnation_writes_to_a_slice_of_its_own() {
 /// Every value is told from a client's bytes by the store's secret, which the identity file holds.
 #[test]
 fn without_the_identity_the_secret_beside_one_slice_finds_all() {
-    let disk = MemDisk::new(3);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
-    let numbers: Vec<u64> = store.usage().slices.iter().map(|s| s.number).collect();
+    let (disk, store, first) = sealed_store(3);
+    let numbers = slice_numbers(&store);
     drop(store);
     let disk = disk.restarted();
     assert!(disk.damage_file("identity", false));
@@ -279,9 +247,7 @@ fn without_the_identity_the_secret_beside_one_slice_finds_all() {
 /// Nobody can tell any more what is in them: they are kept for whoever can, and the start goes on.
 #[test]
 fn slices_whose_secret_is_gone_everywhere_are_moved_aside() {
-    let disk = MemDisk::new(3);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..4, 100);
+    let (disk, store, _) = store_with(3, 1..4, 100);
     drop(store);
     let disk = disk.restarted();
     assert!(disk.damage_file("identity", false));
@@ -324,14 +290,7 @@ fn a_full_disk_refuses_and_goes_on_when_there_is_room() {
         "reads go on"
     );
     // So do a checkpoint and another start.
-    let data = Bytes::from_static(b"state");
-    store
-        .save_checkpoint(&Checkpoint {
-            index: 1,
-            term: 1,
-            data,
-        })
-        .unwrap();
+    store.save_checkpoint(&checkpoint(1)).unwrap();
     drop(store);
     let disk = disk.restarted();
     let (mut store, recovery) = Store::open(disk.clone(), config).unwrap();
@@ -349,15 +308,7 @@ fn a_full_disk_refuses_and_goes_on_when_there_is_room() {
 
 #[test]
 fn a_checkpoint_beside_the_appends_tells_when_it_is_done() {
-    let disk = MemDisk::new(5);
-    let (mut store, _) = Store::open(disk.clone(), small()).unwrap();
-    append(&mut store, 1..4, 100);
-    let data = Bytes::from_static(b"state");
-    let checkpoint = |index| Checkpoint {
-        index,
-        term: 1,
-        data: data.clone(),
-    };
+    let (disk, mut store, _) = store_with(5, 1..4, 100);
     store.save_checkpoint_later(checkpoint(2));
     disk.fail_syncs(1);
     let failed = store.maintain().checkpoints;
@@ -367,7 +318,7 @@ fn a_checkpoint_beside_the_appends_tells_when_it_is_done() {
     ));
     store.save_checkpoint_later(checkpoint(3));
     assert_eq!(store.maintain().checkpoints, [(3, Ok(()))]);
-    let (_, recovery) = Store::open(disk.power_cut(), small()).unwrap();
+    let (_, recovery) = open(&disk.power_cut());
     assert_eq!(recovery.checkpoint, Some(checkpoint(3)));
 }
 
@@ -388,24 +339,15 @@ fn the_stores_own_limit_leaves_room_for_what_makes_room() {
     assert!(store.usage().bytes_used < 1 << 20);
     // Full for the site; what it has proposed already still fits.
     append(&mut store, index..index + 2, 10_000);
-    let data = Bytes::from_static(b"state");
-    store
-        .save_checkpoint(&Checkpoint {
-            index,
-            term: 1,
-            data,
-        })
-        .unwrap();
-    store.set_starts(&BTreeMap::from([(partition(0), index as i64)]));
+    store.save_checkpoint(&checkpoint(index)).unwrap();
+    set_start(&mut store, index as i64);
     maintain(&mut store, &disk);
     assert!(store.append_bytes_left() > 0);
 }
 
 #[test]
 fn a_store_that_is_over_its_limit_takes_entries_only_if_that_is_not_enforced() {
-    let disk = MemDisk::new(5);
-    let (mut store, _) = Store::open(disk.clone(), small()).unwrap();
-    append(&mut store, 1..201, 10_000);
+    let (disk, store, _) = store_with(5, 1..201, 10_000);
     drop(store);
     let config = StoreConfig {
         bytes_max: 1 << 20,
@@ -436,23 +378,14 @@ fn slices_that_are_mostly_dead_are_rewritten_together() {
         let bytes = if p == 1 { 300 } else { 10_000 };
         let offset = offsets_of[p as usize];
         offsets_of[p as usize] += 1;
-        let batch = support::batch(offset, 1, index, &vec![7; bytes]);
-        let data = support::frame(1, &[(partition(p), batch)]);
-        store
-            .persist(&[support::entry(index as u64, 1, data)], None, false)
-            .unwrap();
+        let batch = batch(offset, 1, index, &vec![7; bytes]);
+        let data = frame(1, &[(partition(p), batch)]);
+        persist(&mut store, entry(index as u64, 1, data));
         store.maintain();
     }
     maintain(&mut store, &disk);
     let before = store.usage();
-    let data = Bytes::from_static(b"state");
-    store
-        .save_checkpoint(&Checkpoint {
-            index: 59,
-            term: 1,
-            data,
-        })
-        .unwrap();
+    store.save_checkpoint(&checkpoint(59)).unwrap();
     store.set_starts(&BTreeMap::from([(partition(0), 50), (partition(1), 0)]));
     let done = maintain(&mut store, &disk);
     assert!(done.rewritten >= 3, "{done:?}");
@@ -481,17 +414,9 @@ fn dead_below(disk: &MemDisk, start: i64) -> Store<MemDisk> {
     let (mut store, _) = open(disk);
     append(&mut store, 1..61, 10_000);
     maintain(&mut store, disk);
-    save_checkpoint(&mut store, 60);
-    store.set_starts(&BTreeMap::from([(partition(0), start)]));
+    store.save_checkpoint(&checkpoint(60)).unwrap();
+    set_start(&mut store, start);
     store
-}
-
-fn save_checkpoint(store: &mut Store<MemDisk>, index: u64) {
-    let data = Bytes::from_static(b"state");
-    let term = 1;
-    store
-        .save_checkpoint(&Checkpoint { index, term, data })
-        .unwrap();
 }
 
 /// One failed sync of the folder once ended retention: the store filled up, until a restart.
@@ -502,7 +427,7 @@ fn retention_goes_on_after_a_failed_sync_of_a_removal() {
         let mut store = dead_below(&disk, 20);
         disk.fail_syncs(fail);
         maintain(&mut store, &disk);
-        store.set_starts(&BTreeMap::from([(partition(0), 40)]));
+        set_start(&mut store, 40);
         maintain(&mut store, &disk);
         assert_eq!(disk.stats().syncs_failed, u64::from(fail));
         (disk.slices(), store.usage().bytes_used)
@@ -531,8 +456,7 @@ fn a_slice_that_cannot_be_removed_holds_up_nothing_else() {
     maintain(&mut store, &disk);
     assert!(!disk.slices().contains(&stuck));
     drop(store);
-    let (store, recovery) = open(&disk.power_cut());
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, _) = open_without_loss(&disk.power_cut());
     assert_eq!(offsets(&store, 40), (40..80).collect::<Vec<_>>());
 }
 
@@ -540,9 +464,7 @@ fn a_slice_that_cannot_be_removed_holds_up_nothing_else() {
 /// the original, which would tell of a loss once more.
 #[test]
 fn a_copy_stays_while_its_original_does() {
-    let disk = MemDisk::new(7);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..6, 10_000);
+    let (disk, mut store, _) = store_with(7, 1..6, 10_000);
     let original = disk.slices()[0];
     disk.pin_slice(original, true);
     assert!(disk.corrupt_value(original));
@@ -555,40 +477,45 @@ fn a_copy_stays_while_its_original_does() {
     );
     append(&mut store, 6..61, 10_000);
     maintain(&mut store, &disk);
-    save_checkpoint(&mut store, 60);
-    store.set_starts(&BTreeMap::from([(partition(0), 50)]));
+    store.save_checkpoint(&checkpoint(60)).unwrap();
+    set_start(&mut store, 50);
     assert!(maintain(&mut store, &disk).dropped > 3);
     drop(store);
     let disk = disk.power_cut();
-    let (mut store, recovery) = open(&disk);
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (mut store, recovery) = open_without_loss(&disk);
     assert_eq!(recovery.previous_store_id, None);
     disk.pin_slice(original, false);
-    store.set_starts(&BTreeMap::from([(partition(0), 50)]));
+    set_start(&mut store, 50);
     maintain(&mut store, &disk);
     assert!(disk.slices()[0] > 3, "{:?}", disk.slices());
     assert_eq!(offsets(&store, 50), (50..60).collect::<Vec<_>>());
 }
 
+/// An entry of a later leader, with one record for a partition.
+fn of_term_2(index: u64, number: u32, bytes: usize) -> edge_log::Entry {
+    let batch = batch(index as i64 - 1, 1, 5, &vec![9; bytes]);
+    entry(index, 2, frame(2, &[(partition(number), batch)]))
+}
+
+/// The numbers of the slices that the store knows.
+fn slice_numbers(store: &Store<MemDisk>) -> Vec<u64> {
+    let slices = store.usage().slices;
+    slices.iter().map(|slice| slice.number).collect()
+}
+
 /// If the newer slice went first, the older one would bring back the frames that were voided.
 #[test]
 fn a_slice_goes_after_the_ones_it_voided_something_in() {
-    let disk = MemDisk::new(7);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..9, 10_000);
-    let later = |index, p, bytes| {
-        let batch = support::batch(index as i64 - 1, 1, 5, &vec![9; bytes]);
-        support::entry(index, 2, support::frame(2, &[(partition(p), batch)]))
-    };
+    let (disk, mut store, _) = store_with(7, 1..9, 10_000);
     // The older one is sealed before the newer one voids something in it.
     maintain(&mut store, &disk);
     let oldest = disk.slices()[0];
     disk.pin_slice(oldest, true);
-    let voiding = (5..8).map(|index| later(index, 0, 25_000));
-    for entry in voiding.chain((8..61).map(|index| later(index, 1, 10_000))) {
-        store.persist(&[entry], None, false).unwrap();
+    let voiding = (5..8).map(|index| of_term_2(index, 0, 25_000));
+    for entry in voiding.chain((8..61).map(|index| of_term_2(index, 1, 10_000))) {
+        persist(&mut store, entry);
     }
-    save_checkpoint(&mut store, 60);
+    store.save_checkpoint(&checkpoint(60)).unwrap();
     store.set_starts(&BTreeMap::from([(partition(0), 50), (partition(1), 0)]));
     assert_eq!(maintain(&mut store, &disk).dropped, 2);
     drop(store);
@@ -605,15 +532,11 @@ fn a_slice_goes_after_the_ones_it_voided_something_in() {
 #[test]
 fn nothing_is_dropped_before_the_names_found_at_the_start_are_durable() {
     for seed in 0..10 {
-        let disk = MemDisk::new(seed);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..61, 10_000);
+        let (disk, mut store, _) = store_with(seed, 1..61, 10_000);
         maintain(&mut store, &disk);
-        save_checkpoint(&mut store, 3);
+        store.save_checkpoint(&checkpoint(3)).unwrap();
         disk.fail_sync_nth(2);
-        let data = Bytes::from_static(b"state");
-        let (index, term) = (60, 1);
-        let saved = store.save_checkpoint(&Checkpoint { index, term, data });
+        let saved = store.save_checkpoint(&checkpoint(60));
         assert!(saved.is_err(), "its folder was not synced");
         drop(store);
         let disk = disk.restarted();
@@ -629,7 +552,7 @@ fn nothing_is_dropped_before_the_names_found_at_the_start_are_durable() {
         disk.fail_syncs(3);
         let (mut store, recovery) = open(&disk);
         assert_eq!(recovery.checkpoint.unwrap().index, 60);
-        store.set_starts(&BTreeMap::from([(partition(0), 50)]));
+        set_start(&mut store, 50);
         disk.fail_syncs(2);
         for _ in 0..9 {
             disk.advance_ms(50);
@@ -638,8 +561,8 @@ fn nothing_is_dropped_before_the_names_found_at_the_start_are_durable() {
         drop(store);
         let (mut store, recovery) = open(&disk.power_cut());
         assert!(recovery.lost.is_empty(), "seed {seed}: {recovery:?}");
-        store.set_starts(&BTreeMap::from([(partition(0), 50)]));
-        save_checkpoint(&mut store, 60);
+        set_start(&mut store, 50);
+        store.save_checkpoint(&checkpoint(60)).unwrap();
         assert!(maintain(&mut store, &disk).dropped > 3);
     }
 }
@@ -648,12 +571,9 @@ fn nothing_is_dropped_before_the_names_found_at_the_start_are_durable() {
 /// there was on its disk.
 #[test]
 fn what_an_unproven_end_writes_over_is_not_proven_either() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..4, 100);
+    let (disk, mut store, _) = store_with(1, 1..4, 100);
     disk.fail_syncs(100);
-    let batch = support::batch(1, 1, 5, &[9; 100]);
-    let other = support::entry(2, 2, support::frame(2, &[(partition(0), batch)]));
+    let other = of_term_2(2, 0, 100);
     assert!(
         store
             .persist(std::slice::from_ref(&other), None, false)
@@ -673,26 +593,15 @@ fn what_an_unproven_end_writes_over_is_not_proven_either() {
 /// what it had voided there.
 #[test]
 fn slices_that_voided_parts_of_each_other_are_dropped_together() {
-    let disk = MemDisk::new(7);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..21, 10_000);
-    let rewritten = |index| {
-        let batch = support::batch(index as i64 - 1, 1, 5, &[9; 10_000]);
-        support::entry(index, 2, support::frame(2, &[(partition(0), batch)]))
-    };
+    let (disk, mut store, _) = store_with(7, 1..21, 10_000);
     for index in (10..21).chain(15..61) {
-        store.persist(&[rewritten(index)], None, false).unwrap();
+        persist(&mut store, of_term_2(index, 0, 10_000));
     }
     maintain(&mut store, &disk);
-    save_checkpoint(&mut store, 60);
-    store.set_starts(&BTreeMap::from([(partition(0), 40)]));
+    store.save_checkpoint(&checkpoint(60)).unwrap();
+    set_start(&mut store, 40);
     maintain(&mut store, &disk);
-    let known: Vec<u64> = store
-        .usage()
-        .slices
-        .iter()
-        .map(|slice| slice.number)
-        .collect();
+    let known = slice_numbers(&store);
     let on_disk = disk
         .slices()
         .into_iter()
@@ -704,10 +613,7 @@ fn slices_that_voided_parts_of_each_other_are_dropped_together() {
 #[test]
 fn damage_in_any_value_is_never_served_and_what_is_lost_is_exact() {
     for seed in 0..200 {
-        let disk = MemDisk::new(seed);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..31, 8000);
-        maintain(&mut store, &disk);
+        let (disk, mut store, _) = sealed_store(seed);
         let damaged = store.usage().slices[(seed % 3) as usize].number;
         assert!(disk.corrupt_value(damaged));
         let mut lost = Vec::new();
@@ -719,11 +625,7 @@ fn damage_in_any_value_is_never_served_and_what_is_lost_is_exact() {
             }
         };
         let found: Vec<i64> = found.iter().map(|batch| batch.base_offset()).collect();
-        let gone: Vec<i64> = lost
-            .iter()
-            .flat_map(|lost| &lost.partitions)
-            .flat_map(|(_, first, last)| *first..=*last)
-            .collect();
+        let gone = lost_offsets(&lost);
         assert!(gone.len() <= 1, "seed {seed}: {lost:?}");
         let mut all = [found, gone].concat();
         all.sort_unstable();
@@ -733,10 +635,7 @@ fn damage_in_any_value_is_never_served_and_what_is_lost_is_exact() {
 
 #[test]
 fn timestamps_find_their_offsets_across_slices() {
-    let disk = MemDisk::new(5);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
+    let (_, store, _) = sealed_store(5);
     let reader = store.reader();
     let find = |ms| reader.offset_for_timestamp(partition(0), ms).unwrap();
     assert_eq!(find(0), Some(0));
@@ -753,9 +652,7 @@ fn a_reader_passes_any_number_of_slices_that_were_written_over() {
     let disk = MemDisk::new(1);
     let (mut store, _) = open(&disk);
     for _ in 0..20 {
-        store
-            .persist(&[one_batch(1, 0, 1, 70_000)], None, false)
-            .unwrap();
+        persist(&mut store, one_batch(1, 0, 1, 70_000));
     }
     assert!(store.usage().slices.len() > 16);
     assert_eq!(offsets(&store, 0), [0]);
@@ -764,9 +661,7 @@ fn a_reader_passes_any_number_of_slices_that_were_written_over() {
 /// Every opening of an old slice once looked all of it through for the places of its values.
 #[test]
 fn an_old_record_is_read_without_looking_its_slice_through() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..61, 8000);
+    let (disk, mut store, _) = store_with(1, 1..61, 8000);
     maintain(&mut store, &disk);
     store.close();
     let disk = disk.restarted();
@@ -792,15 +687,10 @@ fn an_old_record_is_read_without_looking_its_slice_through() {
 #[test]
 fn what_was_copied_twice_is_there_once() {
     for seed in 0..1000 {
-        let disk = MemDisk::new(seed);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..5, 100);
+        let (disk, store, _) = store_with(seed, 1..5, 100);
         drop(store);
         let disk = disk.power_cut();
-        disk.set_faults(Faults {
-            sync_fails_one_in: 4,
-            ..Faults::default()
-        });
+        fail_syncs_one_in(&disk, 4);
         drop(Store::open(disk.clone(), small()));
         disk.set_faults(Faults::default());
         let (store, _) = open(&disk.power_cut());
@@ -814,9 +704,7 @@ fn what_was_copied_twice_is_there_once() {
 
 /// A newest slice that lost a write below the durable mark, with writes behind the mark in it.
 fn damaged_with_a_tail(seed: u64) -> MemDisk {
-    let disk = MemDisk::new(seed);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..9, 100);
+    let (disk, store, _) = store_with(seed, 1..9, 100);
     drop(store);
     let disk = disk.power_cut();
     disk.corrupt_value(disk.slices()[0]);
@@ -853,10 +741,7 @@ fn a_crash_while_a_damaged_newest_slice_is_salvaged_costs_no_readable_write() {
 #[test]
 fn a_frame_that_cannot_be_read_is_lost_by_name_in_the_end_and_nothing_else() {
     for bad_sector in [true, false] {
-        let disk = MemDisk::new(7);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..31, 8000);
-        maintain(&mut store, &disk);
+        let (disk, mut store, _) = sealed_store(7);
         let number = store.usage().slices[1].number;
         if bad_sector {
             assert!(disk.corrupt_value(number));
@@ -880,8 +765,7 @@ fn a_frame_that_cannot_be_read_is_lost_by_name_in_the_end_and_nothing_else() {
         disk.set_faults(Faults::default());
         assert!(!disk.slices().contains(&number));
         assert_eq!(disk.quarantined(), usize::from(bad_sector));
-        let gone = lost.iter().flat_map(|lost| &lost.partitions);
-        let gone: Vec<i64> = gone.flat_map(|(_, first, last)| *first..=*last).collect();
+        let gone = lost_offsets(&lost);
         assert_eq!(gone.len(), usize::from(bad_sector), "{lost:?}");
         let mut all = [offsets(&store, 0), gone].concat();
         all.sort_unstable();
@@ -893,10 +777,7 @@ fn a_frame_that_cannot_be_read_is_lost_by_name_in_the_end_and_nothing_else() {
 #[test]
 fn a_slice_of_which_nothing_can_be_read_waits_for_the_disk_to_come_back() {
     for with_index in [true, false] {
-        let disk = MemDisk::new(7);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..31, 8000);
-        maintain(&mut store, &disk);
+        let (disk, mut store, _) = sealed_store(7);
         let number = store.usage().slices[1].number;
         disk.set_unreadable(number, true);
         for _ in 0..20 {
@@ -928,10 +809,7 @@ fn a_slice_of_which_nothing_can_be_read_waits_for_the_disk_to_come_back() {
 /// With its index lost a slice is looked through, and what could not be read was once passed over.
 #[test]
 fn no_reader_passes_what_the_disk_cannot_read() {
-    let disk = MemDisk::new(7);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
+    let (disk, store, _) = sealed_store(7);
     let number = store.usage().slices[1].number;
     store.close();
     let disk = disk.restarted();
@@ -950,18 +828,13 @@ fn a_frame_that_goes_bad_while_its_slice_is_salvaged_is_named_and_alone() {
     // Looking the slice through reads each value twice, and with a bad one it is looked through
     // three times; the copy reads it once, listing it once.
     for (reads, copy_fails) in [(6, false), (6, true), (7, true)] {
-        let disk = MemDisk::new(7);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..9, 100);
+        let (disk, mut store, _) = store_with(7, 1..9, 100);
         append(&mut store, 9..10, 70_000);
         drop(store);
         let disk = disk.restarted();
         let number = disk.slices()[0];
         assert!(disk.spoil_value(number, 3, 0) && disk.spoil_value(number, 5, reads));
-        disk.set_faults(Faults {
-            sync_fails_one_in: u32::from(copy_fails),
-            ..Faults::default()
-        });
+        fail_syncs_one_in(&disk, u32::from(copy_fails));
         let (mut store, recovery) = open(&disk);
         disk.set_faults(Faults::default());
         let mut lost = recovery.lost;
@@ -980,9 +853,7 @@ fn a_frame_that_goes_bad_while_its_slice_is_salvaged_is_named_and_alone() {
 /// A note of the caller's takes two syncs, and appends waited for them.
 #[test]
 fn a_plain_file_is_written_by_upkeep_and_tried_again() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..3, 100);
+    let (disk, mut store, _) = store_with(1, 1..3, 100);
     let written = || disk.read_file("note", 32).unwrap();
     store.save_file_later("note", b"1".to_vec());
     store.save_file_later("note", b"2".to_vec());

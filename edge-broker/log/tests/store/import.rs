@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use edge_log::sim::MemDisk;
-use edge_log::{Checkpoint, DiskError, Entry, Store, TopicPartition};
+use edge_log::{DiskError, Entry, Store, TopicPartition};
 
-use crate::support::{append, batch, entry, frame, maintain, offsets, open, partition};
+use crate::support::{
+    append, batch, checkpoint, entry, frame, maintain, offsets, open, partition, persist,
+    store_with,
+};
 
 /// Frames of two partitions in turn; the first one has a start of 10.
 fn source() -> (Store<MemDisk>, BTreeMap<TopicPartition, i64>) {
     let disk = MemDisk::new(1);
     let (mut store, _) = open(&disk);
     for index in 1..61 {
-        store.persist(&[of_two(index, 1)], None, false).unwrap();
+        persist(&mut store, of_two(index, 1));
     }
     let starts = BTreeMap::from([(partition(0), 10), (partition(1), 0)]);
     store.set_starts(&starts);
@@ -26,14 +29,6 @@ fn of_two(index: u64, term: u64) -> Entry {
     let batch = batch(offset, 1, index as i64 * 10, &[index as u8; 8000]);
     let partition = partition((index % 2) as u32);
     entry(index, term, frame(term, &[(partition, batch)]))
-}
-
-fn checkpoint(index: u64) -> Checkpoint {
-    Checkpoint {
-        index,
-        term: 1,
-        data: Bytes::from_static(b"state"),
-    }
 }
 
 /// Takes in what is missing up to 50, and saves the checkpoint of that.
@@ -73,7 +68,7 @@ fn check(disk: &MemDisk) {
         assert_eq!(read(&store), read(&from));
     }
     for index in 51..55 {
-        store.persist(&[of_two(index, 1)], None, false).unwrap();
+        persist(&mut store, of_two(index, 1));
     }
     assert_eq!(offsets(&store, 23), [23, 24, 25, 26]);
 }
@@ -94,12 +89,12 @@ fn a_store_that_was_away_takes_in_the_rest() {
     let disk = MemDisk::new(8);
     let (mut store, _) = open(&disk);
     for index in 1..31 {
-        store.persist(&[of_two(index, 1)], None, false).unwrap();
+        persist(&mut store, of_two(index, 1));
     }
     for index in 31..36 {
         let other = batch(15, 3, 0, b"other");
         let other = entry(index, 1, frame(1, &[(partition(index as u32 % 2), other)]));
-        store.persist(&[other], None, false).unwrap();
+        persist(&mut store, other);
     }
     copy(&mut store, 30).unwrap();
     drop(store);
@@ -159,9 +154,7 @@ fn an_import_stays_when_the_slice_behind_it_is_torn() {
 /// The leader changed: the new one has what was missing, so raft brings it after all.
 #[test]
 fn entries_that_come_instead_void_an_import() {
-    let disk = MemDisk::new(9);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..11, 100);
+    let (disk, mut store, _) = store_with(9, 1..11, 100);
     let mut import = store.import(10);
     import.add(vec![of_two(11, 1), of_two(40, 1)]).unwrap();
     import.close().unwrap();

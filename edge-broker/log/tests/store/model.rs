@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{self, batch, entry, frame, partition, small};
+use crate::support::{batch, entry, fail_syncs_one_in, frame, one_batch, partition, seeds, small};
 use bytes::Bytes;
 use edge_log::sim::{Faults, MemDisk};
 use edge_log::{Checkpoint, Disk, Entry, HardState, Reader, Recovery, Store, StoreConfig};
@@ -14,15 +14,9 @@ const SEEDS: u64 = 2000;
 /// Each found a mistake once.
 const OLD_SEEDS: [u64; 6] = [260, 639, 8984, 10_650, 108_693, 204_012];
 
-/// Runs other seeds: a number to begin with, and how many.
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let first = number("EDGE_LOG_SEED").unwrap_or(0);
-    first..first + number("EDGE_LOG_SEEDS").unwrap_or(SEEDS)
-}
-
 /// The contents that a correct store may have: the log that was answered for, or the same with a
 /// beginning of the last request.
+#[derive(Default)]
 struct Model {
     log: Vec<Entry>,
     attempt: Vec<Entry>,
@@ -35,17 +29,6 @@ struct Model {
 }
 
 impl Model {
-    fn new() -> Model {
-        Model {
-            log: Vec::new(),
-            attempt: Vec::new(),
-            unshown: Vec::new(),
-            hard_state: HardState::default(),
-            attempted_hard_state: HardState::default(),
-            checkpoint: 0,
-        }
-    }
-
     /// The log after so many of the attempted writes.
     fn with(&self, count: usize) -> Vec<Entry> {
         self.after(&self.attempt[..count])
@@ -226,7 +209,7 @@ fn run(seed: u64) {
     // Another one, so that old seeds keep their stories.
     let mut moments = fastrand::Rng::with_seed(!seed);
     let config = config(&mut rng);
-    let mut model = Model::new();
+    let mut model = Model::default();
     let mut term = 1;
     // One file may break and nothing is lost.
     let mut whole = true;
@@ -292,10 +275,7 @@ fn live(
             4 => disk.fail_syncs(rng.u32(1..8)),
             5 => {
                 let one_in = *rng.choice([0, 0, 2, 5, 20].iter()).unwrap();
-                disk.set_faults(Faults {
-                    sync_fails_one_in: one_in,
-                    ..Faults::default()
-                });
+                fail_syncs_one_in(disk, one_in);
             }
             6 => {
                 for _ in 0..10 {
@@ -363,12 +343,12 @@ fn live(
 
 #[test]
 fn simulation_keeps_what_was_durable_and_nothing_else() {
-    for seed in OLD_SEEDS.into_iter().chain(seeds()) {
+    for seed in OLD_SEEDS.into_iter().chain(seeds(SEEDS)) {
         run(seed);
     }
     println!(
         "proved sim: {} seeds of one store on a disk that fails",
-        seeds().count()
+        seeds(SEEDS).count()
     );
 }
 
@@ -378,7 +358,7 @@ fn a_slice_tells_of_no_entry_that_was_overwritten_in_it() {
     let (mut store, _) = Store::open(disk, small()).unwrap();
     for offset in [10, 5, 6] {
         let index = if offset == 6 { 2 } else { 1 };
-        let entry = support::one_batch(index, offset, 1, 100);
+        let entry = one_batch(index, offset, 1, 100);
         store.persist(&[entry], None, false).unwrap();
     }
     let spans = &store.usage().slices[0].partitions;

@@ -1,11 +1,8 @@
 //! Upkeep of slices that are damaged, or that the disk cannot read.
 
-use std::collections::BTreeMap;
-
-use crate::support::{append, batch, entry, frame, maintain, offsets, open, partition, small};
-use bytes::Bytes;
+use crate::support::{mostly_dead, offsets, partition, sealed_store, small};
 use edge_log::sim::{Faults, MemDisk};
-use edge_log::{Checkpoint, Maintained, Store, StoreConfig};
+use edge_log::{Maintained, Store, StoreConfig};
 
 fn minutes(store: &mut Store<MemDisk>, disk: &MemDisk, count: u32) -> Maintained {
     let mut all = Maintained::default();
@@ -21,10 +18,7 @@ fn minutes(store: &mut Store<MemDisk>, disk: &MemDisk, count: u32) -> Maintained
 /// The first in line was always tried first: while it could not be read, no other was rescued.
 #[test]
 fn a_slice_that_cannot_be_copied_holds_up_no_other() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
+    let (disk, mut store, _) = sealed_store(1);
     let slices = store.usage().slices;
     let [first, second] = [slices[0].number, slices[1].number];
     disk.set_unreadable(first, true);
@@ -48,36 +42,12 @@ fn a_slice_that_cannot_be_copied_holds_up_no_other() {
     assert_eq!(offsets(&store, 0).len(), 29);
 }
 
-/// Mostly dead slices on a store that is full enough to rewrite them.
-fn mostly_dead(disk: &MemDisk) -> Store<MemDisk> {
-    let config = StoreConfig {
-        bytes_max: 1536 << 10,
-        raft_window_bytes: 0,
-        ..small()
-    };
-    let (mut store, _) = Store::open(disk.clone(), config).unwrap();
-    for index in 1..400 {
-        let of = |bytes| batch(index - 1, 1, 0, &vec![1; bytes]);
-        let batches = [(partition(0), of(2000)), (partition(1), of(300))];
-        let entry = entry(index as u64, 1, frame(1, &batches));
-        store.persist(&[entry], None, false).unwrap();
-        store.maintain();
-        disk.advance_ms(10);
-    }
-    let (index, term, data) = (399, 1, Bytes::from_static(b"state"));
-    store
-        .save_checkpoint(&Checkpoint { index, term, data })
-        .unwrap();
-    store.set_starts(&BTreeMap::from([(partition(0), 390), (partition(1), 0)]));
-    store
-}
-
 /// Whatever failed a rewrite counted as damage: whole slices went to quarantine for one moment in
 /// which the disk did not answer.
 #[test]
 fn a_read_that_fails_a_rewrite_for_a_moment_is_no_damage() {
     let disk = MemDisk::new(1);
-    let mut store = mostly_dead(&disk);
+    let (mut store, _) = mostly_dead(&disk);
     disk.set_faults(Faults {
         read_fails_one_in: 20,
         ..Faults::default()
@@ -104,7 +74,7 @@ fn a_read_that_fails_a_rewrite_for_a_moment_is_no_damage() {
 #[test]
 fn a_slice_that_fails_each_rewrite_is_rescued_in_the_end() {
     let disk = MemDisk::new(1);
-    let mut store = mostly_dead(&disk);
+    let (mut store, _) = mostly_dead(&disk);
     let bad = store.usage().slices[0].number;
     assert!(disk.damage_file(&format!("slices/{bad}/index"), true));
     assert!(disk.spoil_value(bad, 5, 0));

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{self, batch, entry, frame, partition, small};
-use bytes::Bytes;
+use crate::support::{
+    batch, checkpoint, entry, frame, maintain, one_batch, open, partition, persist, set_start,
+    small,
+};
 use edge_log::sim::MemDisk;
-use edge_log::{Checkpoint, Disk, Maintained, Store, StoreConfig};
+use edge_log::{Disk, Maintained, Store, StoreConfig};
 
 /// A store, and what was appended to it.
 struct World {
@@ -39,8 +41,7 @@ impl World {
         let batch = batch(*offset, 1, self.index as i64, &vec![7; bytes]);
         *offset += 1;
         let data = frame(1, &[(partition(number), batch)]);
-        let entry = entry(self.index, 1, data);
-        self.store.persist(&[entry], None, false).unwrap();
+        persist(&mut self.store, entry(self.index, 1, data));
         self.store.maintain();
     }
 
@@ -55,25 +56,17 @@ impl World {
     }
 
     fn maintain(&mut self) -> Maintained {
-        let mut all = self.store.maintain();
-        for _ in 0..1000 {
-            self.disk.advance_ms(100);
-            let some = self.store.maintain();
-            all.dropped += some.dropped;
-            all.rewritten += some.rewritten;
-            all.sealed += some.sealed;
-        }
-        all
+        maintain(&mut self.store, &self.disk)
     }
 
     fn save_checkpoint(&mut self, index: u64) {
-        let data = Bytes::from_static(b"state");
-        let checkpoint = Checkpoint {
-            index,
-            term: 1,
-            data,
-        };
-        self.store.save_checkpoint(&checkpoint).unwrap();
+        self.store.save_checkpoint(&checkpoint(index)).unwrap();
+    }
+
+    /// Ends the store without closing it; returns the disk as the next start finds it.
+    fn kill(self) -> MemDisk {
+        drop(self.store);
+        self.disk.restarted()
     }
 
     /// Partition 0 is dead up to its end, the others live.
@@ -138,9 +131,7 @@ fn trimmed() -> World {
     world.save_checkpoint(30);
     world.maintain();
     world.save_checkpoint(60);
-    world
-        .store
-        .set_starts(&BTreeMap::from([(partition(0), 55)]));
+    set_start(&mut world.store, 55);
     world
 }
 
@@ -153,10 +144,9 @@ fn a_damaged_checkpoint_costs_nothing_and_changes_nothing() {
         let done = world.maintain();
         assert!(done.dropped > 5, "{done:?}");
         assert_eq!(checkpoints(&world.disk).len(), 3);
-        drop(world.store);
-        let disk = world.disk.restarted();
+        let disk = world.kill();
         assert!(disk.damage_file(&checkpoints(&disk)[which], flip));
-        let (mut store, recovery) = Store::open(disk.clone(), small()).unwrap();
+        let (mut store, recovery) = open(&disk);
         assert_eq!(recovery.checkpoint.as_ref().map(|c| c.index), Some(60));
         assert_eq!(recovery.lost, []);
         assert_eq!(recovery.previous_store_id, None);
@@ -177,10 +167,9 @@ fn nothing_is_dropped_that_a_start_from_the_second_checkpoint_needs() {
     for _ in 0..20 {
         world.store.maintain();
     }
-    drop(world.store);
-    let disk = world.disk.restarted();
+    let disk = world.kill();
     assert!(disk.damage_file(&checkpoints(&disk)[0], true));
-    let (store, recovery) = Store::open(disk, small()).unwrap();
+    let (store, recovery) = open(&disk);
     assert_eq!(recovery.checkpoint.map(|c| c.index), Some(30));
     assert_eq!(recovery.lost, []);
     assert!(recovery.first_index <= 31, "{}", recovery.first_index);
@@ -199,27 +188,22 @@ fn a_checkpoint_whose_file_goes_bad_before_it_is_copied_is_written_again() {
     ] {
         let mut world = trimmed();
         if later {
-            let data = Bytes::from_static(b"state");
-            let (index, term) = (60, 1);
-            let checkpoint = Checkpoint { index, term, data };
-            world.store.save_checkpoint_later(checkpoint);
+            world.store.save_checkpoint_later(checkpoint(60));
             world.store.maintain();
         }
         if restarted {
             drop(world.store);
             world.disk = world.disk.restarted();
-            (world.store, _) = Store::open(world.disk.clone(), small()).unwrap();
-            let starts = BTreeMap::from([(partition(0), 55)]);
-            world.store.set_starts(&starts);
+            (world.store, _) = open(&world.disk);
+            set_start(&mut world.store, 55);
         }
         assert!(world.disk.damage_file(&checkpoints(&world.disk)[0], flip));
         let done = world.maintain();
         assert!(done.dropped > 5, "{done:?}");
-        drop(world.store);
-        let disk = world.disk.restarted();
+        let disk = world.kill();
         let names = checkpoints(&disk);
         assert!(disk.damage_file(&names[0], true), "{names:?}");
-        let (_, recovery) = Store::open(disk, small()).unwrap();
+        let (_, recovery) = open(&disk);
         assert_eq!(recovery.checkpoint.map(|c| c.index), Some(60));
     }
 }
@@ -237,12 +221,11 @@ fn records_of_topics_that_nobody_knows_any_more_are_put_aside() {
     let mut world = trimmed();
     world.maintain();
     let slices = world.store.usage().slices.len();
-    drop(world.store);
-    let disk = world.disk.restarted();
+    let disk = world.kill();
     damage_checkpoints(&disk, 3);
     let bytes = |name: &String| disk.read_file(name, usize::MAX).unwrap().unwrap();
     let files: Vec<Vec<u8>> = checkpoints(&disk).iter().rev().map(bytes).collect();
-    let (mut store, recovery) = Store::open(disk.clone(), small()).unwrap();
+    let (mut store, recovery) = open(&disk);
     assert_eq!(recovery.checkpoint, None);
     // Only the checkpoints name the topics: whoever can read them needs them beside the slices.
     assert_eq!(recovery.quarantined.len(), slices + 3, "{recovery:?}");
@@ -257,11 +240,9 @@ fn records_of_topics_that_nobody_knows_any_more_are_put_aside() {
     assert_eq!((lost.first_index, lost.last_index), (1, 60));
     assert!(lost.cause.contains("quarantine"), "{lost:?}");
     // It goes on with an empty log, and tells it once.
-    store
-        .persist(&[support::one_batch(1, 0, 1, 100)], None, false)
-        .unwrap();
+    persist(&mut store, one_batch(1, 0, 1, 100));
     drop(store);
-    let (store, again) = Store::open(disk.power_cut(), small()).unwrap();
+    let (store, again) = open(&disk.power_cut());
     assert_eq!((again.lost, again.previous_store_id), (vec![], None));
     assert_eq!(store.usage().quarantined, slices as u64 + 3);
     let found = store.reader().read(partition(0), 0, usize::MAX).unwrap();
@@ -271,12 +252,11 @@ fn records_of_topics_that_nobody_knows_any_more_are_put_aside() {
 #[test]
 fn a_log_that_begins_with_its_first_entry_needs_no_checkpoint() {
     let mut world = trimmed();
-    world.store.set_starts(&BTreeMap::from([(partition(0), 0)]));
+    set_start(&mut world.store, 0);
     world.maintain();
-    drop(world.store);
-    let disk = world.disk.restarted();
+    let disk = world.kill();
     damage_checkpoints(&disk, 3);
-    let (_, recovery) = Store::open(disk, small()).unwrap();
+    let (_, recovery) = open(&disk);
     assert_eq!((recovery.first_index, recovery.last_index), (1, 60));
     assert_eq!((recovery.checkpoint, recovery.lost), (None, vec![]));
 }
@@ -315,10 +295,9 @@ fn entries_between_an_old_checkpoint_and_the_log_are_named() {
     world.save_checkpoint(world.index);
     world.end_partition_0();
     assert!(world.maintain().rewritten >= 8);
-    drop(world.store);
-    let disk = world.disk.restarted();
+    let disk = world.kill();
     damage_checkpoints(&disk, 2);
-    let (mut store, recovery) = Store::open(disk, small()).unwrap();
+    let (mut store, recovery) = open(&disk);
     assert_eq!(recovery.checkpoint.unwrap().index, 20);
     let first_index = recovery.first_index;
     let last_index = recovery.last_index;
@@ -326,13 +305,7 @@ fn entries_between_an_old_checkpoint_and_the_log_are_named() {
     let lost = &recovery.lost[0];
     assert_eq!((lost.first_index, lost.last_index), (21, first_index - 1));
     assert!(recovery.previous_store_id.is_some());
-    store
-        .persist(
-            &[support::one_batch(last_index + 1, 900, 1, 100)],
-            None,
-            false,
-        )
-        .unwrap();
+    persist(&mut store, one_batch(last_index + 1, 900, 1, 100));
     let newest = store.usage().slices.pop().unwrap();
     assert_eq!(newest.first_index, last_index + 1, "a slice of its own");
 }

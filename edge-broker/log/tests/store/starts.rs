@@ -1,15 +1,12 @@
 //! Starts from a disk that was damaged, or fails to read, since the store wrote there.
 
-use std::collections::BTreeMap;
-
 use crate::support::{
-    append, batch, entry, frame, maintain, offsets, one_batch, open, partition, small,
+    append, checkpoint, fail_syncs_one_in, large_and_small, lost_offsets, maintain, mostly_dead,
+    offsets, one_batch, open, open_without_loss, partition, persist, sealed_store, set_start,
+    small, store_with,
 };
-use bytes::Bytes;
 use edge_log::sim::{Faults, MemDisk};
-use edge_log::{
-    Checkpoint, Disk, DiskError, OpenError, PersistError, Recovery, Store, StoreConfig,
-};
+use edge_log::{Disk, DiskError, OpenError, PersistError, Recovery, Store, StoreConfig};
 
 /// All entries from the first one kept, as a replay reads them.
 fn replayed(store: &Store<MemDisk>, recovery: &Recovery) -> Vec<u64> {
@@ -21,27 +18,18 @@ fn replayed(store: &Store<MemDisk>, recovery: &Recovery) -> Vec<u64> {
     whole.map(|entry| entry.index).collect()
 }
 
-/// Offsets that ranges of lost records name.
-fn lost_offsets(recovery: &Recovery) -> Vec<i64> {
-    let lost = recovery.lost.iter().flat_map(|lost| &lost.partitions);
-    lost.flat_map(|(_, first, last)| *first..=*last).collect()
-}
-
 /// Once a sealed slice counted by its summary alone: the replay failed on the frame, and the
 /// gateway never started again.
 #[test]
 fn a_frame_lost_in_a_sealed_slice_is_named_and_the_rest_replayed() {
     for seed in 0..40 {
-        let disk = MemDisk::new(seed);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..31, 8000);
-        maintain(&mut store, &disk);
+        let (disk, store, _) = sealed_store(seed);
         store.close();
         let disk = disk.restarted();
         let number = disk.slices()[seed as usize % 3];
         assert!(disk.corrupt_value(number));
         let (mut store, recovery) = open(&disk);
-        let lost = lost_offsets(&recovery);
+        let lost = lost_offsets(&recovery.lost);
         // The header of a slice is needed by nobody once it is sealed.
         assert!(lost.len() <= 1, "seed {seed}: {recovery:?}");
         assert_eq!(recovery.previous_store_id.is_some(), !lost.is_empty());
@@ -67,21 +55,15 @@ fn a_frame_lost_in_a_sealed_slice_is_named_and_the_rest_replayed() {
 /// The same where the copy fails: what is left is served, and copied when the disk lets it.
 #[test]
 fn what_is_left_of_a_sealed_slice_is_served_before_it_can_be_copied() {
-    let disk = MemDisk::new(3);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..31, 8000);
-    maintain(&mut store, &disk);
+    let (disk, store, _) = sealed_store(3);
     store.close();
     let disk = disk.restarted();
     let number = disk.slices()[1];
     assert!(disk.spoil_value(number, 4, 0));
-    disk.set_faults(Faults {
-        sync_fails_one_in: 1,
-        ..Faults::default()
-    });
+    fail_syncs_one_in(&disk, 1);
     let (mut store, recovery) = open(&disk);
     disk.set_faults(Faults::default());
-    let lost = lost_offsets(&recovery);
+    let lost = lost_offsets(&recovery.lost);
     assert_eq!(lost.len(), 1, "{recovery:?}");
     let left: Vec<i64> = (0..30).filter(|offset| !lost.contains(offset)).collect();
     assert_eq!(replayed(&store, &recovery).len(), left.len());
@@ -96,10 +78,7 @@ fn what_is_left_of_a_sealed_slice_is_served_before_it_can_be_copied() {
 #[test]
 fn a_frame_lost_beside_a_damaged_index_is_told_by_its_entry() {
     for flip in [true, false] {
-        let disk = MemDisk::new(3);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..31, 8000);
-        maintain(&mut store, &disk);
+        let (disk, store, _) = sealed_store(3);
         store.close();
         let disk = disk.restarted();
         let number = disk.slices()[1];
@@ -120,9 +99,7 @@ fn a_frame_lost_beside_a_damaged_index_is_told_by_its_entry() {
 /// frames that count could be read; and so the gateway did not start.
 #[test]
 fn a_bad_block_beside_the_frames_that_count_fails_no_read() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..9, 100);
+    let (disk, mut store, _) = store_with(1, 1..9, 100);
     disk.fail_syncs(1);
     // Written here, given up, and written again in another slice.
     append(&mut store, 9..10, 100);
@@ -133,8 +110,7 @@ fn a_bad_block_beside_the_frames_that_count_fails_no_read() {
     );
     assert_eq!(offsets(&store, 0), (0..9).collect::<Vec<_>>());
     drop(store);
-    let (store, recovery) = open(&disk.restarted());
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, recovery) = open_without_loss(&disk.restarted());
     assert_eq!(replayed(&store, &recovery), (1..10).collect::<Vec<_>>());
 }
 
@@ -143,9 +119,7 @@ fn a_bad_block_beside_the_frames_that_count_fails_no_read() {
 #[test]
 fn an_unreadable_end_of_the_log_is_a_loss_and_no_torn_tail() {
     for seed in 0..20 {
-        let disk = MemDisk::new(seed);
-        let (mut store, first) = open(&disk);
-        append(&mut store, 1..9, 100);
+        let (disk, store, first) = store_with(seed, 1..9, 100);
         drop(store);
         // The mark was written last, and not synced.
         let disk = disk.power_cut();
@@ -168,15 +142,12 @@ fn an_unreadable_end_of_the_log_is_a_loss_and_no_torn_tail() {
 /// A store that stopped in order knows its last write, so nothing can be behind it.
 #[test]
 fn a_bad_block_behind_the_end_of_a_store_that_stopped_in_order_is_no_loss() {
-    let disk = MemDisk::new(1);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..9, 100);
+    let (disk, store, first) = store_with(1, 1..9, 100);
     let number = disk.slices()[0];
     store.close();
     let disk = disk.restarted();
     assert!(disk.spoil_value(number, 0, 0), "the header");
-    let (store, recovery) = open(&disk);
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, recovery) = open_without_loss(&disk);
     assert_eq!(recovery.store_id, first.store_id);
     assert_eq!(offsets(&store, 0), (0..8).collect::<Vec<_>>());
 }
@@ -186,9 +157,7 @@ fn a_bad_block_behind_the_end_of_a_store_that_stopped_in_order_is_no_loss() {
 #[test]
 fn reads_that_fail_for_a_moment_at_a_start_cost_nothing() {
     for (after, seed) in (0..60).flat_map(|after| [(after, 3), (after, 4)]) {
-        let disk = MemDisk::new(seed);
-        let (mut store, first) = open(&disk);
-        append(&mut store, 1..31, 8000);
+        let (disk, mut store, first) = store_with(seed, 1..31, 8000);
         (0..9).for_each(|_| drop(store.maintain()));
         disk.fail_syncs(1);
         append(&mut store, 31..33, 100);
@@ -209,9 +178,7 @@ fn reads_that_fail_for_a_moment_at_a_start_cost_nothing() {
 /// Read once and taken for damaged, it cost the store its id and every partition 2^32 offsets.
 #[test]
 fn an_identity_file_that_cannot_be_read_for_a_moment_begins_no_incarnation() {
-    let disk = MemDisk::new(3);
-    let (mut store, first) = open(&disk);
-    append(&mut store, 1..4, 100);
+    let (disk, store, first) = store_with(3, 1..4, 100);
     drop(store);
     let disk = disk.restarted();
     disk.fail_reads(0, 2);
@@ -223,9 +190,7 @@ fn an_identity_file_that_cannot_be_read_for_a_moment_begins_no_incarnation() {
 /// Each sealed slice cost a start one sync, 10 ms on a card: eight seconds with 500 of them.
 #[test]
 fn a_start_syncs_no_folder_of_a_slice_that_was_sealed_before() {
-    let disk = MemDisk::new(3);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..201, 8000);
+    let (disk, mut store, _) = store_with(3, 1..201, 8000);
     maintain(&mut store, &disk);
     let slices = store.usage().slices.len() as u64;
     store.close();
@@ -246,9 +211,7 @@ fn a_start_syncs_no_folder_of_a_slice_that_was_sealed_before() {
 fn a_copy_of_the_end_of_the_log_outlives_its_index() {
     let mut copies = 0;
     for (seed, flip) in (0..20).flat_map(|seed| [(seed, true), (seed, false)]) {
-        let disk = MemDisk::new(seed);
-        let (mut store, _) = open(&disk);
-        append(&mut store, 1..9, 100);
+        let (disk, store, _) = store_with(seed, 1..9, 100);
         drop(store);
         let disk = disk.power_cut();
         let (mut store, _) = open(&disk);
@@ -271,46 +234,11 @@ fn a_copy_of_the_end_of_the_log_outlives_its_index() {
     assert!(copies > 10, "{copies}");
 }
 
-/// A store of small records among large ones, in mostly dead slices.
-fn mostly_dead(disk: &MemDisk, config: &StoreConfig) -> Store<MemDisk> {
-    let (mut store, _) = Store::open(disk.clone(), config.clone()).unwrap();
-    for index in 1..400 {
-        store
-            .persist(&[large_and_small(index)], None, false)
-            .unwrap();
-        store.maintain();
-        disk.advance_ms(10);
-    }
-    save_checkpoint(&mut store, 399);
-    let starts = BTreeMap::from([(partition(0), 390), (partition(1), 0)]);
-    store.set_starts(&starts);
-    store
-}
-
-fn large_and_small(index: u64) -> edge_log::Entry {
-    let of = |bytes| batch(index as i64 - 1, 1, 0, &vec![1; bytes]);
-    let batches = [(partition(0), of(2000)), (partition(1), of(300))];
-    entry(index, 1, frame(1, &batches))
-}
-
-fn save_checkpoint(store: &mut Store<MemDisk>, index: u64) {
-    let data = Bytes::from_static(b"state");
-    let term = 1;
-    store
-        .save_checkpoint(&Checkpoint { index, term, data })
-        .unwrap();
-}
-
 /// Without its index a rewritten slice came back as raft entries, which its frames are no more.
 #[test]
 fn a_rewritten_slice_without_its_index_holds_no_raft_entries() {
     let disk = MemDisk::new(1);
-    let config = StoreConfig {
-        bytes_max: 1536 << 10,
-        raft_window_bytes: 0,
-        ..small()
-    };
-    let mut store = mostly_dead(&disk, &config);
+    let (mut store, config) = mostly_dead(&disk);
     assert!(maintain(&mut store, &disk).rewritten > 0);
     store.close();
     let disk = disk.restarted();
@@ -340,8 +268,8 @@ fn a_trimmed_log_whose_checkpoints_are_gone_is_moved_aside() {
         let (mut store, _) = Store::open(disk.clone(), config.clone()).unwrap();
         append(&mut store, 1..200, 3000);
         maintain(&mut store, &disk);
-        save_checkpoint(&mut store, 150);
-        store.set_starts(&BTreeMap::from([(partition(0), 100)]));
+        store.save_checkpoint(&checkpoint(150)).unwrap();
+        set_start(&mut store, 100);
         assert!(maintain(&mut store, &disk).dropped > 0);
         store.close();
         let disk = disk.restarted();
@@ -353,9 +281,7 @@ fn a_trimmed_log_whose_checkpoints_are_gone_is_moved_aside() {
         assert_eq!(recovery.lost.len(), 1, "{recovery:?}");
         assert!(disk.quarantined() >= slices - 1, "{recovery:?}");
         let next = recovery.last_index + 1;
-        store
-            .persist(&[one_batch(next, 0, 1, 100)], None, false)
-            .unwrap();
+        persist(&mut store, one_batch(next, 0, 1, 100));
         assert_eq!(offsets(&store, 0), [0]);
     }
 }
@@ -366,16 +292,9 @@ fn a_trimmed_log_whose_checkpoints_are_gone_is_moved_aside() {
 fn a_read_that_the_system_denies_ends_the_start_and_costs_nothing() {
     let mut denied = 0;
     for (after, seed) in (0..80).flat_map(|after| [(after, 3), (after, 4)]) {
-        let disk = MemDisk::new(seed);
-        let (mut store, first) = open(&disk);
-        append(&mut store, 1..31, 8000);
+        let (disk, mut store, first) = store_with(seed, 1..31, 8000);
         (0..9).for_each(|_| drop(store.maintain()));
-        let checkpoint = Checkpoint {
-            index: 9,
-            term: 1,
-            data: Bytes::from_static(b"state"),
-        };
-        store.save_checkpoint(&checkpoint).unwrap();
+        store.save_checkpoint(&checkpoint(9)).unwrap();
         disk.fail_syncs(1);
         append(&mut store, 31..33, 100);
         drop(store);
@@ -392,7 +311,7 @@ fn a_read_that_the_system_denies_ends_the_start_and_costs_nothing() {
         let (store, recovery) = open(&disk.restarted());
         assert!(recovery.lost.is_empty(), "{after}: {recovery:?}");
         assert_eq!(recovery.store_id, first.store_id, "{after}");
-        assert_eq!(recovery.checkpoint, Some(checkpoint), "{after}");
+        assert_eq!(recovery.checkpoint, Some(checkpoint(9)), "{after}");
         assert_eq!(offsets(&store, 0), (0..32).collect::<Vec<_>>(), "{after}");
     }
     assert!(denied > 40, "{denied} starts met one");
@@ -402,9 +321,7 @@ fn a_read_that_the_system_denies_ends_the_start_and_costs_nothing() {
 #[test]
 fn a_read_only_disk_is_served_and_written_on_when_it_can_be() {
     for stopped_in_order in [true, false] {
-        let disk = MemDisk::new(1);
-        let (mut store, first) = open(&disk);
-        append(&mut store, 1..31, 8000);
+        let (disk, store, first) = store_with(1, 1..31, 8000);
         if stopped_in_order {
             store.close();
         }
@@ -423,7 +340,7 @@ fn a_read_only_disk_is_served_and_written_on_when_it_can_be() {
         maintain(&mut store, &disk);
 
         disk.set_read_only(false);
-        store.persist(&[next], None, false).unwrap();
+        persist(&mut store, next);
         let done = maintain(&mut store, &disk);
         assert!(done.lost.is_empty() && done.quarantined.is_empty());
         assert_eq!(offsets(&store, 0), (0..31).collect::<Vec<_>>());
@@ -438,9 +355,7 @@ fn a_read_only_disk_is_served_and_written_on_when_it_can_be() {
 /// The same under a running store.
 #[test]
 fn a_disk_that_turns_read_only_costs_nothing_that_was_durable() {
-    let disk = MemDisk::new(1);
-    let (mut store, _) = open(&disk);
-    append(&mut store, 1..31, 8000);
+    let (disk, mut store, _) = store_with(1, 1..31, 8000);
     disk.set_read_only(true);
     let next = one_batch(31, 30, 1, 100);
     for _ in 0..3 {
@@ -450,12 +365,11 @@ fn a_disk_that_turns_read_only_costs_nothing_that_was_durable() {
         assert_eq!(offsets(&store, 0), (0..30).collect::<Vec<_>>());
     }
     disk.set_read_only(false);
-    store.persist(&[next], None, false).unwrap();
+    persist(&mut store, next);
     let done = maintain(&mut store, &disk);
     assert!(done.lost.is_empty() && done.quarantined.is_empty());
     drop(store);
-    let (store, recovery) = open(&disk.power_cut());
-    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    let (store, _) = open_without_loss(&disk.power_cut());
     assert_eq!(offsets(&store, 0), (0..31).collect::<Vec<_>>());
 }
 

@@ -11,26 +11,19 @@ use crate::value::{VALUE_HEAD_BYTES, encode_single};
 /// A file of values of 7,000 bytes and a short one that ends it at `len`; returns how many.
 fn file(path: &Path, len: usize) -> u64 {
     const LAST_BYTES: usize = 50;
-    let secret = Secret::default();
+    let value = |sequence, byte, bytes| {
+        let payload = vec![byte; bytes - VALUE_HEAD_BYTES];
+        encode_single(Secret::default(), sequence, 0, &payload)
+    };
     let mut bytes = Vec::new();
     let mut sequence = 0;
     while bytes.len() + 7000 + LAST_BYTES < len {
         sequence += 1;
-        bytes.extend(encode_single(
-            secret,
-            sequence,
-            0,
-            &[7; 7000 - VALUE_HEAD_BYTES],
-        ));
+        bytes.extend(value(sequence, 7, 7000));
     }
     sequence += 1;
     bytes.resize(len - LAST_BYTES, 0);
-    bytes.extend(encode_single(
-        secret,
-        sequence,
-        0,
-        &[8; LAST_BYTES - VALUE_HEAD_BYTES],
-    ));
+    bytes.extend(value(sequence, 8, LAST_BYTES));
     fs::write(path.join("db"), bytes).unwrap();
     sequence
 }

@@ -1,11 +1,14 @@
 //! A small language for tests of a store: entries with numbered contents, and what may be found.
 #![allow(dead_code, clippy::unwrap_used, missing_docs)]
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use bytes::{BufMut, Bytes, BytesMut};
-use edge_log::sim::MemDisk;
+use edge_log::sim::{Faults, MemDisk};
 use edge_log::{
-    Entry, EntryKind, FRAME_LEVEL, FrameBuilder, FrameHeader, Maintained, Recovery, Store,
-    StoreConfig, TopicId, TopicPartition,
+    Checkpoint, Entry, EntryKind, FRAME_LEVEL, FrameBuilder, FrameHeader, LostRange, Maintained,
+    Recovery, Store, StoreConfig, TopicId, TopicPartition,
 };
 
 pub fn partition(n: u32) -> TopicPartition {
@@ -87,11 +90,42 @@ pub fn open(disk: &MemDisk) -> (Store<MemDisk>, Recovery) {
     Store::open(disk.clone(), small()).unwrap()
 }
 
+/// Opens a store of small slices, which must have lost nothing.
+#[track_caller]
+pub fn open_without_loss(disk: &MemDisk) -> (Store<MemDisk>, Recovery) {
+    let (store, recovery) = open(disk);
+    assert!(recovery.lost.is_empty(), "{recovery:?}");
+    (store, recovery)
+}
+
+/// A new disk, a store on it with these entries of `bytes` each, and the report of its start.
+pub fn store_with(
+    seed: u64,
+    indexes: Range<u64>,
+    bytes: usize,
+) -> (MemDisk, Store<MemDisk>, Recovery) {
+    let disk = MemDisk::new(seed);
+    let (mut store, first) = open(&disk);
+    append(&mut store, indexes, bytes);
+    (disk, store, first)
+}
+
+/// The same with entries 1 to 30 in several slices, of which all but the newest are sealed.
+pub fn sealed_store(seed: u64) -> (MemDisk, Store<MemDisk>, Recovery) {
+    let (disk, mut store, first) = store_with(seed, 1..31, 8000);
+    maintain(&mut store, &disk);
+    (disk, store, first)
+}
+
+#[track_caller]
+pub fn persist(store: &mut Store<MemDisk>, entry: Entry) {
+    store.persist(&[entry], None, false).unwrap();
+}
+
 /// Appends entries of one batch each, `index - 1` being its offset.
-pub fn append(store: &mut Store<MemDisk>, indexes: std::ops::Range<u64>, bytes: usize) {
+pub fn append(store: &mut Store<MemDisk>, indexes: Range<u64>, bytes: usize) {
     for index in indexes {
-        let entry = one_batch(index, index as i64 - 1, 1, bytes);
-        store.persist(&[entry], None, false).unwrap();
+        persist(store, one_batch(index, index as i64 - 1, 1, bytes));
     }
 }
 
@@ -114,4 +148,60 @@ pub fn maintain(store: &mut Store<MemDisk>, disk: &MemDisk) -> Maintained {
 pub fn offsets(store: &Store<MemDisk>, from: i64) -> Vec<i64> {
     let batches = store.reader().read(partition(0), from, usize::MAX).unwrap();
     batches.iter().map(|batch| batch.base_offset()).collect()
+}
+
+/// The offsets that these losses name.
+pub fn lost_offsets(lost: &[LostRange]) -> Vec<i64> {
+    let lost = lost.iter().flat_map(|lost| &lost.partitions);
+    lost.flat_map(|(_, first, last)| *first..=*last).collect()
+}
+
+pub fn checkpoint(index: u64) -> Checkpoint {
+    let (term, data) = (1, Bytes::from_static(b"state"));
+    Checkpoint { index, term, data }
+}
+
+/// Lets partition 0 start at this offset, and all others be dead.
+pub fn set_start(store: &mut Store<MemDisk>, offset: i64) {
+    store.set_starts(&BTreeMap::from([(partition(0), offset)]));
+}
+
+/// From now on one sync in so many fails, and nothing else does.
+pub fn fail_syncs_one_in(disk: &MemDisk, sync_fails_one_in: u32) {
+    disk.set_faults(Faults {
+        sync_fails_one_in,
+        ..Faults::default()
+    });
+}
+
+/// An entry with a large record for partition 0 and a small one for partition 1.
+pub fn large_and_small(index: u64) -> Entry {
+    let of = |bytes| batch(index as i64 - 1, 1, 0, &vec![1; bytes]);
+    let batches = [(partition(0), of(2000)), (partition(1), of(300))];
+    entry(index, 1, frame(1, &batches))
+}
+
+/// A store of mostly dead slices that is full enough to rewrite them, and its settings.
+pub fn mostly_dead(disk: &MemDisk) -> (Store<MemDisk>, StoreConfig) {
+    let config = StoreConfig {
+        bytes_max: 1536 << 10,
+        raft_window_bytes: 0,
+        ..small()
+    };
+    let (mut store, _) = Store::open(disk.clone(), config.clone()).unwrap();
+    for index in 1..400 {
+        persist(&mut store, large_and_small(index));
+        store.maintain();
+        disk.advance_ms(10);
+    }
+    store.save_checkpoint(&checkpoint(399)).unwrap();
+    store.set_starts(&BTreeMap::from([(partition(0), 390), (partition(1), 0)]));
+    (store, config)
+}
+
+/// The seeds of a simulation: `EDGE_LOG_SEED` may name the first, and `EDGE_LOG_SEEDS` how many.
+pub fn seeds(count: u64) -> Range<u64> {
+    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
+    let first = number("EDGE_LOG_SEED").unwrap_or(0);
+    first..first + number("EDGE_LOG_SEEDS").unwrap_or(count)
 }
