@@ -92,9 +92,7 @@ impl Shared {
     }
 
     fn core(&self) -> MutexGuard<'_, Forwarder> {
-        self.core
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
+        door::lock(&self.core)
     }
 
     pub fn is_configured(&self) -> bool {

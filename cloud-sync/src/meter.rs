@@ -47,9 +47,7 @@ impl Meter {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
+        door::lock(&self.kept)
     }
 
     fn totals(&self) -> (u64, u64) {

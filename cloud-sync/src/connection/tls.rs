@@ -99,9 +99,7 @@ fn client_config(config: &TlsConfig, cached: &Cached) -> Result<Arc<ClientConfig
         date(&config.cert_file),
         date(&config.key_file),
     ];
-    let mut cached = cached
-        .lock()
-        .unwrap_or_else(|poisoned| poisoned.into_inner());
+    let mut cached = door::lock(cached);
     if let Some((of, client)) = &*cached
         && *of == dates
     {

@@ -16,7 +16,7 @@ mod refusal;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -112,7 +112,7 @@ struct Own {
 
 impl Own {
     fn revision(&self) -> MutexGuard<'_, Revision> {
-        self.revision.lock().unwrap_or_else(PoisonError::into_inner)
+        door::lock(&self.revision)
     }
 }
 
@@ -326,7 +326,7 @@ impl Members {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, Kept>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        door::lock(&self.0)
     }
 }
 

@@ -6,7 +6,7 @@
 //! Each side learns the key of the other. Whether it trusts it is the caller's business.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -124,8 +124,7 @@ impl Desk {
 
     fn may_ask(&self, from: SocketAddr) -> bool {
         let now_ms = self.began.elapsed().as_millis() as u64;
-        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
-        arrivals.take(now_ms, from.ip())
+        door::lock(&self.arrivals).take(now_ms, from.ip())
     }
 }
 

@@ -11,7 +11,7 @@ mod lines;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -98,10 +98,7 @@ impl fmt::Debug for Referee {
 /// Blocks as long as the disk does. One question at a time changes lines.
 fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     let answer: Answer = match postcard::from_bytes::<Request>(request) {
-        Ok((site_id, question)) => {
-            let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
-            lines.ask(site_id, question)
-        }
+        Ok((site_id, question)) => door::lock(lines).ask(site_id, question),
         Err(error) => Err(format!("the question is not understood: {error}")),
     };
     if let Err(why) = &answer {

@@ -15,7 +15,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use door::within;
@@ -74,7 +74,7 @@ impl Member {
     }
 
     pub fn link(&self) -> MutexGuard<'_, Option<Connection>> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+        door::lock(&self.link)
     }
 
     pub fn awaits_greeting(&self) -> bool {
@@ -105,9 +105,7 @@ impl Member {
     }
 
     fn addresses(&self) -> MutexGuard<'_, Vec<String>> {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        door::lock(&self.addresses)
     }
 
     /// Makes a link, again and again. Dropped, the link ends.
