@@ -7,6 +7,10 @@ fn parse(json: &str) -> Result<CentralConfig, String> {
     serde_json::from_str(json).map_err(|error| error.to_string())
 }
 
+fn refusal(config: &CentralConfig) -> String {
+    config.validate().unwrap_err().to_string()
+}
+
 #[test]
 fn an_empty_section_is_the_defaults_and_valid() {
     let config = parse("{}").unwrap();
@@ -48,7 +52,7 @@ fn unknown_keys_and_impossible_values_are_refused_with_the_remedy() {
         ..CentralConfig::default()
     };
     assert_eq!(
-        config.validate().unwrap_err().to_string(),
+        refusal(&config),
         "central.in_flight_max: from 1 to 5 is allowed: 6"
     );
 }
@@ -57,21 +61,9 @@ fn unknown_keys_and_impossible_values_are_refused_with_the_remedy() {
 fn sasl_needs_its_user_and_password() {
     let mut config = CentralConfig::default();
     config.sasl.mechanism = Mechanism::Plain;
-    assert!(
-        config
-            .validate()
-            .unwrap_err()
-            .to_string()
-            .starts_with("central.sasl.user")
-    );
+    assert!(refusal(&config).starts_with("central.sasl.user"));
     config.sasl.user = "u".into();
-    assert!(
-        config
-            .validate()
-            .unwrap_err()
-            .to_string()
-            .contains("password_file")
-    );
+    assert!(refusal(&config).contains("password_file"));
 }
 
 #[test]
@@ -85,7 +77,7 @@ fn a_readable_password_does_not_leave_the_machine() {
         user: "u".into(),
         password_file: "p".into(),
     };
-    let refused = config.validate().unwrap_err().to_string();
+    let refused = refusal(&config);
     assert!(refused.contains("central.tls.enabled = true"), "{refused}");
     config.bootstrap = vec!["localhost:9092".into(), "[::1]:9092".into()];
     config.validate().unwrap();

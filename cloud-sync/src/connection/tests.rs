@@ -7,7 +7,7 @@ mod stand_in;
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 use door::scram::Hash;
-use stand_in::{Authority, StandIn};
+use stand_in::{Authority, Issued, StandIn};
 use tempfile::TempDir;
 
 use super::Dialer;
@@ -66,6 +66,11 @@ impl Case {
     }
 }
 
+/// Starts a stand-in that shows this certificate, and returns its port.
+fn tls_server(issued: &Issued) -> u16 {
+    StandIn::new().with_tls(issued).start()
+}
+
 #[test]
 fn a_plain_listener_is_spoken_to() {
     let stand_in = StandIn::new().start();
@@ -94,9 +99,7 @@ fn a_closed_port_is_tcp() {
 #[test]
 fn tls_works_with_our_authority_and_with_a_certificate_of_our_own() {
     let authority = Authority::new();
-    let server = StandIn::new()
-        .with_tls(&authority.issue("localhost", 0, 30))
-        .start();
+    let server = tls_server(&authority.issue("localhost", 0, 30));
     Case::trusting(&authority)
         .dial("localhost", server)
         .unwrap();
@@ -116,10 +119,7 @@ fn tls_works_with_our_authority_and_with_a_certificate_of_our_own() {
     case.tls.key_file = case.file("key.pem", &ours.key, 0o600);
     case.dial("localhost", mutual).unwrap();
     case.tls.key_file = case.file("key.pem", &ours.key, 0o640);
-    let case = Case {
-        tls: case.tls.clone(),
-        ..case
-    };
+
     let (stage, text) = case.stage("localhost", mutual);
     assert_eq!(stage, Stage::LocalFile, "{text}");
     assert!(text.contains("chmod 600"), "{text}");
@@ -128,9 +128,7 @@ fn tls_works_with_our_authority_and_with_a_certificate_of_our_own() {
 #[test]
 fn a_certificate_for_another_name_is_told_apart() {
     let authority = Authority::new();
-    let server = StandIn::new()
-        .with_tls(&authority.issue("kafka.example.com", 0, 30))
-        .start();
+    let server = tls_server(&authority.issue("kafka.example.com", 0, 30));
     let mut case = Case::trusting(&authority);
     let (stage, text) = case.stage("localhost", server);
     assert_eq!(stage, Stage::TlsName, "{text}");
@@ -142,9 +140,7 @@ fn a_certificate_for_another_name_is_told_apart() {
 fn a_certificate_that_is_over_or_not_begun_is_told_apart() {
     let authority = Authority::new();
     for (from, until) in [(-30, -1), (10, 30)] {
-        let server = StandIn::new()
-            .with_tls(&authority.issue("localhost", from, until))
-            .start();
+        let server = tls_server(&authority.issue("localhost", from, until));
         let (stage, text) = Case::trusting(&authority).stage("localhost", server);
         assert_eq!(stage, Stage::TlsDate, "{text}");
     }
@@ -152,9 +148,7 @@ fn a_certificate_that_is_over_or_not_begun_is_told_apart() {
 
 #[test]
 fn an_unknown_authority_is_tls() {
-    let server = StandIn::new()
-        .with_tls(&Authority::new().issue("localhost", 0, 30))
-        .start();
+    let server = tls_server(&Authority::new().issue("localhost", 0, 30));
     let (stage, text) = Case::trusting(&Authority::new()).stage("localhost", server);
     assert_eq!(stage, Stage::Tls, "{text}");
 }
@@ -167,9 +161,7 @@ fn tls_to_a_plain_listener_and_the_reverse_are_told() {
     assert_eq!(stage, Stage::Tls);
     assert!(text.contains("is this a TLS listener?"), "{text}");
 
-    let tls = StandIn::new()
-        .with_tls(&authority.issue("localhost", 0, 30))
-        .start();
+    let tls = tls_server(&authority.issue("localhost", 0, 30));
     let (stage, text) = Case::plain().stage("localhost", tls);
     assert_eq!(stage, Stage::Protocol, "{text}");
 }

@@ -65,12 +65,7 @@ impl World {
                 self.repair();
                 continue;
             }
-            if repaired
-                && self
-                    .topics
-                    .iter()
-                    .all(|topic| self.is_complete(&topic.name))
-            {
+            if repaired && self.all_there() {
                 return self.check_end();
             }
             self.step(if repaired { END_AT } else { REPAIR_AT });
@@ -139,14 +134,9 @@ fn simulate(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn every_record_arrives_in_order_whatever_central_and_the_link_do() {
-    let only = std::env::var("SIM_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let count: u64 = std::env::var("SIM_SEEDS")
-        .ok()
-        .and_then(|count| count.parse().ok())
-        .unwrap_or(400);
-    match only {
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    let count = number("SIM_SEEDS").unwrap_or(400);
+    match number("SIM_SEED") {
         Some(seed) => simulate(std::iter::once(seed)),
         None => simulate(0..count),
     }

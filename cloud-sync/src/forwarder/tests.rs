@@ -45,6 +45,14 @@ fn settings() -> Settings {
     }
 }
 
+fn parking() -> Settings {
+    Settings {
+        on_rejected: OnRejected::Park,
+        ..settings()
+    }
+}
+
+#[derive(Default)]
 struct Bench {
     core: Forwarder,
     now: Ms,
@@ -110,41 +118,37 @@ fn topic(id: u128, name: &str, class: Class) -> LocalTopic {
     }
 }
 
+/// A forwarder of the normal topic `a` and the high topic `h`.
+fn forwarder(settings: Settings) -> Forwarder {
+    let mut core = Forwarder::new(settings, 1, 0);
+    let topics = vec![topic(1, "a", Class::Normal), topic(2, "h", Class::High)];
+    core.handle_topics(topics, 0);
+    core
+}
+
+impl Default for Forwarder {
+    fn default() -> Self {
+        forwarder(settings())
+    }
+}
+
+/// The marks of a partition that is committed and stable up to `end`.
+fn committed_to(end: i64) -> Marks {
+    Marks {
+        committed_end: end,
+        stable_end: end,
+        ..Marks::default()
+    }
+}
+
 impl Bench {
-    fn with(settings: Settings) -> Self {
-        let mut core = Forwarder::new(settings, 1, 0);
-        core.handle_topics(
-            vec![topic(1, "a", Class::Normal), topic(2, "h", Class::High)],
-            0,
-        );
+    fn new() -> Self {
         let mut bench = Self {
-            core,
-            now: 0,
-            sent: Vec::new(),
-            others: Vec::new(),
-            missing: Vec::new(),
-            leaderless: false,
-            first_leaderless: false,
             in_sync: 3,
-            lacking: Vec::new(),
-            created: Vec::new(),
-            new_topics: Vec::new(),
             creation: 36,
             records_per_read: 1000,
-            clock_is_unset: false,
-            stamped_ms: 0,
-            nobody_answers: false,
-            unreadable: None,
-            oversized: None,
             limit: Some(1 << 20),
-            unreadable_inside: false,
-            ends: Vec::new(),
-            no_producer: None,
-            producers: 0,
-            unknown: false,
-            questions: 0,
-            elsewhere: false,
-            gone: false,
+            ..Self::default()
         };
         for tp in [tp(1, 0), tp(1, 1), tp(2, 0), tp(2, 1)] {
             bench.commit(tp, 0);
@@ -153,33 +157,23 @@ impl Bench {
         bench
     }
 
-    fn new() -> Self {
-        Self::with(settings())
-    }
-
     fn commit(&mut self, tp: TopicPartition, end: i64) {
-        let marks = Marks {
-            start: 0,
-            committed_end: end,
-            stable_end: end,
-            forwarded: None,
-            ..Marks::default()
-        };
-        self.core.handle_marks(tp, marks);
+        self.core.handle_marks(tp, committed_to(end));
         self.ends.retain(|(other, _)| *other != tp);
         self.ends.push((tp, end));
         self.settle();
     }
 
+    /// Commits the first partition of `a` up to `end`, and waits for longer than records linger.
+    fn commit_and_linger(&mut self, end: i64) {
+        self.commit(tp(1, 0), end);
+        self.pass(600);
+    }
+
     /// A backlog that is due at once, as after a start.
     fn backlog(settings: Settings, tp: TopicPartition, end: i64, per_read: i64) -> Self {
-        let mut core = Forwarder::new(settings, 1, 0);
-        core.handle_topics(
-            vec![topic(1, "a", Class::Normal), topic(2, "h", Class::High)],
-            0,
-        );
         let mut bench = Self {
-            core,
+            core: forwarder(settings),
             records_per_read: per_read,
             ..Self::new()
         };
@@ -216,58 +210,43 @@ impl Bench {
                     self.others.push(output);
                 }
                 Output::Connect { link, .. } => self.core.handle_connected(link, self.now),
-                Output::Read(request) if self.gone => {
-                    let (tp, number) = (request.tp, request.number);
-                    self.core
-                        .handle_read(tp, number, ReadOutcome::Gone, self.now);
-                }
                 Output::Read(request) => {
-                    let end = self
-                        .ends
-                        .iter()
-                        .find(|(tp, _)| *tp == request.tp)
-                        .unwrap()
-                        .1;
-                    let next = end.min(request.from + self.records_per_read);
-                    let fits = (request.chunk_bytes_max.saturating_sub(61) / 17).max(1) as i64;
-                    let limit = i64::from(request.chunk_records_max).min(fits);
-                    let next_chunk = next.min(request.from.saturating_add(limit));
-                    let chunk = stamped(self.stamped_ms, request.from, next_chunk);
-                    let looks = |bad: &i64| request.from <= *bad && self.looks_at(&request, *bad);
-                    if let Some(bad) = self.unreadable.filter(looks) {
-                        let packed = with_a_hole(request.from, bad, next);
-                        let outcome = ReadOutcome::Packed(packed);
-                        let now = self.now;
-                        self.core
-                            .handle_read(request.tp, request.number, outcome, now);
-                        continue;
-                    }
-                    if let Some(at) = self
-                        .oversized
-                        .filter(|at| (request.from..next).contains(at))
-                        .filter(|_| request.batch_bytes_max < 2_000_000)
-                    {
-                        let packed = with_an_oversized(request.from, at, next);
-                        let (tp, number) = (request.tp, request.number);
-                        let outcome = ReadOutcome::Packed(packed);
-                        self.core.handle_read(tp, number, outcome, self.now);
-                        continue;
-                    }
-                    let packed = Packed {
-                        stored_bytes: chunk.bytes(),
-                        records: chunk.records().into(),
-                        chunks: vec![chunk],
-                        waits_for_clock: self.clock_is_unset,
-                        ..Packed::default()
-                    };
-                    let outcome = ReadOutcome::Packed(packed);
-                    self.core
-                        .handle_read(request.tp, request.number, outcome, self.now);
+                    let (tp, number, outcome) = (request.tp, request.number, self.read(&request));
+                    self.core.handle_read(tp, number, outcome, self.now);
                 }
                 Output::Send(request) => self.sent.push((self.now, request)),
                 other => self.others.push(other),
             }
         }
+    }
+
+    fn read(&self, request: &ReadRequest) -> ReadOutcome {
+        if self.gone {
+            return ReadOutcome::Gone;
+        }
+        let (_, end) = *self.ends.iter().find(|(tp, _)| *tp == request.tp).unwrap();
+        let next = end.min(request.from + self.records_per_read);
+        let looks = |bad: &i64| request.from <= *bad && self.looks_at(request, *bad);
+        if let Some(bad) = self.unreadable.filter(looks) {
+            return ReadOutcome::Packed(with_a_hole(request.from, bad, next));
+        }
+        if let Some(at) = self.oversized
+            && (request.from..next).contains(&at)
+            && request.batch_bytes_max < 2_000_000
+        {
+            return ReadOutcome::Packed(with_an_oversized(request.from, at, next));
+        }
+        let fits = (request.chunk_bytes_max.saturating_sub(61) / 17).max(1) as i64;
+        let limit = i64::from(request.chunk_records_max).min(fits);
+        let next_chunk = next.min(request.from.saturating_add(limit));
+        let chunk = stamped(self.stamped_ms, request.from, next_chunk);
+        ReadOutcome::Packed(Packed {
+            stored_bytes: chunk.bytes(),
+            records: chunk.records().into(),
+            chunks: vec![chunk],
+            waits_for_clock: self.clock_is_unset,
+            ..Packed::default()
+        })
     }
 
     fn looks_at(&self, request: &ReadRequest, offset: i64) -> bool {
@@ -293,7 +272,12 @@ impl Bench {
                 ControlAnswer::Failed(ConnectError::new(Stage::Tcp, "b", "refused"))
             }
             Control::Metadata { topics, .. } => {
-                let leader = if self.leaderless { None } else { Some(1) };
+                let leader = |partition, is_known: bool| Leader {
+                    partition,
+                    node: (is_known && !self.leaderless).then_some(1),
+                    in_sync: self.in_sync,
+                    missing: self.lacking.clone(),
+                };
                 let topic = |name: &String| TopicMetadata {
                     name: name.clone(),
                     id: Default::default(),
@@ -304,20 +288,7 @@ impl Bench {
                     } else {
                         0
                     },
-                    leaders: vec![
-                        Leader {
-                            partition: 0,
-                            node: leader.filter(|_| !self.first_leaderless),
-                            in_sync: self.in_sync,
-                            missing: self.lacking.clone(),
-                        },
-                        Leader {
-                            partition: 1,
-                            node: leader,
-                            in_sync: self.in_sync,
-                            missing: self.lacking.clone(),
-                        },
-                    ],
+                    leaders: vec![leader(0, !self.first_leaderless), leader(1, true)],
                 };
                 ControlAnswer::Metadata(Metadata {
                     brokers: vec![Broker {
@@ -350,15 +321,29 @@ impl Bench {
 
     /// Answers the oldest request with this code for all its parts.
     fn answer_next(&mut self, error_code: i16) {
+        self.answer_by_partition(|_| error_code);
+    }
+
+    /// Answers the oldest request with a code for each partition.
+    fn answer_by_partition(&mut self, code: impl Fn(u32) -> i16) {
         let (_, request) = self.sent.remove(0);
-        let answer = PartAnswer {
-            error_code,
+        let answers = request.parts.iter().map(|part| PartAnswer {
+            error_code: code(part.tp.partition),
             ..PartAnswer::default()
-        };
-        let answers = vec![answer; request.parts.len()];
-        self.core
-            .handle_produce_response(request.link, request.number, &answers, 0, self.now);
+        });
+        self.respond(&request, &answers.collect::<Vec<_>>());
         self.settle();
+    }
+
+    fn respond(&mut self, request: &ProduceRequest, answers: &[PartAnswer]) {
+        self.core
+            .handle_produce_response(request.link, request.number, answers, 0, self.now);
+    }
+
+    /// Tells the core whether dead letters of the first partition of `a` were written.
+    fn dead_lettered(&mut self, number: u64, written: Result<(), String>) {
+        self.core
+            .handle_dead_lettered(tp(1, 0), number, written, self.now);
     }
 
     fn break_link(&mut self) {
@@ -427,19 +412,24 @@ fn stamped(stamped_ms: i64, from: i64, next: i64) -> Chunk {
     }
 }
 
-/// Chunks of `from..next` where the two records from `bad` on cannot be decoded.
-fn with_a_hole(from: i64, bad: i64, next: i64) -> Packed {
+/// Chunks of `from..next` without the records of `hole`, of which so many are unreadable.
+fn around(from: i64, hole: std::ops::Range<i64>, next: i64, unreadable: u64) -> Vec<Chunk> {
+    let before = (from < hole.start).then(|| chunk(from, hole.start));
+    let after = (hole.end < next).then(|| chunk(hole.end, next));
     let hole = Chunk {
-        from: bad,
-        next: bad + 2,
+        from: hole.start,
+        next: hole.end,
         runs: Vec::new(),
         batch: None,
-        unreadable: 2,
+        unreadable,
     };
-    let before = (from < bad).then(|| chunk(from, bad));
-    let after = (bad + 2 < next).then(|| chunk(bad + 2, next));
+    before.into_iter().chain([hole]).chain(after).collect()
+}
+
+/// Chunks of `from..next` where the two records from `bad` on cannot be decoded.
+fn with_a_hole(from: i64, bad: i64, next: i64) -> Packed {
     Packed {
-        chunks: before.into_iter().chain([hole]).chain(after).collect(),
+        chunks: around(from, bad..bad + 2, next, 2),
         unreadable: vec![Unreadable {
             from: bad,
             next: bad + 2,
@@ -451,17 +441,8 @@ fn with_a_hole(from: i64, bad: i64, next: i64) -> Packed {
 
 /// Chunks of `from..next` where the record at `at` is left out as too large.
 fn with_an_oversized(from: i64, at: i64, next: i64) -> Packed {
-    let hole = Chunk {
-        from: at,
-        next: at + 1,
-        runs: Vec::new(),
-        batch: None,
-        unreadable: 0,
-    };
-    let before = (from < at).then(|| chunk(from, at));
-    let after = (at + 1 < next).then(|| chunk(at + 1, next));
     Packed {
-        chunks: before.into_iter().chain([hole]).chain(after).collect(),
+        chunks: around(from, at..at + 1, next, 0),
         oversized: vec![(at, 2_000_000)],
         ..Packed::default()
     }
@@ -621,9 +602,7 @@ fn a_mark_waits_for_the_dead_letter_of_the_record_before_it() {
         record_errors,
         error_message: None,
     };
-    bench
-        .core
-        .handle_produce_response(request.link, request.number, &[answer], 0, bench.now);
+    bench.respond(&request, &[answer]);
     bench.pass(100);
     let asked = bench.others.iter().find_map(|output| match output {
         Output::DeadLetter {
@@ -634,9 +613,7 @@ fn a_mark_waits_for_the_dead_letter_of_the_record_before_it() {
     let (number, letters) = asked.unwrap();
     assert_eq!(letters, [(3, "INVALID_RECORD (87): bad".to_owned())]);
     assert!(bench.sent.is_empty() && bench.progress().is_empty());
-    bench
-        .core
-        .handle_dead_lettered(tp(1, 0), number, Ok(()), bench.now);
+    bench.dead_lettered(number, Ok(()));
     bench.pass(100);
     bench.answer_next(0);
     assert_eq!(bench.progress(), [10]);
@@ -675,14 +652,7 @@ fn a_link_held_to_a_rate_is_held_to_it() {
                 .iter()
                 .map(|p| p.batch.bytes().len())
                 .sum::<usize>();
-            let answers = [PartAnswer::default()];
-            bench.core.handle_produce_response(
-                request.link,
-                request.number,
-                &answers,
-                0,
-                bench.now,
-            );
+            bench.respond(&request, &[PartAnswer::default()]);
         }
         bench.pass(1);
     }
@@ -783,8 +753,7 @@ fn what_cannot_be_decoded_counts_as_lost_and_holds_nothing_up() {
     let mut bench = live();
     bench.others.clear();
     bench.unreadable = Some(4);
-    bench.commit(tp(1, 0), 10);
-    bench.pass(600);
+    bench.commit_and_linger(10);
     assert_eq!(bench.under_way(), [(0, 1, 0, 3), (0, 4, 0, 4)]);
     assert!(
         lost(&bench).is_empty(),
@@ -804,15 +773,10 @@ fn what_cannot_be_decoded_counts_as_lost_and_holds_nothing_up() {
 
 #[test]
 fn it_parks_its_topic_with_the_offsets_where_the_operator_wants_that() {
-    let parking = Settings {
-        on_rejected: OnRejected::Park,
-        ..settings()
-    };
-    let mut bench = Bench::backlog(parking, tp(1, 0), 1, 1000);
+    let mut bench = Bench::backlog(parking(), tp(1, 0), 1, 1000);
     bench.answer_next(0);
     bench.unreadable = Some(4);
-    bench.commit(tp(1, 0), 10);
-    bench.pass(600);
+    bench.commit_and_linger(10);
     assert_eq!(
         bench.under_way(),
         [(0, 1, 0, 3)],

@@ -60,15 +60,29 @@ fn request(from: i64) -> ReadRequest {
     }
 }
 
-fn run(batches: &[RecordBatch], request: &ReadRequest) -> Packed {
-    let packing = Packing {
-        compression: Compression::Zstd,
+/// A packing into this codec that changes no record.
+fn packing(compression: Compression) -> Packing {
+    Packing {
+        compression,
         source: None,
         mends: Arc::default(),
         read_to: 0,
-    };
-    let mut merger = Merger::new(Compression::Zstd);
-    pack(batches, request, &packing, &mut merger)
+    }
+}
+
+fn run_with(packing: &Packing, batches: &[RecordBatch], request: &ReadRequest) -> Packed {
+    let mut merger = Merger::new(packing.compression);
+    pack(batches, request, packing, &mut merger)
+}
+
+fn run(batches: &[RecordBatch], request: &ReadRequest) -> Packed {
+    run_with(&packing(Compression::Zstd), batches, request)
+}
+
+fn run_mending(batches: &[RecordBatch], mends: &[Mend]) -> Packed {
+    let mut packing = packing(Compression::Zstd);
+    packing.mends = mends.into();
+    run_with(&packing, batches, &request(0))
 }
 
 /// Every record comes out once, whole and where its run says; chunks are contiguous.
@@ -221,15 +235,9 @@ fn a_gap_in_offsets_is_covered_and_not_filled() {
 
 #[test]
 fn the_source_header_names_site_topic_partition_and_offset() {
-    let packing = Packing {
-        compression: Compression::None,
-        source: Some("north/mqtt".into()),
-        mends: Arc::default(),
-        read_to: 0,
-    };
-    let mut merger = Merger::new(Compression::None);
-    let batches = stored(41, &[2], 5);
-    let packed = pack(&batches, &request(41), &packing, &mut merger);
+    let mut packing = packing(Compression::None);
+    packing.source = Some("north/mqtt".into());
+    let packed = run_with(&packing, &stored(41, &[2], 5), &request(41));
     let batch = packed.chunks[0].batch.clone().unwrap();
     let last = batch.records(1 << 20).unwrap().last().unwrap().unwrap().1;
     let header = last.headers.last().unwrap();
@@ -239,14 +247,7 @@ fn the_source_header_names_site_topic_partition_and_offset() {
 
 /// Stamps of all packed records, with their offsets, and whether the clock is waited for.
 fn stamps(batches: &[RecordBatch], mends: &[Mend]) -> (Vec<(i64, i64)>, bool) {
-    let packing = Packing {
-        compression: Compression::Zstd,
-        source: None,
-        mends: mends.into(),
-        read_to: 0,
-    };
-    let mut merger = Merger::new(Compression::Zstd);
-    let packed = pack(batches, &request(0), &packing, &mut merger);
+    let packed = run_mending(batches, mends);
     let mut found = Vec::new();
     for chunk in &packed.chunks {
         let batch = chunk.batch.clone().unwrap();
@@ -297,14 +298,7 @@ fn batches_that_need_no_mending_pass_as_they_are() {
         to: i64::MAX,
         ..MEND
     };
-    let packing = Packing {
-        compression: Compression::Zstd,
-        source: None,
-        mends: [later].into(),
-        read_to: 0,
-    };
-    let mut merger = Merger::new(Compression::Zstd);
-    let packed = pack(&large, &request(0), &packing, &mut merger);
+    let packed = run_mending(&large, &[later]);
     let sent = packed.chunks[0].batch.clone().unwrap();
     assert_eq!(sent.bytes()[61..], large[0].bytes()[61..]);
 }
@@ -325,6 +319,18 @@ pub(crate) fn damaged(first: i64, count: i64, good: usize) -> RecordBatch {
     checksummed(bytes)
 }
 
+/// Offsets 0 to 9 in three batches; the second ends in garbage from offset 4 on.
+fn damaged_in_the_middle() -> Vec<RecordBatch> {
+    let (before, after) = (stored(0, &[2], 20), stored(7, &[3], 20));
+    [before, vec![damaged(2, 5, 2)], after].concat()
+}
+
+/// The end of each chunk, its records, and how many of its offsets are unreadable.
+fn outline(packed: &Packed) -> Vec<(i64, u32, u64)> {
+    let outline = |chunk: &Chunk| (chunk.next, chunk.records(), chunk.unreadable);
+    packed.chunks.iter().map(outline).collect()
+}
+
 fn checksummed(mut bytes: Vec<u8>) -> RecordBatch {
     let crc = crc32c::crc32c(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -333,12 +339,7 @@ fn checksummed(mut bytes: Vec<u8>) -> RecordBatch {
 
 #[test]
 fn what_cannot_be_decoded_goes_as_it_is_while_nothing_must_be_changed() {
-    let batches = [
-        stored(0, &[2], 20),
-        vec![damaged(2, 5, 2)],
-        stored(7, &[3], 20),
-    ]
-    .concat();
+    let batches = damaged_in_the_middle();
     let packed = run(&batches, &request(0));
     assert_eq!(packed.unreadable, []);
     let ends: Vec<_> = packed
@@ -362,31 +363,18 @@ fn what_central_failed_at_is_decoded_and_its_good_records_go() {
         ..request(0)
     };
     let packed = run(&batches, &request);
-    let chunks = packed.chunks.iter();
-    let chunks: Vec<_> = chunks
-        .map(|c| (c.next, c.records(), c.unreadable))
-        .collect();
-    assert_eq!(chunks, [(2, 2, 0), (5, 0, 3), (8, 3, 0)]);
+    assert_eq!(outline(&packed), [(2, 2, 0), (5, 0, 3), (8, 3, 0)]);
 }
 
 #[test]
 fn where_it_must_be_changed_its_good_records_go_and_the_rest_is_told() {
-    let batches = [
-        stored(0, &[2], 20),
-        vec![damaged(2, 5, 2)],
-        stored(7, &[3], 20),
-    ]
-    .concat();
+    let batches = damaged_in_the_middle();
     let cut = ReadRequest {
         chunk_records_max: 4,
         ..request(0)
     };
     let packed = run(&batches, &cut);
-    let chunks = packed.chunks.iter();
-    let chunks: Vec<_> = chunks
-        .map(|c| (c.next, c.records(), c.unreadable))
-        .collect();
-    assert_eq!(chunks, [(2, 2, 0), (4, 2, 0), (7, 0, 3)]);
+    assert_eq!(outline(&packed), [(2, 2, 0), (4, 2, 0), (7, 0, 3)]);
     let range = &packed.unreadable[0];
     assert_eq!((range.from, range.next), (4, 7));
     assert!(!range.reason.is_empty());
@@ -424,12 +412,7 @@ fn a_read_is_packed_no_further_than_two_batches() {
     };
     let small: Vec<_> = (0..200).map(|offset| batch(offset, 1)).collect();
     let large = vec![batch(0, 200)];
-    let packing = Packing {
-        compression: Compression::None,
-        source: None,
-        mends: Arc::default(),
-        read_to: 0,
-    };
+    let packing = packing(Compression::None);
     let mut merger = Merger::new(Compression::None);
     for (batches, decode_before) in [(small, 0), (large, 1)] {
         let mut pos = 0;

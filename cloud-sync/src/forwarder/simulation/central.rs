@@ -65,6 +65,7 @@ struct ProducerState {
 }
 
 /// The whole cluster.
+#[derive(Default)]
 pub(super) struct Central {
     pub topics: BTreeMap<String, CentralTopic>,
     pub brokers: Vec<i32>,
@@ -85,16 +86,9 @@ pub(super) struct Central {
 impl Central {
     pub fn new(brokers: i32) -> Self {
         Self {
-            topics: BTreeMap::new(),
             brokers: (1..=brokers).collect(),
-            down: BTreeSet::new(),
-            hung: BTreeSet::new(),
-            creates: None,
-            refuses_idempotence: false,
-            strict_about_unknown: false,
-            not_enough_replicas: false,
-            deposes: false,
             next_producer: 1000,
+            ..Self::default()
         }
     }
 

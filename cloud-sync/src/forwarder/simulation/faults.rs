@@ -76,19 +76,14 @@ impl World {
     /// Producers are forgotten where nothing was sent for a while, and is not just now.
     fn expire_producers(&mut self) {
         let coming = |event: &Event| match event {
-            Event::Arrives { parts, .. } => parts.iter().map(|part| part.tp).collect(),
+            Event::Arrives(_, parts) => parts.iter().map(|part| part.tp).collect(),
             _ => Vec::new(),
         };
         let busy: BTreeSet<_> = self.queue.values().flat_map(coming).collect();
         let quiet = self.locals.keys().filter(|tp| !busy.contains(tp));
         for tp in quiet.copied().collect::<Vec<_>>() {
-            let topic = self
-                .topics
-                .iter()
-                .find(|topic| topic.id == tp.topic)
-                .unwrap();
-            self.central
-                .expire_producers(&topic.name, tp.partition, self.now);
+            let name = self.name_of(tp);
+            self.central.expire_producers(&name, tp.partition, self.now);
         }
     }
 

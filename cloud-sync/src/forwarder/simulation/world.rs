@@ -27,20 +27,18 @@ use crate::{
 /// How long an answer is waited for.
 pub(super) const SILENCE_MS: Ms = 30_000;
 
+/// A Produce request: its link, the life of the connection that carries it, and its number.
+#[derive(Clone, Copy)]
+pub(super) struct RequestId {
+    link: LinkId,
+    life: u64,
+    number: u64,
+}
+
 /// Something under way.
 pub(super) enum Event {
-    Answer {
-        link: LinkId,
-        life: u64,
-        number: u64,
-        answers: Vec<PartAnswer>,
-    },
-    Arrives {
-        link: LinkId,
-        life: u64,
-        number: u64,
-        parts: Vec<Part>,
-    },
+    Answer(RequestId, Vec<PartAnswer>),
+    Arrives(RequestId, Vec<Part>),
     /// It could not be made, or is gone.
     Lost {
         link: LinkId,
@@ -70,6 +68,7 @@ pub(super) enum Event {
     Grow,
 }
 
+#[derive(Default)]
 pub(super) struct Local {
     pub batches: Vec<RecordBatch>,
     pub end: i64,
@@ -167,14 +166,7 @@ impl World {
                     topic: id,
                     partition,
                 };
-                locals.insert(
-                    tp,
-                    Local {
-                        batches: Vec::new(),
-                        end: 0,
-                        durable: 0,
-                    },
-                );
+                locals.insert(tp, Local::default());
             }
             // t1 is refused until it is repaired, t2 holds poison, t3 takes small batches only.
             let poison = (0..200).filter(|_| n == 2 && chance.one_in(12)).collect();
@@ -389,15 +381,8 @@ impl World {
         let at = self.busy_until.entry(link).or_insert(0);
         *at = (*at).max(self.now + wait);
         let wait = *at - self.now;
-        self.later(
-            wait,
-            Event::Arrives {
-                link,
-                life,
-                number,
-                parts,
-            },
-        );
+        let id = RequestId { link, life, number };
+        self.later(wait, Event::Arrives(id, parts));
     }
 
     /// How long the uplink takes until it has delivered these, behind all that it was given before.
@@ -408,13 +393,13 @@ impl World {
         self.uplink_free_at - self.now
     }
 
+    pub(super) fn name_of(&self, tp: TopicPartition) -> String {
+        let topic = self.topics.iter().find(|topic| topic.id == tp.topic);
+        topic.unwrap().name.clone()
+    }
+
     fn progress(&mut self, tp: TopicPartition, next: i64) {
-        let name = &self
-            .topics
-            .iter()
-            .find(|topic| topic.id == tp.topic)
-            .unwrap()
-            .name;
+        let name = &self.name_of(tp);
         let partition = &self.central.topics[name].partitions[tp.partition as usize];
         assert!(
             partition.covers(next),
@@ -433,12 +418,7 @@ impl World {
             links.get(link) == Some(life)
         };
         match event {
-            Event::Arrives {
-                link,
-                life,
-                number,
-                parts,
-            } => {
+            Event::Arrives(id @ RequestId { link, life, .. }, parts) => {
                 if self.central.hung.contains(&link.node) {
                     let stage = Stage::Request;
                     return self.later(SILENCE_MS, Event::Lost { link, life, stage });
@@ -448,34 +428,15 @@ impl World {
                 }
                 let answers = self.central.produce(link.node, &parts, self.now);
                 let wait = self.latency();
-                self.later(
-                    wait,
-                    Event::Answer {
-                        link,
-                        life,
-                        number,
-                        answers,
-                    },
-                );
+                self.later(wait, Event::Answer(id, answers));
             }
-            Event::Answer {
-                link,
-                life,
-                number,
-                answers,
-            } if alive(&self.links, &link, &life) => {
+            Event::Answer(id @ RequestId { link, life, number }, answers)
+                if alive(&self.links, &link, &life) =>
+            {
                 // Answers of one connection come in order: earlier ones first, whatever the wait.
                 let unanswered = self.in_flight.get_mut(&link).unwrap();
                 if unanswered.first() != Some(&number) {
-                    return self.later(
-                        1,
-                        Event::Answer {
-                            link,
-                            life,
-                            number,
-                            answers,
-                        },
-                    );
+                    return self.later(1, Event::Answer(id, answers));
                 }
                 unanswered.remove(&number);
                 self.core
@@ -519,12 +480,7 @@ impl World {
             } if incarnation == self.incarnation => {
                 let written = !self.chance.one_in(5);
                 if written {
-                    let topic = self
-                        .topics
-                        .iter()
-                        .find(|topic| topic.id == tp.topic)
-                        .unwrap();
-                    let central = self.central.topics.get_mut(&topic.name).unwrap();
+                    let central = self.central.topics.get_mut(&self.name_of(tp)).unwrap();
                     central.partitions[tp.partition as usize]
                         .letters
                         .extend(letters);

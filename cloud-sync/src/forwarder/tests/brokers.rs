@@ -107,18 +107,23 @@ fn a_request_without_an_answer_for_seconds_is_told() {
     assert_eq!(bench.state("a").0, TopicState::Idle);
 }
 
+/// Central refuses every request for its missing replicas, up to this time.
+fn lacks_replicas_until(bench: &mut Bench, until: Ms) {
+    while bench.now < until {
+        if !bench.sent.is_empty() {
+            bench.answer_next(19);
+        }
+        bench.pass(1);
+    }
+}
+
 /// More replicas than before: the next try need not wait for its time.
 #[test]
 fn a_partition_is_tried_as_soon_as_it_has_more_replicas() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 10, 1000);
     bench.core.settings.retry_ms_max = 30_000;
     bench.in_sync = 1;
-    while bench.now < 600_000 {
-        if !bench.sent.is_empty() {
-            bench.answer_next(19);
-        }
-        bench.pass(1);
-    }
+    lacks_replicas_until(&mut bench, 600_000);
     assert_eq!(bench.state("a").0, TopicState::HeldUp, "nobody else goes");
     bench.in_sync = 2;
     bench.pass(5_001);
@@ -150,8 +155,7 @@ fn a_topic_that_was_deleted_is_left_to_its_owner_for_a_minute() {
     let mut bench = live();
     bench.unknown = true;
     bench.creation = 0;
-    bench.commit(tp(1, 0), 2);
-    bench.pass(600);
+    bench.commit_and_linger(2);
     bench.answer_next(3);
     let missed = bench.now;
     bench.pass(55_000);
@@ -169,8 +173,7 @@ fn a_topic_that_was_deleted_is_left_to_its_owner_for_a_minute() {
 fn a_deleted_topic_is_created_at_once_where_the_operator_says_so() {
     let mut bench = live();
     (bench.unknown, bench.creation) = (true, 0);
-    bench.commit(tp(1, 0), 2);
-    bench.pass(600);
+    bench.commit_and_linger(2);
     bench.answer_next(3);
     bench.pass(5_000);
     assert!(bench.created.is_empty());
@@ -183,8 +186,7 @@ fn a_deleted_topic_is_created_at_once_where_the_operator_says_so() {
 fn a_deleted_topic_that_its_owner_creates_goes_on_within_seconds() {
     let mut bench = live();
     bench.unknown = true;
-    bench.commit(tp(1, 0), 2);
-    bench.pass(600);
+    bench.commit_and_linger(2);
     bench.answer_next(3);
     bench.pass(20_000);
     bench.unknown = false;
@@ -219,8 +221,7 @@ fn a_hint_about_an_advertised_address_says_where_it_comes_from() {
         (Stage::TlsName, "certificate"),
     ] {
         let mut bench = live();
-        bench.commit(tp(1, 0), 2);
-        bench.pass(600);
+        bench.commit_and_linger(2);
         let error = ConnectError::new(stage, "kafka-2.internal:9092", "no");
         let link = bench.sent[0].1.link;
         bench.core.handle_disconnected(link, Some(error), bench.now);
@@ -246,16 +247,7 @@ fn first_lacks_replicas(bench: &mut Bench, done: impl Fn(&Bench) -> bool) {
         }
         bench.pass(1);
         while !bench.sent.is_empty() {
-            let (_, request) = bench.sent.remove(0);
-            let answers = request.parts.iter().map(|part| PartAnswer {
-                error_code: if part.tp.partition == 0 { 19 } else { 0 },
-                ..PartAnswer::default()
-            });
-            let answers: Vec<_> = answers.collect();
-            let (link, number, now) = (request.link, request.number, bench.now);
-            let core = &mut bench.core;
-            core.handle_produce_response(link, number, &answers, 0, now);
-            bench.settle();
+            bench.answer_by_partition(|partition| if partition == 0 { 19 } else { 0 });
         }
     }
 }
@@ -282,12 +274,7 @@ fn a_parked_partition_is_tried_when_its_time_comes() {
 #[test]
 fn a_partition_is_tried_as_soon_as_its_link_is_back() {
     let mut bench = Bench::backlog(patient(), tp(1, 0), 10, 1000);
-    while bench.now < 300_000 {
-        if !bench.sent.is_empty() {
-            bench.answer_next(19);
-        }
-        bench.pass(1);
-    }
+    lacks_replicas_until(&mut bench, 300_000);
     assert!(bench.sent.is_empty());
     bench.break_link();
     bench.pass(1_000);
@@ -340,11 +327,8 @@ fn a_topic_that_this_cluster_never_had_is_created_at_once() {
     bench.core.handle_topics(vec![new], bench.now);
     bench.ends.push((tp(3, 0), 10));
     let marks = Marks {
-        start: 0,
-        committed_end: 10,
-        stable_end: 10,
         forwarded: Some(5),
-        ..Marks::default()
+        ..committed_to(10)
     };
     bench.core.handle_marks(tp(3, 0), marks);
     bench.pass(2_000);

@@ -25,8 +25,7 @@ impl Hours {
     fn stamped(ahead_ms: i64, stamped_ms: i64) -> Hours {
         let mut bench = Bench::new();
         bench.stamped_ms = stamped_ms;
-        bench.commit(tp(1, 0), 200);
-        bench.pass(600);
+        bench.commit_and_linger(200);
         let mut hours = Hours {
             bench,
             ahead_ms,
@@ -72,15 +71,12 @@ impl Hours {
 
     fn refuse_for(&mut self, record_errors: Vec<(i32, Option<String>)>) {
         let (_, request) = self.bench.sent.remove(0);
-        let now = self.bench.now;
         let answer = PartAnswer {
             error_code: INVALID_TIMESTAMP,
             record_errors,
             ..PartAnswer::default()
         };
-        let (link, number) = (request.link, request.number);
-        let core = &mut self.bench.core;
-        core.handle_produce_response(link, number, &[answer], 0, now);
+        self.bench.respond(&request, &[answer]);
         self.bench.settle();
     }
 

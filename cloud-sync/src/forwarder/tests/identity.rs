@@ -30,11 +30,9 @@ fn a_partition_that_a_read_finds_gone_leaves_its_producer_id_to_nobody() {
     let mut bench = live();
     let before = bench.producers;
     bench.gone = true;
-    bench.commit(tp(1, 0), 2);
-    bench.pass(600);
+    bench.commit_and_linger(2);
     bench.gone = false;
-    bench.commit(tp(1, 0), 3);
-    bench.pass(600);
+    bench.commit_and_linger(3);
     assert_eq!(bench.producers, before + 1);
 }
 
@@ -92,8 +90,7 @@ fn a_batch_that_keeps_being_refused_for_its_producer_waits_and_parks() {
 fn a_producer_id_that_was_refused_is_asked_for_again() {
     let mut bench = Bench::new();
     bench.no_producer = Some(31);
-    bench.commit(tp(1, 0), 1);
-    bench.pass(600);
+    bench.commit_and_linger(1);
     assert_eq!(bench.sent[0].1.parts[0].identity, None);
     bench.no_producer = None;
     bench.commit(tp(1, 0), 3);

@@ -2,13 +2,6 @@
 
 use super::*;
 
-fn parking() -> Settings {
-    Settings {
-        on_rejected: OnRejected::Park,
-        ..settings()
-    }
-}
-
 /// Numbers of the dead letters asked for since the last call.
 fn letters(bench: &mut Bench) -> Vec<u64> {
     let letters = |output| match output {
@@ -33,11 +26,7 @@ fn letters_that_cannot_be_written_are_tried_less_often_and_then_park_their_topic
     let (mut bench, mut number) = refused_record();
     let mut tries = 0;
     while bench.state("a").0 != TopicState::Parked {
-        let failed = Err("no room".to_owned());
-        let now = bench.now;
-        bench
-            .core
-            .handle_dead_lettered(tp(1, 0), number, failed, now);
+        bench.dead_lettered(number, Err("no room".to_owned()));
         tries += 1;
         while bench.state("a").0 != TopicState::Parked {
             bench.pass(1);
@@ -65,15 +54,13 @@ fn an_answer_for_letters_of_before_says_nothing_about_those_of_now() {
     bench.answer_next(87);
     bench.pass(5);
     let new = letters(&mut bench)[0];
-    let now = bench.now;
-    bench.core.handle_dead_lettered(tp(1, 0), old, Ok(()), now);
+    bench.dead_lettered(old, Ok(()));
     bench.pass(200);
     assert!(
         bench.sent.is_empty(),
         "nothing moves before the letter is there"
     );
-    let now = bench.now;
-    bench.core.handle_dead_lettered(tp(1, 0), new, Ok(()), now);
+    bench.dead_lettered(new, Ok(()));
     bench.pass(200);
     bench.answer_next(0);
     assert_eq!(bench.progress(), [1]);
@@ -84,18 +71,13 @@ fn an_answer_for_letters_of_before_says_nothing_about_those_of_now() {
 fn a_raised_limit_counts_from_the_next_record_on() {
     let mut bench = live();
     bench.oversized = Some(4);
-    bench.commit(tp(1, 0), 5);
-    bench.pass(600);
+    bench.commit_and_linger(5);
     let number = letters(&mut bench)[0];
-    let now = bench.now;
-    bench
-        .core
-        .handle_dead_lettered(tp(1, 0), number, Ok(()), now);
+    bench.dead_lettered(number, Ok(()));
     bench.pass(5);
     bench.answer_next(0);
     (bench.limit, bench.oversized) = (Some(4 << 20), Some(7));
-    bench.commit(tp(1, 0), 10);
-    bench.pass(600);
+    bench.commit_and_linger(10);
     assert!(letters(&mut bench).is_empty(), "central takes it now");
     bench.answer_next(0);
     assert_eq!(bench.progress().last(), Some(&10));
@@ -112,8 +94,7 @@ fn where_central_does_not_tell_its_limit_it_judges_large_records_itself() {
         .values_mut()
         .for_each(|topic| topic.resume());
     bench.oversized = Some(4);
-    bench.commit(tp(1, 0), 5);
-    bench.pass(600);
+    bench.commit_and_linger(5);
     assert!(letters(&mut bench).is_empty());
     assert_eq!(bench.sent.len(), 1);
 }
@@ -125,8 +106,7 @@ fn what_is_ahead_of_a_record_too_large_is_sent_before_its_topic_parks() {
     let mut bench = Bench::backlog(parking(), tp(1, 0), 1, 1000);
     bench.answer_next(0);
     bench.oversized = Some(4);
-    bench.commit(tp(1, 0), 10);
-    bench.pass(600);
+    bench.commit_and_linger(10);
     assert_eq!(bench.under_way(), [(0, 1, 0, 3)]);
     assert_ne!(
         bench.state("a").0,
@@ -154,18 +134,7 @@ fn one_refused_partition_keeps_its_topic_parked_longer_and_longer() {
     let mut end = 1;
     while bench.now < 400_000 {
         while !bench.sent.is_empty() {
-            let (_, request) = bench.sent.remove(0);
-            let code = |partition| if partition == 1 { 44 } else { 0 };
-            let answers = request.parts.iter().map(|part| PartAnswer {
-                error_code: code(part.tp.partition),
-                ..PartAnswer::default()
-            });
-            let answers: Vec<_> = answers.collect();
-            let (link, number, now) = (request.link, request.number, bench.now);
-            bench
-                .core
-                .handle_produce_response(link, number, &answers, 0, now);
-            bench.settle();
+            bench.answer_by_partition(|partition| if partition == 1 { 44 } else { 0 });
         }
         if bench.now.is_multiple_of(5_000) {
             end += 1;
@@ -193,8 +162,7 @@ fn a_batch_that_central_fails_at_twice_is_decoded_before_it_is_sent_again() {
     let mut bench = Bench::backlog(settings(), tp(1, 0), 1, 1000);
     bench.answer_next(0);
     (bench.unreadable, bench.unreadable_inside) = (Some(4), true);
-    bench.commit(tp(1, 0), 10);
-    bench.pass(600);
+    bench.commit_and_linger(10);
     assert_eq!(
         bench.under_way(),
         [(0, 1, 0, 9)],
@@ -264,14 +232,7 @@ fn a_letter_names_the_limit_that_its_record_was_read_with() {
         partition.limit_asked = true;
         bench.ends = vec![(tp(1, 0), 6), (tp(1, 1), 6)];
         for (tp, committed_end) in bench.ends.clone() {
-            let marks = Marks {
-                start: 0,
-                committed_end,
-                stable_end: committed_end,
-                forwarded: None,
-                ..Marks::default()
-            };
-            bench.core.handle_marks(tp, marks);
+            bench.core.handle_marks(tp, committed_to(committed_end));
         }
         bench.pass(600);
         let letters = bench.others.iter().filter_map(|output| match output {

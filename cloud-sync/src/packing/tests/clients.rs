@@ -20,14 +20,9 @@ fn run_committed(mut batches: Vec<RecordBatch>, request: &ReadRequest) -> Packed
         first_offset: 3,
         marker_offset: 5,
     }];
-    let packing = Packing {
-        compression: Compression::Zstd,
-        source: None,
-        mends: Arc::default(),
-        read_to: Committed { end: 12, aborted }.sift(&mut batches).unwrap(),
-    };
-    let mut merger = Merger::new(Compression::Zstd);
-    pack(&batches, request, &packing, &mut merger)
+    let mut packing = packing(Compression::Zstd);
+    packing.read_to = Committed { end: 12, aborted }.sift(&mut batches).unwrap();
+    run_with(&packing, &batches, request)
 }
 
 fn log() -> Vec<RecordBatch> {
