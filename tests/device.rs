@@ -37,7 +37,7 @@ fn every_message_of_real_firmware_is_in_the_log_once() {
     for arguments in ["", "--messages 2000 --serial"] {
         let (said, is_pass) = trial(arguments);
         assert!(is_pass, "{arguments}: {}", verdict(&said));
-        proved("device", verdict(&said));
+        proved!("{}", verdict(&said));
     }
 }
 
@@ -70,7 +70,7 @@ fn firmware_builds_for_other_processors() {
     for target in targets.split_whitespace() {
         let (_, is_built) = trial(&format!("--build {target}"));
         assert!(is_built, "{target}");
-        proved("device", &format!("the firmware builds for {target}"));
+        proved!("the firmware builds for {target}");
     }
 }
 
@@ -94,6 +94,6 @@ fn the_client_is_as_small_as_promised_and_serves_c() {
         println!("{said}{}", String::from_utf8_lossy(&out.stderr));
         assert!(out.status.success(), "{script}");
         let sizes = said.lines().filter(|line| line.contains("bytes of flash"));
-        sizes.for_each(|line| proved("device", line));
+        sizes.for_each(|line| proved!("{line}"));
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use test_support::gateway::Setup;
-use test_support::load::{self, Insist, Load, Plan};
+use test_support::load::{Insist, Load, Plan};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::{proved, scratch, setting};
 
@@ -35,11 +35,7 @@ fn acks_go_on_after_each_failed_sync() {
     let mut longest = Duration::ZERO;
     let mut files: BTreeMap<String, usize> = BTreeMap::new();
     for n in 1..=times {
-        faults.fail_after(1 + n % 7);
-        let wait = "the sync that is to fail";
-        test_support::eventually(wait, Duration::from_secs(20), || {
-            (faults.failed() >= n).then_some(())
-        });
+        faults.fail_once_more(n);
         *files
             .entry(kind_of_file(&faults.failed_path()))
             .or_default() += 1;
@@ -63,29 +59,16 @@ fn acks_go_on_after_each_failed_sync() {
         report.longest_gap
     );
 
-    let before = load::check(
-        &gateway.log("mqtt"),
-        report.acked.iter().copied(),
-        &report.repeated,
-        PAYLOAD_BYTES,
-    );
+    let before = report.check(&gateway.log("mqtt"), PAYLOAD_BYTES);
     before.insist("in the gateway that saw the failures");
     gateway.kill9();
     let gateway = setup.start();
-    let after = load::check(
-        &gateway.log("mqtt"),
-        report.acked.iter().copied(),
-        &report.repeated,
-        PAYLOAD_BYTES,
-    );
+    let after = report.check(&gateway.log("mqtt"), PAYLOAD_BYTES);
     after.insist("after a restart");
     let (acked, gap) = (report.acked.len(), report.longest_gap.as_millis());
-    proved(
-        "crash",
-        &format!(
-            "{times} failed syncs ({files:?}) under load: {acked} acked, 0 lost, no restart, \
-         longest pause of acks {gap} ms"
-        ),
+    proved!(
+        "{times} failed syncs ({files:?}) under load: {acked} acked, 0 lost, no restart, longest \
+         pause of acks {gap} ms"
     );
 }
 

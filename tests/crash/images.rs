@@ -69,17 +69,14 @@ impl Tally {
 
     /// Says what was proved; fails with the images that were not all right.
     pub fn report(&self, about: &str, checked: &str) {
-        proved(
-            "crash",
-            &format!(
-                "{about}{} power-cut images ({} of each of {} pairs, {} with unsynced writes) \
-                 opened, {checked}, slowest start {} ms",
-                self.images,
-                self.images / self.per_pair.len().max(1),
-                self.per_pair.len(),
-                self.in_doubt,
-                self.slowest_start.as_millis(),
-            ),
+        proved!(
+            "{about}{} power-cut images ({} of each of {} pairs, {} with unsynced writes) opened, \
+             {checked}, slowest start {} ms",
+            self.images,
+            self.images / self.per_pair.len().max(1),
+            self.per_pair.len(),
+            self.in_doubt,
+            self.slowest_start.as_millis()
         );
         let failed = &self.failed;
         assert!(failed.is_empty(), "{} failed: {failed:#?}", failed.len());

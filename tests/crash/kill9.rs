@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use test_support::gateway::{Gateway, Setup, Stored};
-use test_support::load::{self, Insist, Load, Plan, Report};
+use test_support::gateway::{Setup, Stored};
+use test_support::load::{Insist, Load, Plan, Report};
 use test_support::shim::Shim;
 use test_support::{proved, scratch, setting};
 
@@ -20,17 +20,10 @@ fn plan() -> Plan {
     }
 }
 
-fn check(gateway: &Gateway, report: &Report) -> load::Verdict {
-    let log = gateway.log("mqtt");
-    let acked = report.acked.iter().copied();
-    load::check(&log, acked, &report.repeated, PAYLOAD_BYTES)
-}
-
 #[test]
 fn twenty_kills_under_load_lose_nothing() {
     let kills = setting("EDGE_KILLS", 20);
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(CONFIG);
+    let setup = Setup::fresh().config(CONFIG);
     let mut gateway = setup.start();
     let load = Load::start(
         gateway.mqtt(),
@@ -52,16 +45,13 @@ fn twenty_kills_under_load_lose_nothing() {
     }
     load.wait_for(300, Duration::from_secs(30));
     let report = load.stop();
-    let verdict = check(&gateway, &report);
+    let verdict = report.check(&gateway.log("mqtt"), PAYLOAD_BYTES);
     verdict.insist("after the last kill");
     let (acked, repeats) = (report.acked.len(), verdict.repeats);
     let gap = report.longest_gap.as_millis();
-    proved(
-        "crash",
-        &format!(
-            "{kills} kill -9 under load: {acked} acked, 0 lost, {repeats} repeated by devices, \
-         longest gap {gap} ms"
-        ),
+    proved!(
+        "{kills} kill -9 under load: {acked} acked, 0 lost, {repeats} repeated by devices, longest \
+         gap {gap} ms"
     );
 }
 
@@ -87,7 +77,9 @@ fn killed_at(op: &str, part: &str, n: u32) -> Option<usize> {
     if report.acked.is_empty() && !log.contains("mqtt") {
         return Some(0);
     }
-    check(&gateway, &report).insist(&format!("killed before {op} {n} of {part}"));
+    report
+        .check(&gateway.log("mqtt"), PAYLOAD_BYTES)
+        .insist(&format!("killed before {op} {n} of {part}"));
     Some(report.acked.len())
 }
 
@@ -107,10 +99,7 @@ fn killed_at_each(op: &str, part: &str, ns: impl Iterator<Item = u32>) -> (usize
 fn a_kill_between_the_writes_of_conf_loses_nothing() {
     // sled writes the conf of a Db in two writes, so every second kill falls between them.
     let (kills, acked) = killed_at_each("write", "/conf", 1..=8);
-    proved(
-        "crash",
-        &format!("{kills} kills around the two writes of a slice's conf: {acked} acked, 0 lost"),
-    );
+    proved!("{kills} kills around the two writes of a slice's conf: {acked} acked, 0 lost");
 }
 
 #[test]
@@ -119,8 +108,5 @@ fn a_kill_while_sealed_slices_are_opened_loses_nothing() {
     let (names, second) = killed_at_each("rename", "/", [1, 2, 4, 7].into_iter());
     let (syncs, third) = killed_at_each("synced", "/", [3, 9, 15, 40].into_iter());
     let (kills, acked) = (opens + names + syncs, first + second + third);
-    proved(
-        "crash",
-        &format!("{kills} kills at opens, renames and syncs of slices: {acked} acked, 0 lost"),
-    );
+    proved!("{kills} kills at opens, renames and syncs of slices: {acked} acked, 0 lost");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use test_support::clock::{WallClock, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::load;
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::{eventually, proved, scratch};
 
 const PAYLOAD_BYTES: usize = 8_000;
@@ -16,7 +16,7 @@ const YEAR_MS: i64 = 365 * 86_400_000;
 const ROUND: u32 = 400;
 
 fn publish(gateway: &Gateway, round: u32) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("press1"));
+    let mut device = gateway.connect(&Hello::v5("press1"));
     for number in round * ROUND..(round + 1) * ROUND {
         let value = load::value(1, number, PAYLOAD_BYTES);
         device.publish_acked("plant/press1", value.as_bytes());
@@ -56,12 +56,9 @@ fn a_leap_of_the_clock_costs_nothing_and_keeps_nothing() {
         let left = gateway.log("mqtt").len();
         (left < ROUND as usize).then_some(left)
     });
-    proved(
-        "crash",
-        &format!(
-            "ten years forth and back: 0 of {} acked records gone, {} expired when told to",
-            4 * ROUND,
-            4 * ROUND as usize - left
-        ),
+    proved!(
+        "ten years forth and back: 0 of {} acked records gone, {} expired when told to",
+        4 * ROUND,
+        4 * ROUND as usize - left
     );
 }

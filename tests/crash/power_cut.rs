@@ -14,10 +14,10 @@ use crate::images::Tally;
 use test_support::gateway::{Gateway, Setup, Stored};
 use test_support::image::{Data, Disk, Names};
 use test_support::load::{self, Id, Insist, Load, Plan, Report};
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::recording::{Folder, Recording};
 use test_support::shim::{Shim, SyncFaults};
-use test_support::{eventually, scratch, setting};
+use test_support::{scratch, setting};
 
 const PAYLOAD_BYTES: usize = 700;
 /// Small slices, so that a short run creates, seals and drops many of them.
@@ -60,7 +60,7 @@ fn record_while(
         ..Plan::default()
     };
     let load = Load::start(gateway.mqtt(), plan);
-    let mut retained = Client::connect(gateway.mqtt(), &Hello::v3("retainer"));
+    let mut retained = gateway.connect(&Hello::v3("retainer"));
     retained.publish(
         "load/retained",
         load::value(99, from + 1, PAYLOAD_BYTES).as_bytes(),
@@ -105,7 +105,7 @@ fn check_image(life: &Life, dir: &Path, acked: &BTreeSet<Id>) -> Duration {
     let log = everything(&gateway);
     let repeated = &life.report.repeated;
     load::check(&log, acked.iter().copied(), repeated, PAYLOAD_BYTES).insist("after the cut");
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v3("after"));
+    let mut client = gateway.connect(&Hello::v3("after"));
     client.publish_acked("after", b"the power cut");
     gateway.started_in()
 }
@@ -124,8 +124,7 @@ fn everything(gateway: &Gateway) -> Vec<Stored> {
 #[test]
 fn every_image_of_a_power_cut_opens_with_every_acked_record() {
     let per_pair = setting("EDGE_IMAGES_PER_PAIR", 30) as usize;
-    let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
-    println!("EDGE_SEED={seed}");
+    let seed = test_support::seed();
     let scratch = scratch();
     let dir = scratch.path().join("data");
     fs::create_dir(&dir).unwrap();
@@ -153,8 +152,7 @@ fn every_image_of_a_power_cut_opens_with_every_acked_record() {
 fn failed_syncs_and_then_a_power_cut_lose_nothing() {
     let times = 40;
     let per_pair = (setting("EDGE_IMAGES_PER_PAIR", 30) as usize).div_ceil(4);
-    let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
-    println!("EDGE_SEED={seed}");
+    let seed = test_support::seed();
     let scratch = scratch();
     let dir = scratch.path().join("data");
     fs::create_dir(&dir).unwrap();
@@ -163,11 +161,7 @@ fn failed_syncs_and_then_a_power_cut_lose_nothing() {
     let life = record_while(&dir, shim, 0, BTreeSet::new(), |load| {
         load.wait_for(500, Duration::from_secs(30));
         for n in 1..=times {
-            faults.fail_after(1 + n % 7);
-            let wait = "the sync that is to fail";
-            eventually(wait, Duration::from_secs(20), || {
-                (faults.failed() >= n).then_some(())
-            });
+            faults.fail_once_more(n);
             load.wait_for(30, Duration::from_secs(30));
         }
     });

@@ -151,8 +151,5 @@ fn images_differ_and_keep_what_is_durable() {
             seen.len()
         );
     }
-    proved(
-        "crash",
-        "the replayer rebuilds a recorded folder byte for byte",
-    );
+    proved!("the replayer rebuilds a recorded folder byte for byte");
 }

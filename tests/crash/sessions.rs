@@ -18,10 +18,10 @@ use std::time::Duration;
 use crate::images::Tally;
 use test_support::crowd::{Crowd, Manner, Part, Person, Word};
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::recording::{Folder, Recording};
 use test_support::shim::Shim;
-use test_support::{eventually, proved, scratch, setting};
+use test_support::{proved, scratch, setting, wait_until};
 
 /// Two topics of the log, so that packet ids come from both.
 const CONFIG: &str = r#"
@@ -88,8 +88,8 @@ impl Play {
         // All but the one who comes late.
         let early = listeners.len() - 1;
         let listeners = Crowd::start(gateway.mqtt(), listeners, (count, PAUSE));
-        eventually("all listeners", Duration::from_secs(20), || {
-            (listeners.subscribed() >= early).then_some(())
+        wait_until("all listeners", Duration::from_secs(20), || {
+            listeners.subscribed() >= early
         });
         let talkers = Crowd::start(gateway.mqtt(), talkers, (count, PAUSE));
         Play { listeners, talkers }
@@ -194,8 +194,7 @@ fn check_retained(gateway: &Gateway, people: &[Person]) {
         let newest = last.entry(keeper.topic(number)).or_default();
         *newest = number.max(*newest);
     }
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("said/keeper/#", 0)]);
+    let mut reader = gateway.subscriber(&Hello::v3("reader"), "said/keeper/#", 0);
     while !last.is_empty() {
         let (topic, payload, is_retained) = reader.receive();
         assert!(is_retained, "{topic} is no retained message");
@@ -226,8 +225,7 @@ fn check_all(gateway: &Gateway, crowd: Crowd, due: &Due) {
 #[test]
 fn every_session_goes_on_after_a_power_cut() {
     let images = setting("EDGE_SESSION_IMAGES", 40) as usize;
-    let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
-    println!("EDGE_SEED={seed}");
+    let seed = test_support::seed();
     let scratch = scratch();
     let dir = scratch.path().join("data");
     fs::create_dir(&dir).unwrap();
@@ -245,8 +243,7 @@ fn every_session_goes_on_after_a_power_cut() {
 #[test]
 fn every_session_goes_on_after_twenty_kills() {
     let kills = setting("EDGE_KILLS", 20) as u32;
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(CONFIG);
+    let setup = Setup::fresh().config(CONFIG);
     let mut gateway = setup.start();
     let count = 25 * kills;
     let play = Play::start(&gateway, count);
@@ -269,11 +266,8 @@ fn every_session_goes_on_after_twenty_kills() {
     check_all(&gateway, play.talkers, &due);
     check_all(&gateway, play.listeners, &due);
     let (sessions, said) = (CAST.len(), everything(count).len());
-    proved(
-        "crash",
-        &format!(
-            "{kills} kill -9 under {sessions} sessions: of {said} messages none lost, none twice \
-             at QoS 2"
-        ),
+    proved!(
+        "{kills} kill -9 under {sessions} sessions: of {said} messages none lost, none twice at \
+         QoS 2"
     );
 }

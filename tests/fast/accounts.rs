@@ -4,19 +4,13 @@ use std::fs;
 use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet, publish};
-use test_support::scratch;
+use test_support::mqtt::{Client, Hello, publish};
+use test_support::{assert_contains, assert_contains_all, scratch};
 
 /// The password in what `user add` and `user password` print: a line of its own.
 fn password(said: &str) -> String {
     let is_password = |line: &&str| line.len() == 26 && !line.contains(' ');
     said.lines().find(is_password).expect(said).to_owned()
-}
-
-fn refused(gateway: &Gateway, args: &[&str]) -> String {
-    let out = gateway.run(args);
-    assert!(!out.status.success(), "{args:?}: {out:?}");
-    String::from_utf8_lossy(&out.stderr).into_owned()
 }
 
 #[test]
@@ -30,26 +24,20 @@ fn users_are_added_listed_changed_and_removed() {
         "mosquitto_pub -p {port} -u press-7 -P {} -q 1 -t dev/press-7/test -m hello",
         password(&said)
     );
-    assert!(said.contains(&line), "{said}");
-    let again = refused(&gateway, &["user", "add", "press-7"]);
-    assert!(
-        again.contains("edge-broker user password press-7"),
-        "{again}"
-    );
+    assert_contains(&said, &line);
+    let again = gateway.refusal(&["user", "add", "press-7"]);
+    assert_contains(&again, "edge-broker user password press-7");
 
-    let new = gateway.ask(&["user", "password", "press-7", "--json"]);
-    let new: serde_json::Value = serde_json::from_str(&new).unwrap();
+    let new = gateway.json("user password press-7");
     assert_ne!(new["password"], password(&said));
     gateway.ask(&["user", "set", "press-7", "--publish", "", "--lock"]);
     gateway.stop();
 
     let gateway = Gateway::start(dir.path());
     let list = gateway.ask(&["user", "list"]);
-    assert!(
-        list.contains("press-7   locked    subscribe dev/%u/set\n"),
-        "{list}"
-    );
-    assert!(refused(&gateway, &["user", "remove", "press-8"]).contains("did you mean press-7?"));
+    assert_contains(&list, "press-7   locked    subscribe dev/%u/set\n");
+    let unknown = gateway.refusal(&["user", "remove", "press-8"]);
+    assert_contains(&unknown, "did you mean press-7?");
     gateway.ask(&["user", "remove", "press-7"]);
     assert!(gateway.ask(&["user", "list"]).starts_with("no users yet"));
 }
@@ -64,7 +52,7 @@ fn a_chosen_password_comes_from_a_file_that_others_cannot_read() {
     let file_name = file.to_str().unwrap();
     let add = ["user", "add", "anna", "--password-file", file_name];
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(refused(&gateway, &add).contains("chmod 600"));
+    assert!(gateway.refusal(&add).contains("chmod 600"));
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     let said = gateway.ask(&add);
     assert!(
@@ -72,51 +60,24 @@ fn a_chosen_password_comes_from_a_file_that_others_cannot_read() {
         "{said}"
     );
     // Hashes can be tried out, so they are shown to nobody.
-    assert!(refused(&gateway, &["tail", "_users", "-e"]).contains("shown to nobody"));
+    let hidden = gateway.refusal(&["tail", "_users", "-e"]);
+    assert_contains(&hidden, "shown to nobody");
 }
 
 #[test]
 fn groups_have_rules_for_their_users() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let unknown = refused(&gateway, &["user", "add", "anna", "--group", "operators"]);
-    assert!(
-        unknown.contains("edge-broker group set operators"),
-        "{unknown}"
-    );
-    let rules = [
-        "--publish",
-        "#",
-        "--subscribe",
-        "#",
-        "--deny",
-        "plant/+/recipe",
-    ];
-    gateway.ask(&[&["group", "set", "operators"], &rules[..]].concat());
-    gateway.ask(&[
-        "user",
-        "add",
-        "anna",
-        "--group",
-        "operators",
-        "--no-password",
-    ]);
+    let gateway = Gateway::fresh();
+    let unknown = gateway.refusal(&["user", "add", "anna", "--group", "operators"]);
+    assert_contains(&unknown, "edge-broker group set operators");
+    gateway.command("group set operators --publish # --subscribe # --deny plant/+/recipe");
+    gateway.command("user add anna --group operators --no-password");
     let list = gateway.ask(&["group", "list"]);
     let rights = "publish #; subscribe #; not publish plant/+/recipe; not subscribe plant/+/recipe";
-    assert!(
-        list.contains(&format!("operators   anna      {rights}\n")),
-        "{list}"
-    );
-    let wrong = refused(
-        &gateway,
-        &["group", "set", "operators", "--publish", "a/#/b"],
-    );
-    assert!(wrong.contains("# must be the whole last level"), "{wrong}");
+    assert_contains(&list, &format!("operators   anna      {rights}\n"));
+    let wrong = gateway.refusal(&["group", "set", "operators", "--publish", "a/#/b"]);
+    assert_contains(&wrong, "# must be the whole last level");
     let removed = gateway.ask(&["group", "remove", "operators"]);
-    assert!(
-        removed.contains("without its rights are now anna"),
-        "{removed}"
-    );
+    assert_contains(&removed, "without its rights are now anna");
 }
 
 #[test]
@@ -127,72 +88,49 @@ fn a_file_of_mosquitto_with_a_mistake_is_an_alarm() {
     let config = format!("[mqtt]\nacl_file = {file:?}");
     let gateway = Setup::on(dir.path()).config(&config).start();
     let alarms = gateway.status()["alarms"].to_string();
-    assert!(
-        alarms.contains("accounts.file") && alarms.contains(":1: "),
-        "{alarms}"
-    );
+    assert_contains_all(&alarms, &["accounts.file", ":1: "]);
 }
 
 /// Nobody comes in without a name.
-fn closed_to_strangers(dir: &std::path::Path) -> Gateway {
+fn closed_to_strangers() -> Gateway {
     let config = "[[mqtt.listener]]\nallow_anonymous = \"no\"";
-    Setup::on(dir).config(config).start()
+    Setup::fresh().config(config).start()
 }
 
 /// Adds a user and gives back its password.
-fn add(gateway: &Gateway, name: &str, rights: &[&str]) -> String {
-    password(&gateway.ask(&[&["user", "add", name], rights].concat()))
-}
-
-fn code(gateway: &Gateway, hello: &Hello) -> u8 {
-    match Client::try_connect(gateway.mqtt(), hello).1 {
-        Ok(Packet::Connack { code, .. }) => code,
-        other => panic!("{other:?}"),
-    }
+fn add(gateway: &Gateway, name: &str, rights: &str) -> String {
+    password(&gateway.command(&format!("user add {name} {rights}")))
 }
 
 #[test]
 fn clients_log_in_by_name_and_password() {
-    let dir = scratch();
-    let gateway = closed_to_strangers(dir.path());
-    let password = add(&gateway, "press-7", &[]);
-    let codes = |user: &str, password: &str| {
-        [Hello::v3("c"), Hello::v5("c")].map(|hello| code(&gateway, &hello.login(user, password)))
-    };
+    let gateway = closed_to_strangers();
+    let password = add(&gateway, "press-7", "");
+    let code = |hello: Hello| Client::connack_code(gateway.mqtt(), &hello);
+    let both = || [Hello::v3("c"), Hello::v5("c")];
+    let codes = |user: &str, password: &str| both().map(|hello| code(hello.login(user, password)));
     assert_eq!(codes("press-7", &password), [0, 0]);
     assert_eq!(codes("press-7", "wrong"), [4, 0x86]);
     assert_eq!(codes("press-8", &password), [4, 0x86]);
-    assert_eq!(
-        [Hello::v3("c"), Hello::v5("c")].map(|hello| code(&gateway, &hello)),
-        [5, 0x87]
-    );
+    assert_eq!(both().map(code), [5, 0x87]);
     let said = gateway.said().join("\n");
-    for words in [
+    let parts = [
         "(user press-8) from",
         "there is no user of this name: see edge-broker user add",
         "the password is wrong: see edge-broker user password",
-    ] {
-        assert!(said.contains(words), "{words}: {said}");
-    }
+    ];
+    assert_contains_all(&said, &parts);
 }
 
 #[test]
 fn a_client_is_told_what_it_may_not_do() {
-    let dir = scratch();
-    let gateway = closed_to_strangers(dir.path());
-    let rights = [
-        "--publish",
-        "dev/%u/#",
-        "--subscribe",
-        "dev/%u/#",
-        "--deny-subscribe",
-        "dev/+/x",
-    ];
-    let password = add(&gateway, "press-7", &rights);
+    let gateway = closed_to_strangers();
+    let rights = "--publish dev/%u/# --subscribe dev/%u/# --deny-subscribe dev/+/x";
+    let password = add(&gateway, "press-7", rights);
     let old = || Hello::v3("old").login("press-7", &password);
-    let new = || Hello::v5("new").login("press-7", &password);
+    let new = |id| Hello::v5(id).login("press-7", &password);
 
-    let mut client = Client::connect(gateway.mqtt(), &new());
+    let mut client = gateway.connect(&new("new"));
     let filters = [
         ("dev/press-7/#", 1),
         ("dev/#", 1),
@@ -206,16 +144,7 @@ fn a_client_is_told_what_it_may_not_do() {
         ("$SYS/a", 0x87),
     ] {
         let id = client.publish(topic, b"1", 1, false);
-        let answer = client.wait(|packet| matches!(packet, Packet::Puback { .. }));
-        let Packet::Puback {
-            id: answered,
-            reason,
-            ..
-        } = answer
-        else {
-            unreachable!()
-        };
-        assert_eq!((answered, reason), (id, expected), "{topic}");
+        assert_eq!(client.puback(), (id, expected), "{topic}");
     }
     // A wider subscription leaves out the topics that it may not read, also retained messages.
     client.retain_acked("dev/press-7/x", b"1");
@@ -224,43 +153,30 @@ fn a_client_is_told_what_it_may_not_do() {
         [client.receive().0, client.receive().0],
         ["dev/press-7/a", "dev/press-7/b"]
     );
-    let mut late = Client::connect(
-        gateway.mqtt(),
-        &Hello {
-            id: "late".into(),
-            ..new()
-        },
-    );
-    late.subscribe(&[("dev/press-7/#", 1)]);
+    let mut late = gateway.subscriber(&new("late"), "dev/press-7/#", 1);
     assert_eq!(late.receive().0, "dev/press-7/b");
 
-    let mut client = Client::connect(gateway.mqtt(), &old());
+    let mut client = gateway.connect(&old());
     client.send(&publish(4, "dev/press-8/a", b"1", 0, false, 0));
     client.until_closed(Duration::from_secs(5)).unwrap();
-    assert_eq!(
-        code(&gateway, &old().will("dev/press-8/state", "gone", 1, true)),
-        5
-    );
-    assert_eq!(
-        code(&gateway, &old().will("dev/press-7/state", "gone", 1, true)),
-        0
-    );
+    for (topic, code) in [("dev/press-8/state", 5), ("dev/press-7/state", 0)] {
+        let hello = old().will(topic, "gone", 1, true);
+        assert_eq!(Client::connack_code(gateway.mqtt(), &hello), code);
+    }
 }
 
 #[test]
 fn a_change_reaches_a_quiet_client_within_five_seconds() {
     const SOON: Duration = Duration::from_secs(5);
-    let dir = scratch();
-    let gateway = closed_to_strangers(dir.path());
-    let password = add(&gateway, "press-7", &[]);
-    let watcher_password = add(&gateway, "watcher", &[]);
+    let gateway = closed_to_strangers();
+    let password = add(&gateway, "press-7", "");
+    let watcher_password = add(&gateway, "watcher", "");
     let watcher = Hello::v3("watcher").login("watcher", &watcher_password);
-    let mut watcher = Client::connect(gateway.mqtt(), &watcher);
-    watcher.subscribe(&[("state/#", 1)]);
+    let mut watcher = gateway.subscriber(&watcher, "state/#", 1);
     let connect = |id: &str, password: &str| {
         let hello = Hello::v3(id).login("press-7", password);
         let hello = hello.will(&format!("state/{id}"), "gone", 1, false);
-        Client::connect(gateway.mqtt(), &hello)
+        gateway.connect(&hello)
     };
     let mut client = connect("a", &password);
     let again = gateway.ask(&["user", "password", "press-7"]);

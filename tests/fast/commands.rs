@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello};
-use test_support::scratch;
+use test_support::mqtt::Hello;
+use test_support::{assert_contains, assert_contains_all, scratch};
 
 fn check_config(toml: &str) -> (Option<i32>, String) {
     let dir = scratch();
@@ -13,10 +13,7 @@ fn check_config(toml: &str) -> (Option<i32>, String) {
     fs::write(&file, toml).unwrap();
     let mut check = Command::new(env!("CARGO_BIN_EXE_edge-broker"));
     let out = check.arg("check-config").arg(&file).output().unwrap();
-    (
-        out.status.code(),
-        String::from_utf8_lossy(&out.stderr).into_owned(),
-    )
+    (out.status.code(), String::from_utf8(out.stderr).unwrap())
 }
 
 #[test]
@@ -58,15 +55,12 @@ fn routes_that_disagree_about_a_topic_are_refused() {
                 [[route]]\nfilter = \"b/#\"\ntopic = \"t\"\nforward = false\n";
     let (code, said) = check_config(toml);
     assert_eq!(code, Some(78), "{said}");
-    assert!(said.contains("forward"), "{said}");
+    assert_contains(&said, "forward");
 }
 
 #[test]
 fn serve_refuses_what_check_config_refuses() {
-    let dir = scratch();
-    let ended = Setup::on(dir.path())
-        .config("[mqtt]\nno_such = 1\n")
-        .try_start();
+    let ended = Setup::fresh().config("[mqtt]\nno_such = 1\n").try_start();
     let ended = ended.err().expect("refused");
     assert_eq!(ended.status.code(), Some(78), "{ended:#?}");
 }
@@ -80,49 +74,29 @@ fn wrong_usage_is_64() {
 
 #[test]
 fn topics_are_created_described_changed_and_deleted() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    gateway.ask(&[
-        "topic",
-        "create",
-        "orders",
-        "--partitions",
-        "3",
-        "retention.ms=1000",
-    ]);
+    let gateway = Gateway::fresh();
+    gateway.command("topic create orders --partitions 3 retention.ms=1000");
     let described = gateway.ask(&["topic", "describe", "orders"]);
-    assert!(
-        described.contains("retention.ms") && described.contains("1000"),
-        "{described}"
-    );
+    assert_contains_all(&described, &["retention.ms", "1000"]);
     gateway.ask(&["topic", "set", "orders", "retention.ms=2000"]);
-    assert!(
-        gateway
-            .ask(&["topic", "describe", "orders"])
-            .contains("2000")
-    );
+    assert_contains(&gateway.command("topic describe orders"), "2000");
     gateway.ask(&["topic", "delete", "orders"]);
     assert!(!gateway.ask(&["topic", "list"]).contains("orders"));
-    let again = gateway.run(&["topic", "describe", "orders"]);
-    assert!(!again.status.success(), "{again:?}");
+    gateway.refusal(&["topic", "describe", "orders"]);
 }
 
 #[test]
 fn a_setting_that_a_route_names_is_not_changed_behind_its_back() {
-    let dir = scratch();
     let routes = "[[route]]\nfilter = \"a/#\"\ntopic = \"a\"\nforward = false\n";
-    let setup = Setup::on(dir.path()).config(routes);
+    let setup = Setup::fresh().config(routes);
     let gateway = setup.start();
-    let refused = gateway.run(&["topic", "set", "a", "edge.forward=true"]);
-    assert!(!refused.status.success(), "{refused:?}");
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    for words in [
+    let said = gateway.refusal(&["topic", "set", "a", "edge.forward=true"]);
+    let parts = [
         "edge.forward of a is decided by the configuration: route[0].forward = false",
         "the route with filter \"a/#\"",
         "remove that key",
-    ] {
-        assert!(said.contains(words), "{words:?} is missing: {said}");
-    }
+    ];
+    assert_contains_all(&said, &parts);
     // A setting that no route names stays as it was set, also of the topic of the built-in route.
     for topic in ["a", "mqtt"] {
         gateway.ask(&["topic", "set", topic, "edge.priority=high"]);
@@ -140,35 +114,24 @@ fn a_setting_that_a_route_names_is_not_changed_behind_its_back() {
 
 #[test]
 fn topics_of_the_gateway_itself_are_not_deleted() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("d"));
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v5("d"));
     device.retain_acked("state", b"kept");
-    let refused = gateway.run(&["topic", "delete", "_retained"]);
-    assert!(!refused.status.success(), "{refused:?}");
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(said.contains("delete this topic: _retained"), "{said}");
+    let said = gateway.refusal(&["topic", "delete", "_retained"]);
+    assert_contains(&said, "delete this topic: _retained");
     // The way out that it names.
-    assert!(
-        said.contains("publish --mqtt --retain TOPIC \"\""),
-        "{said}"
-    );
+    assert_contains(&said, "publish --mqtt --retain TOPIC \"\"");
     gateway.ask(&["publish", "--mqtt", "--retain", "state", ""]);
-    let mut late = Client::connect(gateway.mqtt(), &Hello::v3("late"));
-    late.subscribe(&[("state", 1)]);
+    let mut late = gateway.subscriber(&Hello::v3("late"), "state", 1);
     device.publish_acked("state", b"live");
-    assert_eq!(
-        late.receive(),
-        ("state".to_owned(), b"live".to_vec(), false)
-    );
+    late.expect_message("state", b"live", false);
 }
 
 /// One could be made that could not be deleted, and retained messages be put in by hand.
 #[test]
 fn topics_of_the_gateway_itself_are_not_made_written_or_changed() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("d"));
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v5("d"));
     device.retain_acked("state", b"kept");
     let refused = |arguments: &[&str], words: &str| {
         let refused = gateway.run(arguments);
@@ -189,87 +152,65 @@ fn topics_of_the_gateway_itself_are_not_made_written_or_changed() {
 
 #[test]
 fn what_a_command_suggests_can_be_done() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let said = |arguments: &[&str]| {
-        let refused = gateway.run(arguments);
-        assert!(!refused.status.success(), "{refused:?}");
-        String::from_utf8_lossy(&refused.stderr).into_owned()
-    };
-    assert!(!said(&["publish", "bad name", "x"]).contains("topic create bad name"));
-    assert!(said(&["publish", "good", "x"]).contains("topic create good"));
+    let gateway = Gateway::fresh();
+    let bad = gateway.refusal(&["publish", "bad name", "x"]);
+    assert!(!bad.contains("topic create bad name"));
+    let good = gateway.refusal(&["publish", "good", "x"]);
+    assert_contains(&good, "topic create good");
     gateway.ask(&["topic", "create", "t", "partitions=4"]);
-    let near = said(&["topic", "set", "t", "retention.msx=1"]);
-    assert!(near.contains("did you mean retention.ms?"), "{near}");
-    let fewer = said(&["topic", "set", "t", "partitions=2"]);
-    assert!(fewer.contains("never fewer"), "{fewer}");
-    let small = said(&["topic", "create", "u", "max.message.bytes=1"]);
-    assert!(small.contains("1024 to 8388608"), "{small}");
+    let near = gateway.refusal(&["topic", "set", "t", "retention.msx=1"]);
+    assert_contains(&near, "did you mean retention.ms?");
+    let fewer = gateway.refusal(&["topic", "set", "t", "partitions=2"]);
+    assert_contains(&fewer, "never fewer");
+    let small = gateway.refusal(&["topic", "create", "u", "max.message.bytes=1"]);
+    assert_contains(&small, "1024 to 8388608");
 }
 
 #[test]
 fn a_path_that_reads_refuses_other_methods_and_says_which_it_takes() {
-    use std::io::{Read, Write};
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let answer = |head: &str| {
+    use std::io::Write;
+    let gateway = Gateway::fresh();
+    let answer = |method: &str, host: &str| {
         let mut stream = std::net::TcpStream::connect(gateway.http()).unwrap();
+        let end = "connection: close\r\ncontent-length: 0\r\n\r\n";
+        let head = format!("{method} /status HTTP/1.1\r\nhost: {host}\r\n{end}");
         stream.write_all(head.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer.to_lowercase()
+        std::io::read_to_string(stream).unwrap().to_lowercase()
     };
-    let end = "connection: close\r\ncontent-length: 0\r\n\r\n";
-    let posted = answer(&format!(
-        "POST /status HTTP/1.1\r\nhost: localhost\r\n{end}"
-    ));
+    let posted = answer("POST", "localhost");
     assert!(posted.starts_with("http/1.1 405"), "{posted}");
-    assert!(posted.contains("allow: get, head"), "{posted}");
-    let named = answer(&format!(
-        "GET /status HTTP/1.1\r\nhost: evil.example\r\n{end}"
-    ));
+    assert_contains(&posted, "allow: get, head");
+    let named = answer("GET", "evil.example");
     assert!(named.starts_with("http/1.1 421"), "{named}");
-    assert!(named.contains("use http://localhost"), "{named}");
+    assert_contains(&named, "use http://localhost");
 }
 
 #[test]
 fn publish_and_tail_meet() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let said = gateway.ask(&["publish", "plant/press1/temp", "71.3"]);
     assert!(said.starts_with("acked disk mqtt[0]@0"), "{said}");
     let line = gateway.ask(&["tail", "mqtt", "--from-beginning", "-e"]);
-    assert!(
-        line.contains("mqtt[0]@0") && line.contains("71.3"),
-        "{line}"
-    );
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("d"));
+    assert_contains_all(&line, &["mqtt[0]@0", "71.3"]);
+    let mut device = gateway.connect(&Hello::v3("d"));
     device.publish_acked("plant/press2/temp", &[0xff, 0x00]);
-    let json = gateway.ask(&["tail", "mqtt", "-n", "1", "--offset", "1", "--json"]);
-    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    let json = gateway.json("tail mqtt -n 1 --offset 1");
     assert_eq!(json["offset"], 1, "{json}");
 }
 
 /// Kafka takes no record without a key into a compacted topic: this one would not reach central.
 #[test]
 fn a_message_for_a_compacted_topic_needs_a_key() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     gateway.ask(&["topic", "create", "lamps", "cleanup.policy=compact"]);
-    let refused = gateway.run(&["publish", "lamps", "on"]);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(
-        !refused.status.success() && said.contains("--key"),
-        "{said}"
-    );
+    assert_contains(&gateway.refusal(&["publish", "lamps", "on"]), "--key");
     gateway.ask(&["publish", "lamps", "on", "--key", "hall"]);
 }
 
 #[test]
 fn health_ready_metrics_and_status_answer_over_http() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("d"));
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("d"));
     device.publish_acked("a", b"1");
     assert_eq!(gateway.get("/health").0, 200);
     assert_eq!(gateway.get("/ready").0, 200);

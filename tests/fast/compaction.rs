@@ -9,9 +9,9 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use test_support::gateway::Setup;
+use test_support::gateway::{Gateway, Setup};
 use test_support::load::value;
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::mqtt::{Client, Hello};
 use test_support::{proved, scratch};
 
 const STORE_BYTES_MAX: u64 = 24 << 20;
@@ -53,11 +53,7 @@ fn write(address: SocketAddr, writer: usize) -> (u32, Duration) {
                 })
                 .collect();
             for _ in 0..sent.len() {
-                let ack = client.wait(|packet| matches!(packet, Packet::Puback { .. }));
-                if let Packet::Puback {
-                    id, reason: 0x97, ..
-                } = ack
-                {
+                if let (id, 0x97) = client.puback() {
                     waiting.push(sent[&id]);
                 }
             }
@@ -126,27 +122,23 @@ fn a_compacted_topic_stays_writable_and_keeps_the_newest_of_each_key() {
         .map(|(_, longest)| *longest)
         .max()
         .unwrap_or_default();
-    proved(
-        "fast",
-        &format!(
-            "compaction: {records} records of 256 keys, {} MB, through a store of {} MB in \
-             {took:.1?}: {} MB of files at most, {again} told to come again, longest wait \
-             {longest:.1?}, {} records left, newest of each key there after kill -9",
-            sent_bytes >> 20,
-            STORE_BYTES_MAX >> 20,
-            most_bytes >> 20,
-            log.len(),
-        ),
+    proved!(
+        "compaction: {records} records of 256 keys, {} MB, through a store of {} MB in {took:.1?}: \
+         {} MB of files at most, {again} told to come again, longest wait {longest:.1?}, {} \
+         records left, newest of each key there after kill -9",
+        sent_bytes >> 20,
+        STORE_BYTES_MAX >> 20,
+        most_bytes >> 20,
+        log.len()
     );
 }
 
 /// The key of a lamp that is gone stayed in the compacted topic, and at central, for ever.
 #[test]
 fn clearing_a_retained_message_deletes_its_key_and_an_empty_message_does_not() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).start();
+    let gateway = Gateway::fresh();
     gateway.ask(&["topic", "set", "mqtt", "cleanup.policy=compact"]);
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("panel"));
+    let mut client = gateway.connect(&Hello::v5("panel"));
     client.retain_acked("lamp/1", b"on");
     client.retain_acked("lamp/1", b"");
     client.publish_acked("button/1", b"");

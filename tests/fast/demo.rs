@@ -30,44 +30,40 @@ fn text(output: &Output) -> String {
     format!("{said}{}", String::from_utf8_lossy(&output.stderr))
 }
 
-#[test]
-fn the_demo_kills_a_gateway_and_finds_every_message() {
+fn assert_nothing_left(dir: &Path) {
+    let first = dir.read_dir().unwrap().next();
+    assert!(first.is_none(), "its folder is still there");
+}
+
+/// Runs a demo that has to pass without a loss and to clean up, and gives what it printed.
+fn pass(flags: &[&str]) -> String {
     let dir = scratch();
-    let output = demo(dir.path(), &[]).wait_with_output().unwrap();
+    let output = demo(dir.path(), flags).wait_with_output().unwrap();
     let said = text(&output);
     assert!(output.status.success(), "{said}");
+    assert!(said.lines().last().unwrap().contains(", lost 0,"), "{said}");
+    assert_nothing_left(dir.path());
+    said
+}
+
+#[test]
+fn the_demo_kills_a_gateway_and_finds_every_message() {
+    let said = pass(&[]);
     assert_eq!(said.matches("kill -9 pid").count(), 2, "{said}");
     let verdict = said.lines().last().unwrap();
-    assert!(
-        verdict.starts_with("PASS  acked ") && verdict.contains(", lost 0,"),
-        "{said}"
-    );
-    assert!(
-        dir.path().read_dir().unwrap().next().is_none(),
-        "its folder is still there"
-    );
-    proved("fast", &format!("demo: {verdict}"));
+    assert!(verdict.starts_with("PASS  acked "), "{said}");
+    proved!("demo: {verdict}");
 }
 
 #[test]
 fn the_demo_with_a_site_kills_both_gateways_and_finds_every_message_in_both_logs() {
-    let dir = scratch();
-    let output = demo(dir.path(), &["--site"]).wait_with_output().unwrap();
-    let said = text(&output);
-    assert!(output.status.success(), "{said}");
+    let said = pass(&["--site"]);
     for event in ["kill -9 gw1", "gw2 goes on", "kill -9 gw2", "gw1 goes on"] {
         assert_eq!(said.matches(event).count(), 1, "{event}: {said}");
     }
     let verdict = said.lines().last().unwrap();
-    assert!(
-        verdict.contains(", found in gw1 ") && verdict.contains(", lost 0,"),
-        "{said}"
-    );
-    assert!(
-        dir.path().read_dir().unwrap().next().is_none(),
-        "its folder is still there"
-    );
-    proved("fast", &format!("demo --site: {verdict}"));
+    assert!(verdict.contains(", found in gw1 "), "{said}");
+    proved!("demo --site: {verdict}");
 }
 
 #[test]
@@ -117,8 +113,5 @@ fn interrupt(signal: Signal, flags: &[&str], lock: &str) {
         !Path::new(&format!("/proc/{gateway}")).exists(),
         "the gateway still runs"
     );
-    assert!(
-        dir.path().read_dir().unwrap().next().is_none(),
-        "its folder is still there"
-    );
+    assert_nothing_left(dir.path());
 }

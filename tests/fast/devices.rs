@@ -14,7 +14,7 @@ use kafka_wire::{Compression, Header};
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::sensor::{KEY_HEX, Sensor, serial_line};
-use test_support::{eventually, raw_kafka, scratch};
+use test_support::{eventually, scratch};
 
 /// A gateway with an open device door, and a device that may connect.
 fn start(dir: &std::path::Path) -> (Gateway, SocketAddr) {
@@ -32,11 +32,6 @@ const NOWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4A
 
 fn texts(count: usize) -> Vec<String> {
     (0..count).map(|number| number.to_string()).collect()
-}
-
-fn payloads(gateway: &Gateway) -> Vec<String> {
-    let log = gateway.log("mqtt").into_iter();
-    log.map(|stored| stored.value).collect()
 }
 
 #[test]
@@ -58,7 +53,7 @@ fn each_message_of_a_device_is_there_once_and_in_order() {
         }
     }
     sensor.drive_until(address, |sensor| sensor.client.is_empty());
-    assert_eq!(payloads(&gateway), texts(COUNT));
+    assert_eq!(gateway.values("mqtt"), texts(COUNT));
 }
 
 #[test]
@@ -74,7 +69,7 @@ fn a_device_may_use_its_own_topics_until_it_is_revoked() {
     sensor.drive_until(address, |sensor| sensor.client.is_empty());
     let refused = Event::Refused(0, Refusal::NotPermitted);
     assert!(sensor.events.contains(&refused), "{:?}", sensor.events);
-    assert_eq!(payloads(&gateway), ["yes"]);
+    assert_eq!(gateway.values("mqtt"), ["yes"]);
 
     assert!(gateway.ask(&["device", "list"]).contains("press-7"));
     gateway.ask(&["device", "revoke", "press-7"]);
@@ -83,11 +78,8 @@ fn a_device_may_use_its_own_topics_until_it_is_revoked() {
         let is_denied = |event: &Event| matches!(event, Event::Denied(_));
         sensor.events.iter().any(is_denied)
     });
-    let shown = gateway.run(&["tail", "_devices", "--from-beginning", "-e"]);
-    assert!(
-        !shown.status.success(),
-        "keys are shown to nobody: {shown:?}"
-    );
+    // Keys are shown to nobody.
+    gateway.refusal(&["tail", "_devices", "--from-beginning", "-e"]);
 }
 
 /// Carries out commands until `count` are done; their texts.
@@ -141,7 +133,7 @@ fn a_record_of_a_kafka_client_is_a_command_for_a_device() {
     let own = sensor.client.topic("dev/press-7/count").unwrap();
     sensor.publish(address, own, "behind its subscription");
     sensor.drive_until(address, |sensor| sensor.client.is_empty());
-    let mut kafka = raw_kafka::Client::connect(gateway.kafka_address());
+    let mut kafka = gateway.kafka();
     kafka.create("orders", 1, &[]);
     let mut order = |topic: &'static str, text: &'static str| {
         let mut order = record(text);
@@ -183,7 +175,7 @@ fn a_device_on_a_serial_line_is_served_and_may_be_plugged_in_again() {
         sensor.publish(NOWHERE, topic, &number.to_string());
     }
     sensor.drive_until(NOWHERE, |sensor| sensor.client.is_empty());
-    assert_eq!(payloads(&gateway), texts(200));
+    assert_eq!(gateway.values("mqtt"), texts(200));
 }
 
 /// Everybody on the line hears everything, and speaks when it is asked.
@@ -253,7 +245,7 @@ fn a_program_on_this_machine_connects_by_a_socket_and_is_watched() {
     std::thread::sleep(Duration::from_millis(500));
     sensor.publish(NOWHERE, topic, "71.3");
     sensor.drive_until(NOWHERE, |sensor| sensor.client.is_empty());
-    assert_eq!(payloads(&gateway), ["71.3"]);
+    assert_eq!(gateway.values("mqtt"), ["71.3"]);
     for expected in ["Challenge", "Proof", "Publish", "Ack"] {
         assert!(
             shown.any(|line| line.unwrap().contains(expected)),

@@ -2,31 +2,28 @@
 //! The certificates are those of the program's own command.
 
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::process::Signal;
 use smol::Async;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use test_support::gateway::{Gateway, Setup, command_on};
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::gateway::{Gateway, Setup, ask_on, certificate_lines, make_certificates};
+use test_support::mqtt::{Client, Hello};
 use test_support::tunnel::{Way, certificate, certificate_shown, connector};
-use test_support::{eventually, scratch};
+use test_support::{raise_file_limit, scratch, wait_until};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A gateway with a door of each kind, and the folder of its certificates.
 fn open(dir: &Path) -> (Gateway, PathBuf) {
     let tls = dir.join("tls");
-    for args in [&["certificate"][..], &["certificate", "client", "press-7"]] {
-        let made = command_on(dir, args);
-        assert!(made.status.success(), "{made:?}");
-    }
-    let files = certified(&tls);
+    make_certificates(dir, &["press-7"]);
+    let files = certificate_lines(dir);
     let authority = format!("client_ca_file = {:?}\n", tls.join("ca.crt"));
     let socket = format!(
         "socket = {:?}\n",
@@ -48,26 +45,11 @@ fn open(dir: &Path) -> (Gateway, PathBuf) {
     (Setup::on(dir).listeners(&config).start(), tls)
 }
 
-/// The lines of a listener that shows the certificate in a folder.
-fn certified(tls: &Path) -> String {
-    let (certificate, key) = (tls.join("server.crt"), tls.join("server.key"));
-    format!("cert_file = {certificate:?}\nkey_file = {key:?}\n")
-}
-
-/// The address behind a scheme, in the order of the doors.
-fn address(gateway: &Gateway, scheme: &str, nth: usize) -> SocketAddr {
-    let said = gateway.said();
-    let urls = said.iter().flat_map(|line| line.split(' '));
-    let mut addresses = urls.filter_map(|word| word.strip_prefix(scheme)?.strip_prefix("://"));
-    let address = addresses.nth(nth).expect("the line of the door");
-    address.parse().expect("an address")
-}
-
 #[test]
 fn a_message_goes_from_every_door_to_every_other() {
     let dir = scratch();
     let (gateway, tls) = open(dir.path());
-    let at = |scheme, nth| Way::to(address(&gateway, scheme, nth));
+    let at = |scheme, nth| Way::to(gateway.listener(scheme, nth));
     let ways = [
         at("mqtt", 0),
         at("mqtts", 0).tls(&tls, None),
@@ -96,7 +78,7 @@ fn a_message_goes_from_every_door_to_every_other() {
     }
     let status = gateway.status();
     let listed = status["doors"]["mqtt"].as_array().expect("addresses");
-    assert_eq!(listed[0], address(&gateway, "mqtt", 0).to_string());
+    assert_eq!(listed[0], gateway.listener("mqtt", 0).to_string());
 }
 
 /// A silent one is closed after 5 s.
@@ -104,13 +86,11 @@ fn a_message_goes_from_every_door_to_every_other() {
 fn silent_connections_keep_nobody_waiting() {
     let dir = scratch();
     let (gateway, tls) = open(dir.path());
-    let doors = [(
-        "mqtts",
-        Way::to(address(&gateway, "mqtts", 0)).tls(&tls, None),
-    )];
-    let websocket = ("ws", Way::to(address(&gateway, "ws", 0)).websocket(""));
-    for (scheme, way) in doors.into_iter().chain([websocket]) {
-        let door = address(&gateway, scheme, 0);
+    let [secure, websocket] = ["mqtts", "ws"].map(|scheme| gateway.listener(scheme, 0));
+    for (scheme, door, way) in [
+        ("mqtts", secure, Way::to(secure).tls(&tls, None)),
+        ("ws", websocket, Way::to(websocket).websocket("")),
+    ] {
         let _silent: Vec<Client> = (0..50).map(|_| Client::raw(door)).collect();
         let begun = Instant::now();
         assert!(Client::connect(way.open(), &Hello::v3("c")).is_alive());
@@ -126,15 +106,15 @@ fn silent_connections_keep_nobody_waiting() {
 fn a_renewed_certificate_needs_no_restart() {
     let dir = scratch();
     let (gateway, tls) = open(dir.path());
-    let door = address(&gateway, "mqtts", 0);
+    let door = gateway.listener("mqtts", 0);
     let mut connected = Client::connect(Way::to(door).tls(&tls, None).open(), &Hello::v3("c"));
     let before = certificate(&tls, "server");
     assert_eq!(certificate_shown(door, &tls), before);
     gateway.ask(&["certificate", "--name", "mqtt.plant.example"]);
     gateway.signal(Signal::HUP);
-    eventually("the new certificate", PATIENCE, || {
+    wait_until("the new certificate", PATIENCE, || {
         let shown = certificate_shown(door, &tls);
-        (shown != before && shown == certificate(&tls, "server")).then_some(())
+        shown != before && shown == certificate(&tls, "server")
     });
     assert!(connected.is_alive());
 }
@@ -143,12 +123,11 @@ fn a_renewed_certificate_needs_no_restart() {
 fn a_client_needs_a_certificate_of_the_right_authority() {
     let [dir, other] = [scratch(), scratch()];
     let (gateway, tls) = open(dir.path());
-    let made = command_on(other.path(), &["certificate", "client", "press-7"]);
-    assert!(made.status.success(), "{made:?}");
+    ask_on(other.path(), &["certificate", "client", "press-7"]);
     // It trusts this gateway, and has its own certificate from elsewhere.
     let theirs = other.path().join("tls");
     std::fs::copy(tls.join("ca.crt"), theirs.join("ca.crt")).unwrap();
-    let door = address(&gateway, "mqtts", 1);
+    let door = gateway.listener("mqtts", 1);
     for (way, words) in [
         (Way::to(door).tls(&tls, None), "showed no certificate"),
         (
@@ -159,10 +138,7 @@ fn a_client_needs_a_certificate_of_the_right_authority() {
     ] {
         let (_, answer) = Client::try_connect(way.open(), &Hello::v3("press-7"));
         assert!(answer.is_err(), "{words}: {answer:?}");
-        eventually(words, PATIENCE, || {
-            let said = gateway.said();
-            said.iter().any(|line| line.contains(words)).then_some(())
-        });
+        gateway.wait_for_line(words, PATIENCE);
     }
 }
 
@@ -172,23 +148,17 @@ fn a_client_needs_a_certificate_of_the_right_authority() {
 fn a_page_of_another_machine_is_no_program_of_this_one() {
     let dir = scratch();
     let (gateway, _) = open(dir.path());
-    let way = Way::to(address(&gateway, "ws", 0)).websocket("Origin: https://news.example\r\n");
-    let (_, answer) = Client::try_connect(way.open(), &Hello::v3("page"));
-    assert!(
-        matches!(answer, Ok(Packet::Connack { code: 5, .. })),
-        "{answer:?}"
-    );
+    let way = Way::to(gateway.listener("ws", 0)).websocket("Origin: https://news.example\r\n");
+    let code = Client::connack_code(way.open(), &Hello::v3("page"));
+    assert_eq!(code, 5);
 }
 
 /// After a power cut. As devices do, each comes again until it is in.
 #[test]
 fn five_thousand_clients_are_back_within_seconds() {
     const CLIENTS: usize = 5000;
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let current = maximum;
-    setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    raise_file_limit();
+    let gateway = Gateway::fresh();
     let door = gateway.mqtt();
     let (time, tries) = come_back(CLIENTS, move || Async::<TcpStream>::connect(door));
     println!("{CLIENTS} clients in {time:?}, with {tries} tries");
@@ -202,9 +172,9 @@ fn five_thousand_clients_are_back_within_seconds() {
 #[test]
 fn slow_clients_finish_their_handshakes_though_others_wait() {
     let dir = scratch();
-    assert!(command_on(dir.path(), &["certificate"]).status.success());
+    make_certificates(dir.path(), &[]);
     let tls = dir.path().join("tls");
-    let files = certified(&tls);
+    let files = certificate_lines(dir.path());
     let config = format!("[[mqtt.listener]]\n{files}[mqtt]\npre_auth_max = 30\n");
     let gateway = Setup::on(dir.path()).config(&config).start();
     let (door, connector) = (gateway.mqtt(), connector(&tls, None));
@@ -292,13 +262,8 @@ where
         };
         let tasks: Vec<_> = missing.iter().map(greet).collect();
         let outcomes: Vec<_> = tasks.into_iter().map(smol::block_on).collect();
-        let is_out = outcomes.iter().map(Result::is_err);
-        missing = missing
-            .iter()
-            .zip(is_out)
-            .filter(|(_, out)| *out)
-            .map(|(at, _)| *at)
-            .collect();
+        let mut is_out = outcomes.iter().map(Result::is_err);
+        missing.retain(|_| is_out.next() == Some(true));
         connected.extend(outcomes.into_iter().flatten());
     }
     (begun.elapsed(), tries)

@@ -3,26 +3,18 @@
 use std::time::Duration;
 
 use test_support::gateway::Gateway;
-use test_support::load::{self, Insist, Load, Plan};
-use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved, scratch};
-
-fn is_publish(packet: &Packet) -> bool {
-    matches!(packet, Packet::Publish { .. })
-}
+use test_support::load::{Insist, Load, Plan};
+use test_support::mqtt::{Hello, Packet};
+use test_support::{proved, wait_until};
 
 #[test]
 fn a_qos_1_message_is_acked_stored_and_delivered() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut subscriber = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
+    let gateway = Gateway::fresh();
+    let mut subscriber = gateway.connect(&Hello::v3("reader"));
     assert_eq!(subscriber.subscribe(&[("plant/+/temp", 1)]), [1]);
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("press1"));
+    let mut device = gateway.connect(&Hello::v3("press1"));
     device.publish_acked("plant/press1/temp", b"71.3");
-    assert_eq!(
-        subscriber.receive(),
-        ("plant/press1/temp".to_owned(), b"71.3".to_vec(), false)
-    );
+    subscriber.expect_message("plant/press1/temp", b"71.3", false);
     let log = gateway.log("mqtt");
     assert_eq!(log.len(), 1);
     assert_eq!(
@@ -33,9 +25,8 @@ fn a_qos_1_message_is_acked_stored_and_delivered() {
 
 #[test]
 fn an_ack_says_where_the_message_is_to_a_client_that_asks() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("press1"));
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v5("press1"));
     for offset in ["0", "1", "2"] {
         let ack = device.publish_acked("plant/press1/temp", b"71.3");
         assert_eq!(ack.user("edge-ack"), Some("disk"));
@@ -47,95 +38,76 @@ fn an_ack_says_where_the_message_is_to_a_client_that_asks() {
 
 #[test]
 fn others_get_a_bare_ack() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let hello = Hello {
         properties: Vec::new(),
         ..Hello::v5("terse")
     };
-    let mut device = Client::connect(gateway.mqtt(), &hello);
+    let mut device = gateway.connect(&hello);
     assert!(device.publish_acked("a", b"1").user.is_empty());
 }
 
 #[test]
 fn a_qos_0_message_is_live_at_once_and_in_the_log_later() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut subscriber = Client::connect(gateway.mqtt(), &Hello::v5("reader"));
-    subscriber.subscribe(&[("#", 1)]);
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("switch"));
+    let gateway = Gateway::fresh();
+    let mut subscriber = gateway.subscriber(&Hello::v5("reader"), "#", 1);
+    let mut device = gateway.connect(&Hello::v3("switch"));
     device.publish("light/1", b"on", 0, false);
-    let packet = subscriber.wait(is_publish);
+    let packet = subscriber.wait(Packet::is_publish);
     assert!(
         matches!(packet, Packet::Publish { qos: 0, .. }),
         "at the lower QoS: {packet:?}"
     );
-    eventually("the record in the log", Duration::from_secs(5), || {
+    wait_until("the record in the log", Duration::from_secs(5), || {
         let topics = gateway.ask(&["topic", "list"]);
-        (topics.contains("mqtt") && gateway.log("mqtt").len() == 1).then_some(())
+        topics.contains("mqtt") && gateway.log("mqtt").len() == 1
     });
-    let twice = subscriber.try_wait(Duration::from_millis(300), is_publish);
+    let twice = subscriber.try_wait(Duration::from_millis(300), Packet::is_publish);
     assert!(twice.is_err(), "the live path only: {twice:?}");
 }
 
 #[test]
 fn retained_messages_reach_later_subscribers_until_cleared() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("device"));
     for (topic, payload) in [("state/a", "1"), ("state/b", "2"), ("state/a", "3")] {
         device.retain_acked(topic, payload.as_bytes());
     }
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("state/+", 1)]);
+    let mut reader = gateway.subscriber(&Hello::v3("reader"), "state/+", 1);
     let mut seen = [reader.receive(), reader.receive()];
     seen.sort();
     let expected = [("state/a", "3"), ("state/b", "2")];
     let expected = expected.map(|(t, p)| (t.to_owned(), p.as_bytes().to_vec(), true));
     assert_eq!(seen, expected);
     device.retain_acked("state/a", b"");
-    let mut later = Client::connect(gateway.mqtt(), &Hello::v3("later"));
-    later.subscribe(&[("state/+", 1)]);
+    let mut later = gateway.subscriber(&Hello::v3("later"), "state/+", 1);
     assert_eq!(later.receive(), expected[1].clone());
-    let more = later.try_wait(Duration::from_millis(300), is_publish);
+    let more = later.try_wait(Duration::from_millis(300), Packet::is_publish);
     assert!(more.is_err(), "a cleared message came: {more:?}");
 }
 
 #[test]
 fn a_will_is_published_when_a_client_vanishes_and_not_when_it_leaves() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut watcher = Client::connect(gateway.mqtt(), &Hello::v3("watcher"));
-    watcher.subscribe(&[("+/lwt", 1)]);
-    let polite = Client::connect(
-        gateway.mqtt(),
-        &Hello::v3("p").will("p/lwt", "gone", 1, false),
-    );
+    let gateway = Gateway::fresh();
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "+/lwt", 1);
+    let polite = gateway.connect(&Hello::v3("p").will("p/lwt", "gone", 1, false));
     polite.disconnect();
-    let lost = Client::connect(
-        gateway.mqtt(),
-        &Hello::v5("l").will("l/lwt", "gone", 1, true),
-    );
+    let lost = gateway.connect(&Hello::v5("l").will("l/lwt", "gone", 1, true));
     drop(lost);
     let (topic, payload, _) = watcher.receive();
     assert_eq!(
         (topic.as_str(), payload.as_slice()),
         ("l/lwt", &b"gone"[..])
     );
-    let mut later = Client::connect(gateway.mqtt(), &Hello::v3("later"));
-    later.subscribe(&[("+/lwt", 1)]);
-    assert_eq!(
-        later.receive(),
-        ("l/lwt".to_owned(), b"gone".to_vec(), true)
-    );
+    let mut later = gateway.subscriber(&Hello::v3("later"), "+/lwt", 1);
+    later.expect_message("l/lwt", b"gone", true);
 }
 
 #[test]
 fn a_second_client_of_a_name_takes_over() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut old = Client::connect(gateway.mqtt(), &Hello::v5("one"));
-    let mut new = Client::connect(gateway.mqtt(), &Hello::v3("one"));
+    let gateway = Gateway::fresh();
+    let mut old = gateway.connect(&Hello::v5("one"));
+    let mut new = gateway.connect(&Hello::v3("one"));
     let last = old
         .until_closed(Duration::from_secs(5))
         .expect("the old connection closes");
@@ -145,15 +117,13 @@ fn a_second_client_of_a_name_takes_over() {
 
 #[test]
 fn a_silent_client_is_dropped_after_its_keep_alive() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let hello = Hello {
         keep_alive_s: 1,
         ..Hello::v3("silent").will("will/silent", "x", 1, false)
     };
-    let mut watcher = Client::connect(gateway.mqtt(), &Hello::v3("watcher"));
-    watcher.subscribe(&[("will/#", 1)]);
-    let mut silent = Client::connect(gateway.mqtt(), &hello);
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "will/#", 1);
+    let mut silent = gateway.connect(&hello);
     silent
         .until_closed(Duration::from_secs(4))
         .expect("closed after 1.5 × keep-alive");
@@ -162,10 +132,8 @@ fn a_silent_client_is_dropped_after_its_keep_alive() {
 
 #[test]
 fn many_devices_find_every_acked_message_in_order() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut subscriber = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
-    subscriber.subscribe(&[("load/#", 1)]);
+    let gateway = Gateway::fresh();
+    let mut subscriber = gateway.subscriber(&Hello::v3("reader"), "load/#", 1);
     let plan = Plan {
         clients: 8,
         window: 32,
@@ -182,15 +150,12 @@ fn many_devices_find_every_acked_message_in_order() {
     }
     let report = load.finish(Duration::from_secs(60));
     let log = gateway.log("mqtt");
-    load::check(&log, report.acked.iter().copied(), &report.repeated, bytes).insist("the log");
+    report.check(&log, bytes).insist("the log");
     let log: Vec<_> = log.into_iter().map(|r| (r.key, r.value)).collect();
     assert_eq!(
         delivered, log,
         "a subscriber sees what the log holds, in its order"
     );
     let count = log.len();
-    proved(
-        "fast",
-        &format!("{count} messages of 8 devices acked, stored, delivered in order"),
-    );
+    proved!("{count} messages of 8 devices acked, stored, delivered in order");
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use test_support::gateway::{Gateway, Setup, program};
-use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string, with_length};
+use test_support::mqtt::{Hello, SOON, frame, string, with_length};
 use test_support::{eventually, scratch};
 
 /// A forged line, an escape sequence, its form in C1, an override and two invisible characters.
@@ -26,11 +26,10 @@ pub fn publish_with(topic: &str, user: &[(&str, &str)], payload: &str) -> Vec<u8
 
 #[test]
 fn tail_prints_one_line_for_a_message_and_the_same_data_as_json() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("a"));
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v5("a"));
     client.send(&publish_with(FORGED, &[("mqtt.qos", FORGED)], FORGED));
-    client.wait(|packet| matches!(packet, Packet::Puback { .. }));
+    client.puback();
     let text = gateway.ask(&["tail", "mqtt", "-e"]);
     assert_harmless(&text);
     assert!(text.lines().count() == 1 && text.contains(SHOWN), "{text}");
@@ -45,9 +44,8 @@ fn tail_prints_one_line_for_a_message_and_the_same_data_as_json() {
 
 #[test]
 fn no_list_and_no_error_prints_supplied_text_as_it_is() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v3(FORGED).persistent());
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v3(FORGED).persistent());
     client.retain_acked(FORGED, FORGED.as_bytes());
     client.subscribe(&[(&format!("{FORGED}/x"), 1)]);
     gateway.ask(&["user", "add", "anna\u{202e}", "--publish", "a\u{202e}"]);
@@ -60,12 +58,8 @@ fn no_list_and_no_error_prints_supplied_text_as_it_is() {
         assert!(text.contains(r"\u{202e}"), "{command:?}: {text}");
         assert_harmless(&gateway.ask(&[&command[..], &["--json"]].concat()));
     }
-    let json = gateway.ask(&["clients", "--json"]);
-    let clients: serde_json::Value = serde_json::from_str(&json).unwrap();
-    assert_eq!(clients["items"][0]["client"], FORGED);
-    let refused = gateway.run(&["user", "remove", FORGED]);
-    assert!(!refused.status.success());
-    assert_harmless(&String::from_utf8(refused.stderr).unwrap());
+    assert_eq!(gateway.json("clients")["items"][0]["client"], FORGED);
+    assert_harmless(&gateway.refusal(&["user", "remove", FORGED]));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use test_support::gateway::Gateway;
 use test_support::mqtt::{Client, End, Hello, Packet};
-use test_support::{proved, scratch};
+use test_support::proved;
 
 /// One kind of client.
 struct Kind {
@@ -178,7 +178,7 @@ fn node_red() -> Kind {
 impl Kind {
     /// Everything it says after power-on; answers what it gets as the standard asks.
     fn first_minute(&self, gateway: &Gateway) -> Client {
-        let mut client = Client::connect(gateway.mqtt(), &self.hello);
+        let mut client = gateway.connect(&self.hello);
         for chunk in self.subscriptions.chunks(2) {
             let granted = client.subscribe(chunk);
             assert!(
@@ -191,11 +191,7 @@ impl Kind {
             let id = client.publish(topic, payload.as_bytes(), *qos, *retain);
             match qos {
                 1 => drop(client.wait(|p| matches!(p, Packet::Puback { id: i, .. } if *i == id))),
-                2 => {
-                    client.wait(|p| *p == Packet::Pubrec { id, reason: 0 });
-                    client.ack(0x62, id);
-                    client.wait(|p| *p == Packet::Pubcomp { id });
-                }
+                2 => client.complete(id),
                 _ => {}
             }
         }
@@ -238,8 +234,7 @@ fn settle(client: &mut Client, name: &str) -> Vec<(String, Vec<u8>, bool)> {
 
 #[test]
 fn no_client_ends_in_a_reconnect_loop() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let kinds = [
         tasmota(),
         esphome(),
@@ -260,22 +255,16 @@ fn no_client_ends_in_a_reconnect_loop() {
             assert!(client.is_alive(), "{}: no answer to a ping", kind.name);
         }
     }
-    let said = gateway.said();
-    let panics: Vec<_> = said.iter().filter(|l| l.contains("panicked")).collect();
-    assert!(panics.is_empty(), "{panics:#?}");
-    proved(
-        "fast",
-        &format!(
-            "{} kinds of clients came, were cut off, came back and stayed",
-            kinds.len()
-        ),
+    gateway.assert_no_panic();
+    proved!(
+        "{} kinds of clients came, were cut off, came back and stayed",
+        kinds.len()
     );
 }
 
 #[test]
 fn home_assistant_finds_what_was_discovered_and_who_is_gone() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for kind in [tasmota(), esphome(), zigbee2mqtt()] {
         drop(kind.first_minute(&gateway));
     }
@@ -310,18 +299,9 @@ fn home_assistant_finds_what_was_discovered_and_who_is_gone() {
 
 #[test]
 fn a_persistent_client_finds_its_session_again() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for was_there in [false, true] {
-        let (_, answer) = Client::try_connect(gateway.mqtt(), &node_red().hello);
-        let Ok(Packet::Connack {
-            code: 0,
-            session_present,
-            ..
-        }) = answer
-        else {
-            panic!("{answer:?}")
-        };
+        let (_, session_present) = Client::resume(gateway.mqtt(), &node_red().hello);
         assert_eq!(session_present, was_there);
     }
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, scratch};
+use test_support::mqtt::Hello;
+use test_support::{eventually, proved};
 
 /// Lets this process open so many sockets, if the system allows it.
 fn raise_file_limit(wanted: u64) -> u64 {
@@ -25,9 +25,8 @@ fn raise_file_limit(wanted: u64) -> u64 {
 #[test]
 fn ten_thousand_half_open_connections_leave_others_alone() {
     let count = raise_file_limit(10_500).saturating_sub(500).min(10_000);
-    let dir = scratch();
-    let mut gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("device"));
     device.publish_acked("before", b"x");
     let before = gateway.memory_bytes();
     let mut slowest = Duration::ZERO;
@@ -45,7 +44,7 @@ fn ten_thousand_half_open_connections_leave_others_alone() {
             slowest = slowest.max(begun.elapsed());
         }
     }
-    let mut newcomer = Client::connect(gateway.mqtt(), &Hello::v3("newcomer"));
+    let mut newcomer = gateway.connect(&Hello::v3("newcomer"));
     newcomer.publish_acked("newcomer", b"x");
     assert!(slowest < Duration::from_secs(1), "an ack took {slowest:?}");
     let during = gateway.memory_bytes();
@@ -57,11 +56,8 @@ fn ten_thousand_half_open_connections_leave_others_alone() {
     assert!(gateway.is_running() && device.is_alive());
     let mb = |bytes: u64| bytes / 1024 / 1024;
     let (before, during, after, slowest) = (mb(before), mb(during), mb(after), slowest.as_millis());
-    proved(
-        "fast",
-        &format!(
-            "{count} half-open connections: slowest ack of another client {slowest} ms, memory \
+    proved!(
+        "{count} half-open connections: slowest ack of another client {slowest} ms, memory \
          {before} → {during} → {after} MB"
-        ),
     );
 }

@@ -3,19 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use test_support::gateway::{Gateway, Setup, program};
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::gateway::{Gateway, Setup, import_mosquitto, program};
+use test_support::mqtt::{Client, Hello};
 use test_support::scratch;
 
 /// The output of `import mosquitto` for this text, in which `HERE` stands for the folder.
 fn import(dir: &Path, text: &str) -> String {
     let file = dir.join("mosquitto.conf");
     fs::write(&file, text.replace("HERE", dir.to_str().unwrap())).unwrap();
-    let mut command = program();
-    let made = command.args(["import", "mosquitto"]).arg(file).output();
-    let made = made.unwrap();
-    assert!(made.status.success(), "{made:?}");
-    String::from_utf8(made.stdout).unwrap()
+    import_mosquitto(&file)
 }
 
 /// The settings that a gateway would run with.
@@ -38,8 +34,7 @@ fn serve(dir: &Path, text: &str) -> Gateway {
 fn takes_anonymous_clients(text: &str) -> bool {
     let dir = scratch();
     let gateway = serve(dir.path(), text);
-    let (_client, answer) = Client::try_connect(gateway.mqtt(), &Hello::v3("stranger"));
-    matches!(answer, Ok(Packet::Connack { code: 0, .. }))
+    Client::try_resume(gateway.mqtt(), &Hello::v3("stranger")).is_ok()
 }
 
 #[test]
@@ -92,9 +87,8 @@ fn a_topic_line_grants_the_letters_that_stand_in_it() {
     fs::write(dir.path().join("acl"), rights).unwrap();
     let text = "listener 1883\nallow_anonymous true\nacl_file HERE/acl\n";
     let gateway = serve(dir.path(), text);
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("a"));
-    reader.subscribe(&[("#", 1)]);
-    let mut writer = Client::connect(gateway.mqtt(), &Hello::v3("b"));
+    let mut reader = gateway.subscriber(&Hello::v3("a"), "#", 1);
+    let mut writer = gateway.connect(&Hello::v3("b"));
     for topic in ["dev/a/x", "tabbed", "hard", "dev/%c/x"] {
         writer.publish_acked(topic, b"1");
     }

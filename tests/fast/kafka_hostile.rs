@@ -14,7 +14,6 @@ use target::Target;
 use test_support::raw_kafka::groups::{Member, initing, joining, offsets_of};
 use test_support::raw_kafka::topics::*;
 use test_support::raw_kafka::{End, PATIENCE, frame_of, framed};
-use test_support::setting;
 
 /// A write of an attacker ends after so long: the door need not take its bytes.
 const MOMENT: Duration = Duration::from_millis(5);
@@ -33,6 +32,9 @@ fn lies() -> Vec<(&'static str, Vec<u8>)> {
     let new = |key, version, body: &[&[u8]]| request(key, version, true, body);
     let produce = [0xff, 0xff, 0, 1, 0, 0, 0, 1];
     let topic = [0, 0, 0, 1, 0, 1, b't'];
+    let metadata_1 = |body: &[&[u8]]| old(ApiKey::Metadata, 1, body);
+    let metadata_12 = |body: &[&[u8]]| new(ApiKey::Metadata, 12, body);
+    let produce_3 = |rest: &[&[u8]]| old(ApiKey::Produce, 3, &[&produce, &topic, &rest.concat()]);
     let tiny_topics = [1, 1, 0].repeat(2_000_000);
     vec![
         ("a size of 2 GiB", MAX.to_vec()),
@@ -50,42 +52,25 @@ fn lies() -> Vec<(&'static str, Vec<u8>)> {
             "2^31 tags in the header",
             old(ApiKey::Metadata, 12, &[VARINT_MAX]),
         ),
-        ("2^31 topics", old(ApiKey::Metadata, 1, &[MAX])),
-        (
-            "2^31 compact topics",
-            new(ApiKey::Metadata, 12, &[VARINT_MAX]),
-        ),
-        (
-            "a varint without end",
-            new(ApiKey::Metadata, 12, &[&[0xff; 100]]),
-        ),
+        ("2^31 topics", metadata_1(&[MAX])),
+        ("2^31 compact topics", metadata_12(&[VARINT_MAX])),
+        ("a varint without end", metadata_12(&[&[0xff; 100]])),
         (
             "2^31 tags",
-            new(
-                ApiKey::Metadata,
-                12,
-                &[&[1, 0, 0], VARINT_MAX, &[0; 500_000]],
-            ),
+            metadata_12(&[&[1, 0, 0], VARINT_MAX, &[0; 500_000]]),
         ),
         (
             "a tag past the end",
-            new(ApiKey::Metadata, 12, &[&[1, 0, 0, 1, 0], VARINT_MAX]),
+            metadata_12(&[&[1, 0, 0, 1, 0], VARINT_MAX]),
         ),
         (
             "a name that is no UTF-8",
-            old(ApiKey::Metadata, 1, &[&[0, 0, 0, 1, 0, 1, 0xff]]),
+            metadata_1(&[&[0, 0, 0, 1, 0, 1, 0xff]]),
         ),
-        (
-            "2^31 partitions",
-            old(ApiKey::Produce, 3, &[&produce, &topic, MAX]),
-        ),
+        ("2^31 partitions", produce_3(&[MAX])),
         (
             "records of 2 GiB",
-            old(
-                ApiKey::Produce,
-                3,
-                &[&produce, &topic, &[0, 0, 0, 1, 0, 0, 0, 0], MAX],
-            ),
+            produce_3(&[&[0, 0, 0, 1, 0, 0, 0, 0], MAX]),
         ),
         (
             "two million topics",
@@ -160,8 +145,7 @@ fn empty_mutated_and_half_requests_stop_nobody() {
         client.send_bytes(frame, PATIENCE);
         let _ = client.frame(MOMENT);
     }
-    let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
-    println!("EDGE_SEED={seed}");
+    let seed = test_support::seed();
     let mut rng = fastrand::Rng::with_seed(seed);
     for _ in 0..1000 {
         let mut frame = rng.choice(&working).unwrap().clone();

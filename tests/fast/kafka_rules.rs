@@ -14,49 +14,42 @@ mod transactions;
 mod versions;
 
 use kafka_wire::protocol::*;
-use tempfile::TempDir;
 
-use test_support::gateway::Gateway;
+use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::{batch, fetching, metadata_of, offset_at, producing};
 use test_support::raw_kafka::{Client, End, PATIENCE, frame_of, framed, text};
-use test_support::scratch;
 
 /// A gateway with the topic `t` of one partition.
 struct Door {
     gateway: Gateway,
     topic_id: KafkaUuid,
-    dir: TempDir,
+    setup: Setup,
 }
 
 impl Door {
     fn open() -> (Door, Client) {
-        let dir = scratch();
-        let gateway = Gateway::start(dir.path());
-        let mut client = Client::connect(gateway.kafka_address());
+        let setup = Setup::fresh();
+        let gateway = setup.start();
+        let mut client = gateway.kafka();
         let topic_id = client.create("t", 1, &[]);
-        (
-            Door {
-                gateway,
-                topic_id,
-                dir,
-            },
-            client,
-        )
+        let door = Door {
+            gateway,
+            topic_id,
+            setup,
+        };
+        (door, client)
     }
 
     fn client(&self) -> Client {
-        Client::connect(self.gateway.kafka_address())
+        self.gateway.kafka()
     }
 
     /// The same folder after `kill -9`.
-    fn killed_and_started(self) -> (Door, Client) {
+    fn killed_and_started(mut self) -> (Door, Client) {
         self.gateway.kill9();
-        let door = Door {
-            gateway: Gateway::start(self.dir.path()),
-            ..self
-        };
-        let client = door.client();
-        (door, client)
+        self.gateway = self.setup.start();
+        let client = self.client();
+        (self, client)
     }
 }
 

@@ -4,24 +4,21 @@ mod books;
 mod model;
 mod questions;
 
-use serde_json::Value;
-
 use self::books::*;
 use test_support::burst::{PUBLISHERS, received_of_burst};
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet, SOON};
+use test_support::mqtt::{Hello, Packet, SOON};
 use test_support::raw_kafka::groups::Member;
 use test_support::sensor::{KEY_HEX, Sensor};
-use test_support::{eventually, scratch};
+use test_support::{assert_contains_all, eventually, scratch};
 
 fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
-    let mut client = Client::connect(gateway.mqtt(), &kept_for(id, 3600));
-    client.subscribe(&[(filter, 1)]);
+    let client = gateway.subscriber(&kept_for(id, 3600), filter, 1);
     leave(gateway, client, id);
 }
 
 fn publish(gateway: &Gateway, topic: &str, count: usize) {
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("sensor"));
+    let mut client = gateway.connect(&Hello::v5("sensor"));
     for number in 0..count {
         client.publish_acked(topic, number.to_string().as_bytes());
     }
@@ -36,8 +33,7 @@ fn waits(gateway: &Gateway, id: &str, count: u64) {
 
 #[test]
 fn a_subscriber_that_keeps_reading_gets_all_of_a_burst_at_qos_0() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for (count, qos) in [(1000, 0), (20_000, 0), (1000, 1)] {
         let received = received_of_burst(gateway.mqtt(), count, qos);
         assert_eq!(received, PUBLISHERS * count, "published at QoS {qos}");
@@ -46,10 +42,8 @@ fn a_subscriber_that_keeps_reading_gets_all_of_a_burst_at_qos_0() {
 
 #[test]
 fn a_subscriber_at_qos_0_that_pauses_misses_no_acknowledged_message() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut slow = Client::connect(gateway.mqtt(), &Hello::v3("slow"));
-    slow.subscribe(&[("bulk", 0)]);
+    let gateway = Gateway::fresh();
+    let mut slow = gateway.subscriber(&Hello::v3("slow"), "bulk", 0);
     fill_store(&gateway);
     (0..90).for_each(|_| drop(slow.receive()));
     expect_ledger(&gateway, &[]);
@@ -57,30 +51,26 @@ fn a_subscriber_at_qos_0_that_pauses_misses_no_acknowledged_message() {
 
 #[test]
 fn a_member_at_qos_0_that_stops_reading_leaves_the_other_jobs_to_its_group() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     absent_subscriber(&gateway, "worker", "$share/w/bulk");
-    let mut stuck = Client::connect(gateway.mqtt(), &Hello::v3("stuck"));
-    stuck.subscribe(&[("$share/w/bulk", 0)]);
+    let stuck = gateway.subscriber(&Hello::v3("stuck"), "$share/w/bulk", 0);
     fill_store(&gateway);
     drop(stuck);
     // The socket of the first member took a few megabytes, which is less than half of them.
-    let mut worker = Client::connect(gateway.mqtt(), &kept_for("worker", 3600));
+    let mut worker = gateway.connect(&kept_for("worker", 3600));
     (0..45).for_each(|_| drop(worker.receive()));
 }
 
 #[test]
 fn the_expiry_of_a_kafka_record_counts_from_its_arrival() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let stamped = |value, expiry_s, ahead_ms: i64| {
         let mut record = record_for("plant/set", value, Some(expiry_s));
         record.timestamp_ms += ahead_ms;
         produce(&gateway, "mqtt", record);
     };
     absent_subscriber(&gateway, "away", "plant/#");
-    let mut here = Client::connect(gateway.mqtt(), &Hello::v5("here"));
-    here.subscribe(&[("plant/#", 1)]);
+    let mut here = gateway.subscriber(&Hello::v5("here"), "plant/#", 1);
     stamped("old stamp", 60, -300_000);
     assert_eq!(here.receive().1, b"old stamp");
     drop(here);
@@ -89,7 +79,7 @@ fn the_expiry_of_a_kafka_record_counts_from_its_arrival() {
     stamped("future stamp", 1, 3_600_000);
     stamped("last", 60, 0);
     std::thread::sleep(std::time::Duration::from_millis(1100));
-    let mut away = Client::connect(gateway.mqtt(), &kept_for("away", 3600));
+    let mut away = gateway.connect(&kept_for("away", 3600));
     assert_eq!(
         [away.receive().1, away.receive().1],
         [&b"old stamp"[..], b"last"]
@@ -104,7 +94,7 @@ fn a_clean_start_is_counted_and_degrades_the_gateway_also_after_a_restart() {
     publish(&gateway, "plant/temp", 3);
     gateway.kill9();
     let gateway = Gateway::start(dir.path());
-    Client::connect(gateway.mqtt(), &Hello::v5("hmi")).disconnect();
+    gateway.connect(&Hello::v5("hmi")).disconnect();
     expect_ledger(&gateway, &[("clean_start", 3)]);
     gateway.kill9();
 
@@ -116,11 +106,8 @@ fn a_clean_start_is_counted_and_degrades_the_gateway_also_after_a_restart() {
         "{said}"
     );
     let shown = gateway.ask(&["ledger"]);
-    assert!(
-        shown.contains("3   clean_start   -       no") && shown.contains("clean start off"),
-        "{shown}"
-    );
-    let ledger: Value = serde_json::from_str(&gateway.ask(&["ledger", "--json"])).unwrap();
+    assert_contains_all(&shown, &["3   clean_start   -       no", "clean start off"]);
+    let ledger = gateway.json("ledger");
     let entry = &ledger["entries"][0];
     assert_eq!(
         (&entry["cause"], &entry["count"]),
@@ -134,8 +121,7 @@ fn a_clean_start_is_counted_and_degrades_the_gateway_also_after_a_restart() {
 
 #[test]
 fn drops_that_the_operator_chose_are_counted_and_leave_the_status_ok() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     assert_eq!(gateway.ask(&["ledger"]), "no message was lost or dropped\n");
     absent_subscriber(&gateway, "worker", "$share/w/jobs/#");
     absent_subscriber(&gateway, "hmi", "plant/#");
@@ -146,11 +132,11 @@ fn drops_that_the_operator_chose_are_counted_and_leave_the_status_ok() {
     waits(&gateway, "hmi", 5);
     gateway.ask(&["kick", "worker", "--forget"]);
     // It gets its messages, acknowledges none, and is away for longer than a second.
-    Client::connect(gateway.mqtt(), &kept_for("brief", 1)).disconnect();
+    gateway.connect(&kept_for("brief", 1)).disconnect();
     expect_ledger(&gateway, &[("session_deleted", 2), ("session_expired", 4)]);
 
     let committing = Member::outside("billing").committing("mqtt", 1, "");
-    assert_eq!(kafka(&gateway).commit(&committing).0, 0);
+    assert_eq!(gateway.kafka().commit(&committing).0, 0);
     delete_records(&gateway, "mqtt", 4);
     delete_topic(&gateway, "mqtt");
     // The group had 10 records to read, and the session 5.
@@ -170,8 +156,7 @@ fn drops_that_the_operator_chose_are_counted_and_leave_the_status_ok() {
 
 #[test]
 fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).config(SMALL_STORE).start();
+    let gateway = Setup::fresh().config(SMALL_STORE).start();
     absent_subscriber(&gateway, "hmi", "plant/#");
     fill_store(&gateway);
     let status = expect_ledger(&gateway, &[]);
@@ -179,21 +164,17 @@ fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() 
     assert!(!has_drop_alarm(&status));
     publish(&gateway, "plant/temp", 7);
     fill_store(&gateway);
-    assert!(has_drop_alarm(&expect_ledger(
-        &gateway,
-        &[("overwritten_unread", 7)]
-    )));
+    let status = expect_ledger(&gateway, &[("overwritten_unread", 7)]);
+    assert!(has_drop_alarm(&status));
     waits(&gateway, "hmi", 0);
 }
 
 #[test]
 fn a_session_that_ends_far_behind_the_log_is_counted_to_the_last_message() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut stuck = Client::connect(gateway.mqtt(), &Hello::v5("stuck"));
-    stuck.subscribe(&[("bulk", 1)]);
+    let gateway = Gateway::fresh();
+    let mut stuck = gateway.subscriber(&Hello::v5("stuck"), "bulk", 1);
     fill_store(&gateway);
-    stuck.wait(|packet| matches!(packet, Packet::Publish { .. }));
+    stuck.wait(Packet::is_publish);
     drop(stuck);
     expect_ledger(&gateway, &[("session_expired", 90)]);
 }
@@ -212,15 +193,12 @@ fn sleeping_device(gateway: &Gateway) {
 
 #[test]
 fn commands_that_a_device_never_gets_are_counted() {
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).args(&["--device", "127.0.0.1:0"]);
+    let setup = Setup::fresh().args(&["--device", "127.0.0.1:0"]);
     let gateway = setup.start();
     sleeping_device(&gateway);
     gateway.ask(&["publish", SET, &"x".repeat(5000)]);
-    assert!(has_drop_alarm(&expect_ledger(
-        &gateway,
-        &[("too_large", 1)]
-    )));
+    let status = expect_ledger(&gateway, &[("too_large", 1)]);
+    assert!(has_drop_alarm(&status));
     // More than wait in memory for one device.
     publish(&gateway, SET, 40);
     gateway.ask(&["publish", "dev/press-8/set", "for another one"]);
@@ -242,17 +220,14 @@ fn commands_that_a_device_never_gets_are_counted() {
 
 #[test]
 fn a_site_with_an_older_gateway_keeps_the_count_under_a_cause_that_it_reads() {
-    let dir = scratch();
-    let older = Setup::on(dir.path()).env("EDGE_BROKER_ONE_LEVEL_LESS", "1");
+    let older = Setup::fresh().env("EDGE_BROKER_ONE_LEVEL_LESS", "1");
     let gateway = older.start();
     absent_subscriber(&gateway, "hmi", "plant/#");
     publish(&gateway, "plant/temp", 3);
     waits(&gateway, "hmi", 3);
-    Client::connect(gateway.mqtt(), &Hello::v5("hmi")).disconnect();
-    assert!(has_drop_alarm(&expect_ledger(
-        &gateway,
-        &[("queue_limit", 3)]
-    )));
+    gateway.connect(&Hello::v5("hmi")).disconnect();
+    let status = expect_ledger(&gateway, &[("queue_limit", 3)]);
+    assert!(has_drop_alarm(&status));
     gateway.stop();
     expect_ledger(&older.start(), &[("queue_limit", 3)]);
 }

@@ -18,7 +18,7 @@ mod kafka;
 mod mqtt;
 pub mod pair;
 
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::scratch;
 
 #[test]
@@ -55,25 +55,23 @@ fn the_data_of_version_0_1_are_opened_and_served() {
     let folder = archive::unpack("data-0.1");
     let gateway = archive::after_a_boot(&folder.path().join("d")).start();
 
-    let values = gateway.log("mqtt").into_iter().map(|record| record.value);
-    let messages: Vec<String> = values.filter(|v| v.starts_with("message ")).collect();
+    let mut messages = gateway.values("mqtt");
+    messages.retain(|value| value.starts_with("message "));
     let sent: Vec<String> = (0..430).map(|n| format!("message {n}")).collect();
     assert_eq!(messages, sent);
 
-    let states = gateway.log("states").into_iter().map(|record| record.value);
-    let states: Vec<String> = states.collect();
+    let states = gateway.values("states");
     for newest in ["value 5", "value 6"] {
         assert!(states.iter().any(|value| value == newest), "{states:?}");
     }
     let newest = gateway.ask(&["tail", "big", "-n", "1", "-e", "--format", r"%o %S\n"]);
     assert_eq!(newest.trim(), "429 60000");
 
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("plant/+/state", 1)]);
+    let mut reader = gateway.subscriber(&Hello::v3("reader"), "plant/+/state", 1);
     let kept = ("plant/press1/state".to_owned(), b"off".to_vec(), true);
     assert_eq!(reader.receive(), kept, "the other one was cleared");
 
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     let ack = device.publish_acked("plant/1", b"new");
     assert_eq!(ack.user("edge-offset"), Some("434"), "offsets go on");
     let status = gateway.status();

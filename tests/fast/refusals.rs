@@ -3,13 +3,12 @@
 use std::time::{Duration, Instant};
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, End, Hello, Packet, publish};
-use test_support::{eventually, proved, scratch};
+use test_support::mqtt::{Client, End, Hello, Packet, SOON, publish};
+use test_support::{assert_contains, proved, scratch, wait_until};
 
 #[test]
 fn connack_of_version_5_announces_the_limits() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let (_, answer) = Client::try_connect(gateway.mqtt(), &Hello::v5("c").persistent());
     let Ok(Packet::Connack {
         session_present: false,
@@ -30,16 +29,15 @@ fn connack_of_version_5_announces_the_limits() {
 
 #[test]
 fn a_packet_that_is_too_large_closes_with_its_reason() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path())
+    let gateway = Setup::fresh()
         .config("[mqtt]\npacket_bytes_max = 10000\n")
         .start();
     let large = vec![b'x'; 20_000];
-    let mut new = Client::connect(gateway.mqtt(), &Hello::v5("new"));
+    let mut new = gateway.connect(&Hello::v5("new"));
     new.publish("a", &large, 1, false);
     let last = new.until_closed(Duration::from_secs(5)).expect("closed");
     assert_eq!(last, [Packet::Disconnect { reason: 0x95 }]);
-    let mut old = Client::connect(gateway.mqtt(), &Hello::v3("old"));
+    let mut old = gateway.connect(&Hello::v3("old"));
     old.publish("a", &large, 1, false);
     let last = old.until_closed(Duration::from_secs(5)).expect("closed");
     assert_eq!(last, [], "3.1.1 has no packet for it");
@@ -48,10 +46,9 @@ fn a_packet_that_is_too_large_closes_with_its_reason() {
 /// Few clients tell that they were refused something: people find it in the log and in `status`.
 #[test]
 fn what_a_setting_refuses_is_named_with_client_and_key() {
-    let dir = scratch();
     let config = "[mqtt]\nsubscription_bytes_max = 1024\npacket_bytes_max = 10_000\n";
-    let gateway = Setup::on(dir.path()).config(config).start();
-    let mut home = Client::connect(gateway.mqtt(), &Hello::v3("home"));
+    let gateway = Setup::fresh().config(config).start();
+    let mut home = gateway.connect(&Hello::v3("home"));
     let (fits, too_much) = ("a".repeat(1000), "b".repeat(100));
     assert_eq!(home.subscribe(&[(&fits, 1), (&too_much, 1)]), [1, 0x80]);
     home.publish("a", &[b'x'; 20_000], 1, false);
@@ -62,7 +59,7 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
         other.until_closed(Duration::from_secs(5)).expect("closed");
     }
     let twins: Vec<_> = (0..4)
-        .map(|_| Client::connect(gateway.mqtt(), &Hello::v3("twin")))
+        .map(|_| gateway.connect(&Hello::v3("twin")))
         .collect();
     drop(twins);
     for words in [
@@ -73,10 +70,7 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
         "this is HTTP",
         "client id twin is used by two devices",
     ] {
-        eventually(words, Duration::from_secs(5), || {
-            let said = gateway.said();
-            said.iter().any(|line| line.contains(words)).then_some(())
-        });
+        gateway.wait_for_line(words, Duration::from_secs(5));
     }
     let devices = &gateway.status()["devices"];
     let limits = serde_json::json!([
@@ -91,14 +85,13 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
 
 #[test]
 fn a_client_that_repeats_a_refused_packet_is_slowed_down() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path())
+    let gateway = Setup::fresh()
         .config("[mqtt]\npacket_bytes_max = 10000\n")
         .start();
     let large = publish(4, "a", &[b'x'; 20_000], 1, false, 1);
     let mut took = Vec::new();
     for _ in 0..5 {
-        let mut client = Client::connect(gateway.mqtt(), &Hello::v3("stubborn"));
+        let mut client = gateway.connect(&Hello::v3("stubborn"));
         let begun = Instant::now();
         client.send(&large);
         client
@@ -110,7 +103,7 @@ fn a_client_that_repeats_a_refused_packet_is_slowed_down() {
         took[4] > took[0] + Duration::from_millis(100),
         "held longer each time: {took:?}"
     );
-    let mut other = Client::connect(gateway.mqtt(), &Hello::v3("other"));
+    let mut other = gateway.connect(&Hello::v3("other"));
     other.publish_acked("a", b"x");
     let lines = gateway
         .said()
@@ -126,10 +119,9 @@ fn a_client_that_repeats_a_refused_packet_is_slowed_down() {
 
 #[test]
 fn more_than_the_receive_maximum_is_a_protocol_error() {
-    let dir = scratch();
     let slow = "[storage]\nwear_gb_per_day = 0\n[mqtt]\nin_flight_max = 4\n";
-    let gateway = Setup::on(dir.path()).config(slow).start();
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("greedy"));
+    let gateway = Setup::fresh().config(slow).start();
+    let mut client = gateway.connect(&Hello::v5("greedy"));
     // One write, so that the gateway reads all of it before it can answer any.
     let burst: Vec<u8> = (1..=200)
         .flat_map(|id| publish(5, "a", &[b'x'; 100], 1, false, id))
@@ -143,47 +135,28 @@ fn more_than_the_receive_maximum_is_a_protocol_error() {
         Some(&Packet::Disconnect { reason: 0x93 }),
         "{last:?}"
     );
-    eventually(
-        "a line that names the setting",
-        Duration::from_secs(5),
-        || {
-            let said = gateway.said();
-            said.iter()
-                .any(|line| line.contains("mqtt.in_flight_max"))
-                .then_some(())
-        },
-    );
+    gateway.wait_for_line("mqtt.in_flight_max", Duration::from_secs(5));
 }
 
 #[test]
 fn qos_2_is_acked_once_stored_in_version_3() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v3("two"));
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v3("two"));
     let id = client.publish("a", b"once", 2, false);
     client.wait(|p| *p == Packet::Pubrec { id, reason: 0 });
     // Repeated before PUBREL: the mark knows it, nothing is stored twice.
     let mut again = publish(4, "a", b"once", 2, false, id);
     again[0] |= 0x08;
     client.send(&again);
-    client.wait(|p| *p == Packet::Pubrec { id, reason: 0 });
-    client.ack(0x62, id);
-    client.wait(|p| *p == Packet::Pubcomp { id });
+    client.complete(id);
     assert_eq!(gateway.log("mqtt").len(), 1);
 }
 
 #[test]
 fn subscriptions_are_granted_what_they_ask_for_and_shared_ones_1() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for version in [4, 5] {
-        let mut client = Client::connect(
-            gateway.mqtt(),
-            &Hello {
-                version,
-                ..Hello::v3("s")
-            },
-        );
+        let mut client = gateway.connect(&Hello::in_version(version, "s"));
         assert_eq!(
             client.subscribe(&[("a", 2), ("b", 0), ("$share/g/c", 2)]),
             [2, 0, 1]
@@ -193,9 +166,8 @@ fn subscriptions_are_granted_what_they_ask_for_and_shared_ones_1() {
 
 #[test]
 fn bad_filters_are_refused_one_by_one() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut new = Client::connect(gateway.mqtt(), &Hello::v5("new"));
+    let gateway = Gateway::fresh();
+    let mut new = gateway.connect(&Hello::v5("new"));
     let deep = "a/".repeat(64);
     assert_eq!(new.subscribe(&[("a", 1), (&deep, 1)]), [1, 0x8f]);
     assert!(new.is_alive());
@@ -205,18 +177,17 @@ fn bad_filters_are_refused_one_by_one() {
 /// on, and room that comes back is used without a restart.
 #[test]
 fn a_full_store_refuses_and_serves_on() {
-    let dir = scratch();
     let config = "[storage]\nbytes_max = \"16MiB\"\nslice_bytes = \"1MiB\"\n\
                   when_full = \"refuse\"\n\
                   compression = \"none\"\nwear_gb_per_day = 0\n\
                   [mqtt]\nhold_s_max = 2\n[topics]\n\"retention.ms\" = -1\n\
                   [central]\nbootstrap = [\"127.0.0.1:9\"]\n";
-    let gateway = Setup::on(dir.path()).config(config).start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let gateway = Setup::fresh().config(config).start();
+    let mut device = gateway.connect(&Hello::v5("device"));
     let (stored, reason) = fill(&mut device);
     assert_eq!(reason, 0x97, "quota exceeded");
     assert!(device.is_alive(), "version 5 stays connected");
-    let mut old = Client::connect(gateway.mqtt(), &Hello::v3("old"));
+    let mut old = gateway.connect(&Hello::v3("old"));
     old.publish("fill", b"held", 1, false);
     assert!(old.is_alive(), "3.1.1 is held, its pings are answered");
     let last = old
@@ -229,8 +200,7 @@ fn a_full_store_refuses_and_serves_on() {
         stored,
         "all that was acknowledged can be read, sealed slices too"
     );
-    let state = gateway.status().to_string();
-    assert!(state.contains("storage.full"), "{state}");
+    assert_contains(&gateway.status().to_string(), "storage.full");
     // Room comes back: what may go, goes.
     gateway.ask(&["topic", "delete", "mqtt"]);
     let begun = Instant::now();
@@ -241,22 +211,18 @@ fn a_full_store_refuses_and_serves_on() {
         );
         std::thread::sleep(Duration::from_millis(200));
     }
-    proved(
-        "fast",
-        &format!(
-            "a full store: {stored} acked and readable, then 0x97 and held, resumed without restart"
-        ),
+    proved!(
+        "a full store: {stored} acked and readable, then 0x97 and held, resumed without restart"
     );
 }
 
 /// Full of messages that nobody misses, the gateway was "degraded, full in 0.0 days" for ever.
 #[test]
 fn a_full_store_that_drops_the_oldest_is_well() {
-    let dir = scratch();
     let config = "[storage]\nbytes_max = \"48MiB\"\nslice_bytes = \"1MiB\"\n\
                   compression = \"none\"\nwear_gb_per_day = 0\n";
-    let gateway = Setup::on(dir.path()).config(config).start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let gateway = Setup::fresh().config(config).start();
+    let mut device = gateway.connect(&Hello::v5("device"));
     for round in 0..30 {
         for _ in 0..20 {
             device.publish_acked("ring", &[b'x'; 100_000]);
@@ -264,10 +230,9 @@ fn a_full_store_that_drops_the_oldest_is_well() {
         let verdict = gateway.status()["verdict"].clone();
         assert_eq!(verdict["degree"], "ok", "round {round}: {verdict}");
     }
-    eventually("it says so", Duration::from_secs(5), || {
+    wait_until("it says so", Duration::from_secs(5), || {
         let text = gateway.status()["verdict"]["text"].to_string();
         text.contains("The log is full: the oldest message is")
-            .then_some(())
     });
 }
 
@@ -280,7 +245,7 @@ fn a_full_log_shrinks_to_a_limit_that_was_lowered() {
              compression = \"none\"\nwear_gb_per_day = 0\n"
         );
         let gateway = Setup::on(dir.path()).config(&config).start();
-        let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+        let mut device = gateway.connect(&Hello::v3("device"));
         for _ in 0..10 * mebibytes {
             device.publish_acked("ring", &[b'x'; 100_000]);
         }
@@ -297,12 +262,9 @@ fn fill(device: &mut Client) -> (usize, u8) {
     let payload: Vec<u8> = (0..8000_u32).map(|i| b'a' + (i * i % 26) as u8).collect();
     for n in 0..10_000 {
         let id = device.publish("fill", &payload, 1, false);
-        match device.wait(|p| matches!(p, Packet::Puback { id: i, .. } if *i == id)) {
-            Packet::Puback {
-                reason: 0 | 0x10, ..
-            } => {}
-            Packet::Puback { reason, .. } => return (n, reason),
-            other => panic!("{other:?}"),
+        match device.reason_of(id, SOON).unwrap() {
+            0 | 0x10 => {}
+            reason => return (n, reason),
         }
     }
     panic!("80 MB went into a store of 16 MiB");
@@ -311,12 +273,11 @@ fn fill(device: &mut Client) -> (usize, u8) {
 /// Writes outrun retention in a small store: they wait for the room it makes.
 #[test]
 fn a_small_store_that_drops_the_oldest_refuses_nobody() {
-    let dir = scratch();
     let config = "[storage]\nbytes_max = \"64MiB\"\ncompression = \"none\"\n\
                   wear_gb_per_day = 0\n[central]\nbootstrap = [\"127.0.0.1:9\"]\n";
-    let gateway = Setup::on(dir.path()).config(config).start();
+    let gateway = Setup::fresh().config(config).start();
     let mut devices: Vec<_> = (0..4)
-        .map(|n| Client::connect(gateway.mqtt(), &Hello::v5(&format!("device{n}"))))
+        .map(|n| gateway.connect(&Hello::v5(&format!("device{n}"))))
         .collect();
     let payload = [b'x'; 50_000];
     let mut longest = Duration::ZERO;
@@ -328,39 +289,20 @@ fn a_small_store_that_drops_the_oldest_refuses_nobody() {
         for device in &mut devices {
             for _ in 0..5 {
                 let ack = device.wait(|packet| matches!(packet, Packet::Puback { .. }));
-                let taken = matches!(
-                    ack,
-                    Packet::Puback {
-                        reason: 0 | 0x10,
-                        ..
-                    }
-                );
-                assert!(taken, "{ack:?}");
+                assert!(ack.is_taken(), "{ack:?}");
             }
         }
         longest = longest.max(begun.elapsed());
     }
-    proved(
-        "fast",
-        &format!(
-            "150 MB at full speed into a store of 64 MiB: nothing refused, longest wait {} ms",
-            longest.as_millis()
-        ),
+    proved!(
+        "150 MB at full speed into a store of 64 MiB: nothing refused, longest wait {} ms",
+        longest.as_millis()
     );
 }
 
 fn accepted(device: &mut Client) -> bool {
     let id = device.publish("fill", b"again", 1, false);
-    let ack = device.try_wait(
-        Duration::from_secs(5),
-        |p| matches!(p, Packet::Puback { id: i, .. } if *i == id),
-    );
-    assert_ne!(ack, Err(End::Closed));
-    matches!(
-        ack,
-        Ok(Packet::Puback {
-            reason: 0 | 0x10,
-            ..
-        })
-    )
+    let reason = device.reason_of(id, Duration::from_secs(5));
+    assert_ne!(reason, Err(End::Closed));
+    matches!(reason, Ok(0 | 0x10))
 }

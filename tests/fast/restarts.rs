@@ -9,28 +9,26 @@ use std::time::{Duration, Instant};
 use edge_log::{SledDisk, Store, StoreConfig};
 
 use test_support::gateway::{Gateway, Setup, command_on, program, serve_once};
-use test_support::load::{self, Insist, Load, Plan};
-use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, reserved_address, scratch};
+use test_support::load::{Insist, Load, Plan};
+use test_support::mqtt::Hello;
+use test_support::{
+    assert_contains, assert_contains_all, eventually, proved, reserved_address, scratch,
+};
 
 #[test]
 fn offsets_retained_messages_and_topics_outlive_a_kill() {
     let dir = scratch();
     let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     device.publish_acked("a", b"first");
     device.retain_acked("state", b"kept");
     gateway.ask(&["topic", "create", "orders", "--partitions", "3"]);
     gateway.kill9();
 
     let gateway = Gateway::start(dir.path());
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("state", 1)]);
-    assert_eq!(
-        reader.receive(),
-        ("state".to_owned(), b"kept".to_vec(), true)
-    );
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut reader = gateway.subscriber(&Hello::v3("reader"), "state", 1);
+    reader.expect_message("state", b"kept", true);
+    let mut device = gateway.connect(&Hello::v5("device"));
     let ack = device.publish_acked("a", b"third");
     assert_eq!(
         ack.user("edge-offset"),
@@ -60,7 +58,7 @@ fn topics_created_after_a_kill_are_new_ones() {
         gateway.ask(&["publish", topic, "new"]);
         assert_eq!(gateway.log(topic).len(), 1, "{topic}");
     }
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     device.retain_acked("state", b"kept");
 }
 
@@ -77,12 +75,9 @@ fn sigterm_under_load_ends_in_order_within_five_seconds() {
     let gateway = Gateway::start(dir.path());
     let log = gateway.log("mqtt");
     let bytes = Plan::default().payload_bytes;
-    load::check(&log, report.acked.iter().copied(), &report.repeated, bytes).insist("after stop");
+    report.check(&log, bytes).insist("after stop");
     let (acked, ms) = (report.acked.len(), took.as_millis());
-    proved(
-        "fast",
-        &format!("SIGTERM under load: {acked} acked, 0 lost, ended in {ms} ms"),
-    );
+    proved!("SIGTERM under load: {acked} acked, 0 lost, ended in {ms} ms");
 }
 
 /// A slice that somebody removed, or that a filesystem check took: `status` said OK and lost 0.
@@ -92,7 +87,7 @@ fn a_slice_that_is_gone_is_told_by_its_offsets() {
     let config = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
     let setup = || Setup::on(dir.path()).config(config);
     let gateway = setup().start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     let mut rng = fastrand::Rng::with_seed(1);
     let payload: String = (0..20_000).map(|_| rng.alphanumeric()).collect();
     (0..400).for_each(|_| drop(device.publish_acked("a", payload.as_bytes())));
@@ -115,7 +110,7 @@ fn a_slice_that_is_gone_is_told_by_its_offsets() {
         if start == 0 {
             let text = status["alarms"][0]["message"].as_str().unwrap();
             let expected = format!("the disk lost records: mqtt[0] {first} to {last}");
-            assert!(text.contains(&expected), "{text}");
+            assert_contains(text, &expected);
         }
         gateway.stop();
     }
@@ -127,7 +122,7 @@ fn a_second_gateway_on_the_folder_is_refused() {
     let first = Gateway::start(dir.path());
     let ended = Setup::on(dir.path()).try_start().err().expect("refused");
     assert_eq!(ended.status.code(), Some(75), "{ended:#?}");
-    let mut client = Client::connect(first.mqtt(), &Hello::v3("c"));
+    let mut client = first.connect(&Hello::v3("c"));
     client.publish_acked("still", b"served");
 }
 
@@ -179,7 +174,7 @@ fn a_port_in_use_is_named() {
     let out = serve_once(other.path(), &["--mqtt", &address]);
     assert_eq!(out.status.code(), Some(69), "{out:?}");
     let said = String::from_utf8_lossy(&out.stderr).into_owned();
-    assert!(said.contains(&address) && said.contains("in use"), "{said}");
+    assert_contains_all(&said, &[&address, "in use"]);
     assert!(said.contains(&format!("kill {}", first.pid())), "{said}");
 }
 
@@ -200,7 +195,7 @@ fn change_checkpoint(dir: &Path, change: impl Fn(u8) -> u8) {
 fn an_older_program_says_what_to_install_and_leaves_the_log_alone() {
     let dir = scratch();
     let gateway = Gateway::start(dir.path());
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     device.publish_acked("a", b"first");
     gateway.stop();
 
@@ -209,25 +204,20 @@ fn an_older_program_says_what_to_install_and_leaves_the_log_alone() {
     let gateway = Setup::on(dir.path()).central(central).start();
     let said = gateway.said().join("\n");
     let checkpoint = "the checkpoint is of a newer version of the program, format: 2";
-    for words in [
+    let parts = [
         checkpoint,
         "install the version",
         "how many messages wait is not known",
-    ] {
-        assert!(said.contains(words), "{words:?} is missing:\n{said}");
-    }
+    ];
+    assert_contains_all(&said, &parts);
     let logged = format!("storage.readonly: {checkpoint}");
-    eventually("the alarm in the log", Duration::from_secs(5), || {
-        let said = gateway.said().join("\n");
-        said.contains(&logged).then_some(())
-    });
+    gateway.wait_for_line(&logged, Duration::from_secs(5));
     let (code, ready) = gateway.get("/ready");
     assert_eq!((code, ready.trim()), (503, checkpoint));
     let status = gateway.run(&["status"]);
     let status = String::from_utf8_lossy(&status.stdout).into_owned();
-    for words in ["storage.readonly", checkpoint, "install the version"] {
-        assert!(status.contains(words), "{words:?} is missing:\n{status}");
-    }
+    let parts = ["storage.readonly", checkpoint, "install the version"];
+    assert_contains_all(&status, &parts);
     gateway.stop();
 
     change_checkpoint(dir.path(), |format| format - 1);

@@ -21,12 +21,6 @@ const IGNORE: &str = "[mqtt]\nnot_permitted = \"ignore\"";
 
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-/// Runs a command whose words have no spaces. `''` is an empty word.
-fn run(gateway: &Gateway, line: &str) -> String {
-    let words = line.split_whitespace();
-    gateway.ask(&Vec::from_iter(words.map(|word| word.trim_matches('\''))))
-}
-
 /// A user with a password.
 struct User {
     name: String,
@@ -35,9 +29,7 @@ struct User {
 
 impl User {
     fn add(gateway: &Gateway, name: &str, rights: &str) -> User {
-        let added = run(gateway, &format!("user add {name} --json {rights}"));
-        let added: serde_json::Value = serde_json::from_str(&added).unwrap();
-        let password = added["password"].as_str().unwrap().to_owned();
+        let password = gateway.add_user(name, rights);
         let name = name.to_owned();
         User { name, password }
     }
@@ -54,11 +46,11 @@ impl User {
     }
 
     fn mqtt(&self, gateway: &Gateway, client_id: &str) -> Client {
-        Client::connect(gateway.mqtt(), &self.hello(client_id))
+        gateway.connect(&self.hello(client_id))
     }
 
     fn kafka(&self, gateway: &Gateway, client_id: &str) -> raw_kafka::Client {
-        let mut client = raw_kafka::Client::connect(gateway.kafka_address());
+        let mut client = gateway.kafka();
         let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
         let login = format!("\0{}\0{}", self.name, self.password);
         let login = SaslAuthenticateRequest::default().with_auth_bytes(login.into());
@@ -74,25 +66,11 @@ impl User {
     }
 }
 
-/// The code of the CONNACK.
-fn connack(gateway: &Gateway, hello: &Hello) -> u8 {
-    match Client::try_connect(gateway.mqtt(), hello).1 {
-        Ok(Packet::Connack { code, .. }) => code,
-        other => panic!("{other:?}"),
-    }
-}
-
 /// Whether a publish of an MQTT 5 client is taken.
 fn publishes(client: &mut Client, topic: &str) -> bool {
     client.publish(topic, b"x", 1, false);
     let answer = client.try_wait(SOON, |packet| matches!(packet, Packet::Puback { .. }));
-    matches!(
-        answer,
-        Ok(Packet::Puback {
-            reason: 0 | 0x10,
-            ..
-        })
-    )
+    answer.is_ok_and(|ack| ack.is_taken())
 }
 
 /// A record with this key, and a header `mqtt.topic` for each of these values.
@@ -144,22 +122,4 @@ fn manages(client: &mut raw_kafka::Client, topic: &str) -> bool {
 fn uses_group(client: &mut raw_kafka::Client, group: &str) -> bool {
     let request = FindCoordinatorRequest::default().with_key(text(group));
     client.ask(3, &request).error_code != ErrorCode::GROUP_AUTHORIZATION_FAILED.0
-}
-
-/// Waits until the ledger has so many messages under a cause.
-fn expect_counted(gateway: &Gateway, cause: &str, count: u64) {
-    test_support::eventually(&format!("{count} of {cause}"), SOON, || {
-        let status = gateway.status();
-        let entries = status["ledger"]["entries"].as_array()?.iter();
-        let of_cause = entries.filter(|entry| entry["cause"] == cause);
-        let counted: u64 = of_cause.filter_map(|entry| entry["count"].as_u64()).sum();
-        (counted == count).then_some(())
-    });
-}
-
-fn expect_said(gateway: &Gateway, words: &str) {
-    test_support::eventually(words, SOON, || {
-        let said = gateway.said();
-        said.iter().any(|line| line.contains(words)).then_some(())
-    });
 }

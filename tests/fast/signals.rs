@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, scratch};
+use test_support::{assert_contains, eventually, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -27,12 +27,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
         fs::write(&file, text).unwrap();
         gateway.signal(Signal::HUP);
     };
-    let says = |words: &str| {
-        eventually(words, PATIENCE, || {
-            let said = gateway.said();
-            said.iter().any(|line| line.contains(words)).then_some(())
-        });
-    };
+    let says = |words| gateway.wait_for_line(words, PATIENCE);
     let is_rejected = || gateway.status().to_string().contains("config.rejected");
 
     reload("[log]\nlevel = \"debug\"\n[mqtt]\nhold_s_max = 7\n");
@@ -56,8 +51,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
 #[test]
 fn signals_that_ask_for_an_end_get_one_in_order() {
     for signal in [Signal::QUIT, Signal::ALARM] {
-        let dir = scratch();
-        let gateway = Gateway::start(dir.path());
+        let gateway = Gateway::fresh();
         gateway.signal(signal);
         let status = gateway.wait();
         assert_eq!(status.code(), Some(0), "{signal:?}: {status:?}");
@@ -95,7 +89,7 @@ fn tail_ends_with_its_reader() {
     let mut line = String::new();
     let mut reader = BufReader::new(tail.stdout.take().unwrap());
     reader.read_line(&mut line).unwrap();
-    assert!(line.contains("first"), "{line}");
+    assert_contains(&line, "first");
     drop(reader);
     let status = eventually("the end of tail", PATIENCE, || tail.try_wait().unwrap());
     assert_eq!(status.code(), Some(0), "{status:?}");

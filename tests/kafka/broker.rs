@@ -56,14 +56,6 @@ pub fn create_topic(gateway: &Gateway, name: &str, partitions: u32) {
     gateway.ask(&["topic", "create", name, "--partitions", &partitions]);
 }
 
-/// Adds a user with these flags of `user add`, and gives its password.
-pub fn add_user(gateway: &Gateway, name: &str, rights: &str) -> String {
-    let mut args = vec!["user", "add", name, "--json"];
-    args.extend(rights.split_whitespace());
-    let added: serde_json::Value = serde_json::from_str(&gateway.ask(&args)).unwrap();
-    added["password"].as_str().unwrap().to_owned()
-}
-
 /// The sum of a metric over all its lines with these labels, such as `topic="orders"`.
 pub fn metric(gateway: &Gateway, name: &str, labels: &[&str]) -> Option<i64> {
     let (_, page) = gateway.get("/metrics");
@@ -72,10 +64,4 @@ pub fn metric(gateway: &Gateway, name: &str, labels: &[&str]) -> Option<i64> {
     let lines = lines.filter(|rest| labels.iter().all(|label| rest.contains(label)));
     let values = lines.map(|rest| rest.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
     values.reduce(|a, b| a + b).map(|sum| sum as i64)
-}
-
-/// Insists that a text has these words.
-#[track_caller]
-pub fn says(text: &str, words: &str) {
-    assert!(text.contains(words), "no {words:?} in:\n{text}");
 }

@@ -5,12 +5,12 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::broker::{create_topic, lasting_address, says};
+use crate::broker::{create_topic, lasting_address};
 use crate::clients::sorted;
 use crate::clients::{JAVA_4, produce};
 use test_support::gateway::Setup;
 use test_support::process::{Process, run};
-use test_support::{proved, scratch};
+use test_support::{assert_contains, proved, scratch};
 
 /// Waits until a member has so many partitions.
 fn has_partitions(member: &mut Process, count: usize) {
@@ -64,12 +64,11 @@ fn two_members_share_a_topic_over_a_kill_and_one_takes_over() {
     let args = "--describe --group readers --state";
     let state = run(&mut JAVA_4.tool("consumer-groups", &address, args)).join(" ");
     let state = Vec::from_iter(state.split_whitespace()).join(" ");
-    says(&state, "uniform Stable 2");
+    assert_contains(&state, "uniform Stable 2");
     second.stop(Signal::TERM);
     has_partitions(&mut first, 4);
     write_round(&address, 2);
     let read = sorted(has_read(&mut first, 10).into_iter().chain(of_second));
     assert_eq!(read, Vec::from_iter(0..12));
-    let what = "group.protocol=consumer: two Java members, a kill, a takeover; each record once";
-    proved("kafka", what);
+    proved!("group.protocol=consumer: two Java members, a kill, a takeover; each record once");
 }

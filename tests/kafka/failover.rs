@@ -14,7 +14,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, all_may_fail, found, site_status};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::process::{Process, run};
-use test_support::{eventually, proved, scratch, tools};
+use test_support::{assert_contains, proved, scratch, tools, wait_until};
 
 const ORIGINALS: u64 = 1500;
 const PLACES: [u8; 3] = [1, 2, 3];
@@ -117,8 +117,8 @@ fn listed_at(place: u8) -> Vec<String> {
 
 fn wait_until_listed(at: u8, places: &[u8]) {
     let expected: Vec<String> = places.iter().copied().map(address).collect();
-    eventually(&format!("gw{at} lists {expected:?}"), AGREED, || {
-        (listed_at(at) == expected).then_some(())
+    wait_until(&format!("gw{at} lists {expected:?}"), AGREED, || {
+        listed_at(at) == expected
     });
 }
 
@@ -177,8 +177,7 @@ fn python_and_javascript_clients_go_on_when_their_gateway_is_killed() {
         let others: Vec<u8> = PLACES.into_iter().filter(|at| *at != leader).collect();
         wait_until_listed(others[0], &others);
     });
-    let what = "kafka-python, aiokafka and KafkaJS go on when their gateway is killed";
-    proved("kafka", what);
+    proved!("kafka-python, aiokafka and KafkaJS go on when their gateway is killed");
 }
 
 #[test]
@@ -189,7 +188,7 @@ fn a_client_is_told_only_of_gateways_that_it_can_reach() {
         // A client that returns to its bootstrap servers sees what it sees at a single gateway.
         let lines = run(&mut kcat(&address(1), "-L")).join("\n");
         let alone = format!(" 1 brokers:\n  broker 1 at {}", address(1));
-        assert!(lines.contains(&alone), "{lines}");
+        assert_contains(&lines, &alone);
     });
 }
 
@@ -197,8 +196,8 @@ fn a_client_is_told_only_of_gateways_that_it_can_reach() {
 fn serves_the_same(place: u8, reference: &str) {
     for topic in ["numbers", "copies"] {
         let expected = sorted(consume(reference, topic, "%p %o %s"));
-        eventually(&format!("the same {topic}"), AGREED, || {
-            (sorted(consume(&address(place), topic, "%p %o %s")) == expected).then_some(())
+        wait_until(&format!("the same {topic}"), AGREED, || {
+            sorted(consume(&address(place), topic, "%p %o %s")) == expected
         });
     }
 }
@@ -224,11 +223,10 @@ fn java_clients_go_on_when_their_gateway_is_killed() {
         site.start(leader, OPEN);
         serves_the_same(last, &address(next));
         serves_the_same(leader, &address(next));
-        let what = format!(
+        proved!(
             "Java clients lose their gateway, the leader of three: {numbers} records are produced \
              and read once, and {ORIGINALS} are copied once in transactions"
         );
-        proved("kafka", &what);
     });
 }
 
@@ -259,19 +257,16 @@ fn long_clients_go_on_when_their_gateway_loses_power() {
         std::thread::sleep(Duration::from_millis(500));
         let acked = |script: Script| (script.numbers("acked").len(), script);
         let mut waiting: Vec<_> = scripts.drain(..).map(acked).collect();
-        eventually("all clients go on", 3 * AGREED, || {
+        wait_until("all clients go on", 3 * AGREED, || {
             std::thread::sleep(Duration::from_millis(200));
             let reads_new =
                 |(acked, it): &mut (usize, Script)| it.numbers("read").len() > *acked + 1;
             for (_, mut script) in waiting.extract_if(.., reads_new) {
                 let (name, took_s) = (script.name.clone(), cut.elapsed().as_secs());
-                proved(
-                    "kafka-long",
-                    &format!("{took_s} s after a power cut: {name}"),
-                );
+                proved!("{took_s} s after a power cut: {name}");
                 script.goes_on();
             }
-            waiting.is_empty().then_some(())
+            waiting.is_empty()
         });
     });
 }

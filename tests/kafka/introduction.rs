@@ -5,13 +5,13 @@
 
 use std::path::Path;
 
-use crate::broker::{Broker, create_topic, says};
+use crate::broker::{Broker, create_topic};
 use crate::clients::{JAVA_3, JAVA_4, Java, node, produce};
 use crate::clients::{facts, sorted};
 use test_support::gateway::{Gateway, Setup};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::process::{PATIENCE, Process, run};
-use test_support::{eventually, proved, scratch};
+use test_support::{assert_contains, eventually, proved, scratch};
 
 const HELLO: &str = "Hello KafkaJS user!";
 const EVENTS: [&str; 2] = ["This is my first event", "This is my second event"];
@@ -44,13 +44,12 @@ fn quickstart(java: Java, address: &str, gateway: &Gateway) {
         ["Created topic events."]
     );
     let described = run(&mut tool("topics", "--describe")).concat();
-    says(&described, "PartitionCount: 1\tReplicationFactor: 1");
+    assert_contains(&described, "PartitionCount: 1\tReplicationFactor: 1");
     let input = EVENTS.join("\n");
     Process::fed(&mut tool("console-producer", ""), &input).finish();
     let mut consumer = tool("console-consumer", "--from-beginning --max-messages 2");
     assert_eq!(run(&mut consumer), EVENTS);
-    let log = gateway.log("events").into_iter();
-    assert_eq!(log.map(|one| one.value).collect::<Vec<_>>(), EVENTS);
+    assert_eq!(gateway.values("events"), EVENTS);
 }
 
 #[test]
@@ -64,10 +63,7 @@ fn kafkajs_needs_no_setting_on_the_gateway_itself() {
     let second = lan.run_at(1, || example(&[]));
     assert_eq!(sorted([first, second].concat()), stored(&gateway));
     assert_eq!(stored(&gateway).len(), 2);
-    proved(
-        "kafka",
-        "the introduction to KafkaJS runs at localhost:9092, with nothing configured",
-    );
+    proved!("the introduction to KafkaJS runs at localhost:9092, with nothing configured");
 }
 
 #[test]
@@ -86,10 +82,7 @@ fn the_introduction_works_from_another_machine() {
     lan.run_at(CLIENTS, || quickstart(JAVA_4, &address, &gateway));
     let read = lan.run_at(CLIENTS, || example(&[&address]));
     assert_eq!(read, stored(&gateway));
-    proved(
-        "kafka",
-        "the quickstart and KafkaJS work from another machine, with no advertised address set",
-    );
+    proved!("the quickstart and KafkaJS work from another machine, with no advertised address set");
 }
 
 #[test]
@@ -148,8 +141,5 @@ fn two_members_of_kafkajs_share_a_topic_and_one_takes_over() {
     first.interrupt();
     produce_round(&broker, 'c');
     has_read(&mut second, &[('b', &shares[1]), ('c', ALL)]);
-    proved(
-        "kafka",
-        "two members of a group share a topic, one takes over, and each message is read once",
-    );
+    proved!("two members of a group share a topic, one takes over, and each message is read once");
 }

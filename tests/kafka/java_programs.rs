@@ -5,10 +5,10 @@ use std::fs;
 use std::io::Write;
 use std::time::Duration;
 
-use crate::broker::{Broker, create_topic, metric, says};
+use crate::broker::{Broker, create_topic, metric};
 use crate::clients::{JAVA_4, consume, produce};
 use test_support::process::{PATIENCE, Process};
-use test_support::{eventually, proved};
+use test_support::{assert_contains, eventually, proved};
 
 const LINES: &str = "all streams lead to kafka\nhello kafka streams\njoin kafka summit\n";
 
@@ -60,10 +60,9 @@ fn streams_counts_each_word_once_though_it_is_killed_and_loses_its_state() {
     write(100);
     has_counted(&mut second, &broker, 300);
     let changelog = ["topic", "describe", "count-words-changelog"];
-    says(&broker.gateway.ask(&changelog), "compact");
-    proved(
-        "kafka",
-        "Kafka Streams with exactly_once_v2 counts 3,300 words, though killed without its state",
+    assert_contains(&broker.gateway.ask(&changelog), "compact");
+    proved!(
+        "Kafka Streams with exactly_once_v2 counts 3,300 words, though killed without its state"
     );
 }
 
@@ -107,8 +106,5 @@ fn connect_carries_a_file_through_a_topic_into_another_file() {
     });
     let log = broker.gateway.log("piped");
     assert!(log.iter().map(|one| &one.value).eq(written.lines()));
-    proved(
-        "kafka",
-        "Kafka Connect carries 1,000 lines from a file through a topic into a file",
-    );
+    proved!("Kafka Connect carries 1,000 lines from a file through a topic into a file");
 }

@@ -2,11 +2,11 @@
 //!
 //! The console producer is in `introduction`.
 
-use crate::broker::{Broker, create_topic, metric, says};
+use crate::broker::{Broker, create_topic, metric};
 use crate::clients::{JAVA_3, JAVA_4, Java, consume};
 use crate::verifiable::{Copier, Traffic};
 use test_support::process::PATIENCE;
-use test_support::{eventually, proved};
+use test_support::{assert_contains, proved, wait_until};
 
 fn topics_are_made_changed_and_deleted(java: Java) {
     let broker = Broker::start();
@@ -16,21 +16,21 @@ fn topics_are_made_changed_and_deleted(java: Java) {
     topics("--alter --partitions 3");
     configs("--alter --add-config cleanup.policy=compact --delete-config retention.ms");
     let described = topics("--describe");
-    says(&described, "PartitionCount: 3 ReplicationFactor: 1");
-    says(&described, "Partition: 2 Leader: 1 Replicas: 1 Isr: 1");
+    assert_contains(&described, "PartitionCount: 3 ReplicationFactor: 1");
+    assert_contains(&described, "Partition: 2 Leader: 1 Replicas: 1 Isr: 1");
     let settings = configs("--describe");
-    says(&settings, "cleanup.policy=compact sensitive=false");
+    assert_contains(&settings, "cleanup.policy=compact sensitive=false");
     assert!(!settings.contains("retention.ms"), "{settings}");
     let own = broker.gateway.ask(&["topic", "describe", "orders"]);
-    says(&own, "compact");
+    assert_contains(&own, "compact");
     topics("--delete");
     let listed = broker.tool(java, "topics", "--list");
     assert!(!listed.contains("orders"), "{listed}");
 
     let versions = broker.tool(java, "broker-api-versions", "");
-    says(&versions, &format!("{} (id: 1 ", broker.address));
+    assert_contains(&versions, &format!("{} (id: 1 ", broker.address));
     for request in ["Produce(0): 0 to ", "Fetch(1): 4 to ", "EndTxn(26): 0 to "] {
-        says(&versions, request);
+        assert_contains(&versions, request);
     }
     has_worked(java, "topics, configs, broker-api-versions");
 }
@@ -41,7 +41,7 @@ fn a_group_is_described_reset_and_deleted(java: Java) {
     create_topic(&broker.gateway, "load", 1);
     let args = "acks=all --topic load --num-records 1000 --payload-monotonic --throughput -1";
     let summary = broker.tool(java, "producer-perf-test", args);
-    says(&summary, "1000 records sent");
+    assert_contains(&summary, "1000 records sent");
     let sent: Vec<String> = (0..1000).map(|n| format!("{n} {n}")).collect();
     assert_eq!(consume(&broker.address, "load", "%o %s"), sent);
     let ends = broker.tool(java, "get-offsets", "--topic load");
@@ -50,13 +50,13 @@ fn a_group_is_described_reset_and_deleted(java: Java) {
     let args = "--topic load --group audit --from-beginning --max-messages";
     let read = |count| broker.tool(java, "console-consumer", &format!("{args} {count}"));
     assert_eq!(read(400).lines().last(), Some("399"));
-    says(&groups("--describe"), "audit load 0 400 1000 600 ");
+    assert_contains(&groups("--describe"), "audit load 0 400 1000 600 ");
     shows_lag(&broker, Some(400));
     groups("--reset-offsets --topic load --to-offset 998 --execute");
     shows_lag(&broker, Some(998));
     assert_eq!(read(2), "998\n999\n");
     assert_eq!(broker.tool(java, "consumer-groups", "--list"), "audit\n");
-    says(&groups("--delete"), "was successful");
+    assert_contains(&groups("--delete"), "was successful");
     shows_lag(&broker, None);
     has_worked(
         java,
@@ -72,8 +72,8 @@ fn shows_lag(broker: &Broker, offset: Option<i64>) {
         "partition=\"0\"",
     ];
     let value = |name, labels| metric(&broker.gateway, name, labels);
-    eventually(&format!("the group at {offset:?}"), PATIENCE, || {
-        (value("kafka_consumergroup_current_offset", &labels[..]) == offset).then_some(())
+    wait_until(&format!("the group at {offset:?}"), PATIENCE, || {
+        value("kafka_consumergroup_current_offset", &labels[..]) == offset
     });
     let lag = value("kafka_consumergroup_lag", &labels[..]);
     assert_eq!(lag, offset.map(|offset| 1000 - offset));
@@ -89,12 +89,12 @@ fn records_are_verified_and_copied(java: Java) {
     traffic.goes_on();
     let args = "--describe --group readers --members";
     let members = broker.tool(java, "consumer-groups", args);
-    says(&members, "127.0.0.1 consumer-readers-1 3\n");
+    assert_contains(&members, "127.0.0.1 consumer-readers-1 3\n");
     traffic.settle(&broker.address);
     Copier::start(java, &broker.address, 300).settle(&broker.address);
     let transactions = broker.tool(java, "transactions", "list");
     let copier = transactions.lines().find(|line| line.starts_with("copier"));
-    says(copier.expect(&transactions), "CompleteCommit");
+    assert_contains(copier.expect(&transactions), "CompleteCommit");
     has_worked(
         java,
         "verifiable producer and consumer, transactional copier, transactions",
@@ -102,7 +102,7 @@ fn records_are_verified_and_copied(java: Java) {
 }
 
 fn has_worked(Java(version): Java, tools: &str) {
-    proved("kafka", &format!("tools of Kafka {version}: {tools}"));
+    proved!("tools of Kafka {version}: {tools}");
 }
 
 #[test]

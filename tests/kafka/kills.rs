@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::broker::{create_topic, lasting_address, metric, says};
+use crate::broker::{create_topic, lasting_address, metric};
 use crate::clients::{JAVA_4, consume};
 use crate::verifiable::Traffic;
 use test_support::gateway::{Gateway, Setup};
 use test_support::process::{PATIENCE, Process};
-use test_support::{eventually, proved, scratch, setting};
+use test_support::{assert_contains, eventually, proved, scratch, setting};
 
 /// Records of one run of producer-perf. At its rate that takes 20 s.
 const RUN_RECORDS: usize = 100_000;
@@ -52,7 +52,7 @@ impl Perf {
     /// The tool counts a record when it is acknowledged, and prints the exception when it is not.
     fn finish_run(&mut self) {
         let summary = self.running.finish().pop().unwrap();
-        says(&summary, &format!("{RUN_RECORDS} records sent"));
+        assert_contains(&summary, &format!("{RUN_RECORDS} records sent"));
         let complaints = self.running.complaints();
         let is_error = |line: &&str| line.starts_with("org.apache") || line.contains("] ERROR ");
         assert_eq!(complaints.lines().find(is_error), None);
@@ -92,9 +92,8 @@ fn kills_of_the_gateway_cost_java_clients_no_record_and_show_them_no_error() {
     let (numbers, records) = (traffic.settle(&address), perf.settle());
     let lag = metric(&gateway, "kafka_consumergroup_lag", &["\"readers\""]);
     assert_eq!(lag, Some(0));
-    let what = format!(
+    proved!(
         "{kills} kills under Java clients, no error: {records} records of producer-perf once each, \
          {numbers} more read once by a group, at the offsets of their acks"
     );
-    proved("kafka", &what);
 }

@@ -4,11 +4,11 @@
 
 use std::process::Command;
 
-use crate::broker::{add_user, create_topic, says};
+use crate::broker::create_topic;
 use crate::clients::{JAVA_4, kcat};
-use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
 use test_support::process::{Process, run};
-use test_support::{proved, reserved_address, scratch};
+use test_support::{assert_contains, proved, reserved_address, scratch};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
@@ -31,13 +31,10 @@ struct Guarded {
 impl Guarded {
     fn start() -> Guarded {
         let folder = scratch();
-        for args in [&["certificate"][..], &["certificate", "client", "press-7"]] {
-            assert!(command_on(folder.path(), args).status.success());
-        }
-        let file = |name| folder.path().join("tls").join(name);
-        let (certificate, key) = (file("server.crt"), file("server.key"));
-        let shown = format!("cert_file = {certificate:?}\nkey_file = {key:?}\n");
-        let asked = format!("{shown}client_ca_file = {:?}\n", file("ca.crt"));
+        make_certificates(folder.path(), &["press-7"]);
+        let shown = certificate_lines(folder.path());
+        let authority = folder.path().join("tls/ca.crt");
+        let asked = format!("{shown}client_ca_file = {authority:?}\n");
         let [plain, tls, mutual] = [(); 3].map(|()| reserved_address().to_string());
         let doors = [(&plain, ""), (&tls, &shown), (&mutual, &asked)].map(|(address, more)| {
             format!("[[kafka.listener]]\naddress = {address:?}\nallow_anonymous = \"no\"\n{more}")
@@ -45,9 +42,9 @@ impl Guarded {
         let gateway = Setup::on(folder.path()).config(&doors.concat()).start();
         create_topic(&gateway, "orders", 1);
         create_topic(&gateway, "secrets", 1);
-        add_user(&gateway, "press-7", RIGHTS);
+        gateway.add_user("press-7", RIGHTS);
         Guarded {
-            password: add_user(&gateway, "app", RIGHTS),
+            password: gateway.add_user("app", RIGHTS),
             gateway,
             plain,
             tls,
@@ -94,11 +91,6 @@ impl Guarded {
         std::fs::write(&file, settings).unwrap();
         JAVA_4.tool(script, &self.tls, &format!("{args} {file}"))
     }
-
-    fn values(&self, topic: &str) -> Vec<String> {
-        let log = self.gateway.log(topic).into_iter();
-        log.map(|one| one.value).collect()
-    }
 }
 
 /// The flags of kcat for a login as `app`.
@@ -112,7 +104,7 @@ fn login(wire: &str, mechanism: &str, password: &str) -> String {
 /// Runs a client that tries to write or read, and insists on these words from it.
 #[track_caller]
 fn is_refused(mut client: Command, words: &str) {
-    says(&Process::fed(&mut client, "refused").all_said(), words);
+    assert_contains(&Process::fed(&mut client, "refused").all_said(), words);
 }
 
 #[test]
@@ -138,10 +130,9 @@ fn kcat_logs_in_by_password_and_by_certificate() {
     let uncertified = format!("{stranger} -X security.protocol=SSL {trust}");
     is_refused(kcat(&door.mutual, &uncertified), "ERROR");
     assert_eq!(run(&mut door.kcat_certified("-C -t orders -e")), written);
-    assert_eq!(door.values("orders"), written);
-    proved(
-        "kafka",
-        "logins: PLAIN and SCRAM with and without TLS, a certificate; wrong ones write nothing",
+    assert_eq!(door.gateway.values("orders"), written);
+    proved!(
+        "logins: PLAIN and SCRAM with and without TLS, a certificate; wrong ones write nothing"
     );
 }
 
@@ -161,13 +152,10 @@ fn kcat_is_told_what_its_user_may_not_do() {
     is_refused(transaction, "Transactional Id authorization failed");
     let listed = run(&mut door.kcat("-L")).concat();
     assert!(listed.contains("orders") && !listed.contains("secrets"));
-    assert_eq!(door.values("orders"), ["allowed"]);
-    assert_eq!(door.values("secrets"), [""; 0]);
+    assert_eq!(door.gateway.values("orders"), ["allowed"]);
+    assert_eq!(door.gateway.values("secrets"), [""; 0]);
     assert!(!door.gateway.ask(&["topic", "list"]).contains("unborn"));
-    proved(
-        "kafka",
-        "rights: a topic, a group and a transaction are refused in words that clients know",
-    );
+    proved!("rights: a topic, a group and a transaction are refused in words that clients know");
 }
 
 #[test]
@@ -184,5 +172,5 @@ fn java_logs_in_over_tls_and_is_told_why_it_is_refused() {
     is_refused(java("topics", delete, "PLAIN"), "AuthorizationException");
     let wrong = door.java("topics", delete, "SCRAM-SHA-256", "wrong");
     is_refused(wrong, "SaslAuthenticationException");
-    assert_eq!(door.values("orders"), ["from Java"]);
+    assert_eq!(door.gateway.values("orders"), ["from Java"]);
 }

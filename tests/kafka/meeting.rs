@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::broker::{Broker, create_topic};
 use crate::clients::{consume, kcat, node, produce, python};
 use test_support::clock::wall_ms;
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::mqtt::Hello;
 use test_support::process::{Process, run};
 use test_support::proved;
 
@@ -41,10 +41,7 @@ fn a_kafka_consumer_gets_an_mqtt_publish_with_key_headers_and_time() {
     waiting.until("the first message", |lines| lines.first().cloned());
     publish("71.4");
     assert_eq!(waiting.finish(), ["71.3", "71.4"]);
-    proved(
-        "kafka",
-        "kcat gets what mosquitto_pub sent, with key, headers and time",
-    );
+    proved!("kcat gets what mosquitto_pub sent, with key, headers and time");
 }
 
 /// A message as a machine sends it: JSON of about 235 bytes.
@@ -64,14 +61,14 @@ fn clients_without_extra_codecs_read_what_mqtt_clients_published() {
     const COUNT: usize = 10_000;
     let broker = Broker::start();
     let sent: Vec<String> = (0..COUNT).map(reading).collect();
-    let mut device = Client::connect(broker.gateway.mqtt(), &Hello::v3("press-1"));
+    let mut device = broker.gateway.connect(&Hello::v3("press-1"));
     // The first one makes a batch by itself.
     for window in [&sent[..1]].into_iter().chain(sent[1..].chunks(100)) {
         for message in window {
             device.publish("plant/press1/state", message.as_bytes(), 1, false);
         }
         for _ in window {
-            device.wait(|packet| matches!(packet, Packet::Puback { .. }));
+            device.puback();
         }
     }
     let mut readers = [
@@ -85,10 +82,7 @@ fn clients_without_extra_codecs_read_what_mqtt_clients_published() {
         let read = run(reader.args([&broker.address, &COUNT.to_string()]));
         assert!(read == sent, "{reader:?} read {} messages", read.len());
     }
-    proved(
-        "kafka",
-        "KafkaJS, kafka-python and aiokafka, as installed, read 10,000 MQTT messages",
-    );
+    proved!("KafkaJS, kafka-python and aiokafka, as installed, read 10,000 MQTT messages");
 }
 
 #[test]
@@ -108,8 +102,5 @@ fn an_mqtt_subscriber_gets_a_kafka_record_that_names_its_topic() {
     got.retain(|line| line.starts_with("got "));
     let second = format!("got plant/press2/set {} []", "go".repeat(100));
     assert_eq!(got, ["got plant/press1/set stop [by:planner]", &second]);
-    proved(
-        "kafka",
-        "mosquitto_sub gets the records of kcat that have the header mqtt.topic",
-    );
+    proved!("mosquitto_sub gets the records of kcat that have the header mqtt.topic");
 }

@@ -104,11 +104,8 @@ fn the_commands_work_as_they_are_printed() {
     }
     assert!(!payloads.is_empty() && readers > 0, "{commands:#?}");
     gateway.expect("the page starts a gateway").interrupt();
-    proved(
-        "kafka",
-        &format!(
-            "the {} commands of the README work as printed",
-            commands.len()
-        ),
+    proved!(
+        "the {} commands of the README work as printed",
+        commands.len()
     );
 }

@@ -16,7 +16,7 @@
 use std::ops::Range;
 use std::process::Command;
 
-use crate::broker::{Broker, add_user};
+use crate::broker::Broker;
 use crate::clients::{consume, go, kcat, node, produce, python};
 use crate::clients::{facts, sorted};
 use test_support::process::run;
@@ -28,7 +28,7 @@ const TIME_MS: u64 = 1_700_000_000_000;
 /// Runs a tour, checks what all clients can do, and gives the printed lines.
 fn tour(mut client: Command, mechanism: &str) -> Vec<String> {
     let broker = Broker::start();
-    let password = add_user(&broker.gateway, "tourist", "");
+    let password = broker.gateway.add_user("tourist", "");
     let lines = run(client.args([&broker.address, mechanism, "tourist", &password]));
     let placed = each(0..33, |n| format!("{} {} v{n}", n % 3, n / 3));
     assert_eq!(facts(&lines, "acked"), placed);
@@ -59,7 +59,7 @@ fn whole_tour(name: &str, client: Command, mechanism: &str) {
 
 fn has_toured(name: &str, mechanism: &str) {
     let what = "topics, idempotent producer, group, seek, transactions";
-    proved("kafka", &format!("{name}: {what}, {mechanism}"));
+    proved!("{name}: {what}, {mechanism}");
 }
 
 fn each(numbers: Range<u64>, line: impl Fn(u64) -> String) -> Vec<String> {
@@ -134,5 +134,5 @@ fn kcat_writes_with_every_codec_and_reads_alone_and_in_a_group() {
     produce(address, "-t readings -K: -X acks=0", "unanswered:1");
     let member = member.replace("-e ", "-c 1 ");
     assert_eq!(run(&mut kcat(address, &member)), ["unanswered"]);
-    proved("kafka", "kcat: five codecs, headers, acks=0, a group");
+    proved!("kcat: five codecs, headers, acks=0, a group");
 }

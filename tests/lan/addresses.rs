@@ -4,7 +4,7 @@ use crate::plant::Plant;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, all_may_fail, invite, join, members};
 use test_support::lan::Lan;
-use test_support::{eventually, proved, scratch};
+use test_support::{assert_contains_all, proved, scratch, wait_until};
 
 #[test]
 fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {
@@ -21,17 +21,14 @@ fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {
     }
     let leases = [1, 2].map(|place| format!("{}:4883", leased(place)));
     for place in [1, 2] {
-        eventually("the site knows the new addresses", AGREED, || {
+        wait_until("the site knows the new addresses", AGREED, || {
             let members = members(plant.gateway(place));
             let is_known = |at: &String| members.iter().any(|one| one["addresses"][0] == **at);
-            leases.iter().all(is_known).then_some(())
+            leases.iter().all(is_known)
         });
         all_may_fail(plant.gateway(place), 2);
     }
-    proved(
-        "lan",
-        "two gateways whose addresses both change over a power cut find each other",
-    );
+    proved!("two gateways whose addresses both change over a power cut find each other");
 }
 
 /// Runs a command of the system at a place, and says whether it succeeded.
@@ -53,19 +50,13 @@ fn a_join_over_a_small_mtu_names_the_mtu_and_a_remedy_that_works() {
     let token = invite(&first, "gw1");
     let error = || String::from_utf8(second.run(&["site", "join", &token]).stderr).unwrap();
     let said = error();
-    assert!(
-        said.contains("MTU of 1200") && said.contains(REMEDY),
-        "{said}"
-    );
+    assert_contains_all(&said, &["MTU of 1200", REMEDY]);
     assert!(!said.contains("UDP port"), "{said}");
 
     // A small MTU at the other end cannot be told from a firewall, so both are named.
     assert!(succeeds(&lan, 2, REMEDY));
     let said = error();
-    assert!(
-        said.contains("UDP port 4883") && said.contains("MTU"),
-        "{said}"
-    );
+    assert_contains_all(&said, &["UDP port 4883", "MTU"]);
     assert!(succeeds(&lan, 1, REMEDY));
     join(&second, &token, "gw2", &[]);
 }

@@ -40,10 +40,7 @@ fn a_new_disk_takes_the_place_of_a_dead_one_under_load() {
             load.wait_for(2000, SOON);
         });
         let found = plant.finish();
-        proved(
-            "lan",
-            &format!("a new disk for the leader of {count}: {found}"),
-        );
+        proved!("a new disk for the leader of {count}: {found}");
     }
 }
 
@@ -72,7 +69,7 @@ fn an_old_image_of_a_disk_changes_nothing() {
             load.wait_for(2000, SOON);
         });
         let found = plant.finish();
-        proved("lan", &format!("an old image in one of {count}: {found}"));
+        proved!("an old image in one of {count}: {found}");
     }
 }
 
@@ -119,19 +116,11 @@ fn a_follower_is_away_until_its_place_in_the_log_was_trimmed() {
     fill(&plant, 48);
     plant.round(1000, |plant, _| {
         plant.start(away);
-        eventually("it copies the log", 2 * SOON, || {
-            let said = plant.gateway(away).said();
-            let mut lines = said.iter();
-            lines
-                .any(|line| line.contains("was away for too long"))
-                .then_some(())
-        });
+        let gateway = plant.gateway(away);
+        gateway.wait_for_line("was away for too long", 2 * SOON);
         plant.wait_until_whole();
     });
     plant.round(2000, |_, load| load.wait_for(2000, SOON));
     let found = plant.finish();
-    proved(
-        "lan",
-        &format!("away until its place in the log was trimmed: {found}"),
-    );
+    proved!("away until its place in the log was trimmed: {found}");
 }

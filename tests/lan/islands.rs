@@ -11,14 +11,12 @@ use kafka_wire::protocol::ErrorCode;
 
 use crate::plant::Plant;
 use test_support::gateway::Gateway;
-use test_support::gateways::{
-    AGREED, Network, all_may_fail, both_vote, invite, join, raises, sees_lead,
-};
+use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, raises, sees_lead};
 use test_support::lan::Lan;
 use test_support::mqtt::{Client, End, Hello, Packet};
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batch, producing};
-use test_support::{eventually, proved, raw_kafka, scratch};
+use test_support::{assert_contains, eventually, proved, scratch, wait_until};
 
 /// The leader takes over the sessions of a silent gateway within each test.
 const SETTINGS: &str = "[mqtt]\nwill_after_s = 2\n\
@@ -51,17 +49,7 @@ impl Reader {
     fn client(&mut self) -> &mut Client {
         self.client.get_or_insert_with(|| {
             let (mut client, is_present) = eventually("a CONNACK", AGREED, || {
-                match Client::try_connect(self.address, &self.hello) {
-                    (
-                        client,
-                        Ok(Packet::Connack {
-                            code: 0,
-                            session_present,
-                            ..
-                        }),
-                    ) => Some((client, session_present)),
-                    _ => None,
-                }
+                Client::try_resume(self.address, &self.hello).ok()
             });
             if !is_present {
                 assert_eq!(client.subscribe(&[(self.filter, 1)]), [1]);
@@ -213,13 +201,9 @@ impl Clients {
 
     /// The log has caught up, and has repeated nothing.
     fn get_nothing_again(mut self, gateway: &Gateway) {
-        eventually("the new topic has its records", AGREED, || {
-            let values = gateway.log_now("line-7")?.into_iter().map(|one| one.value);
-            values.eq(["first", "second"]).then_some(())
-        });
-        eventually("the spool is empty", AGREED, || {
-            let alarms = gateway.status()["alarms"].to_string();
-            (!alarms.contains("site.spooling")).then_some(())
+        has_the_new_topic(gateway);
+        wait_until("the spool is empty", AGREED, || {
+            gateway.alarm("site.spooling").is_none()
         });
         let mut readers = vec![self.panel, self.worker];
         readers.append(&mut self.newcomers);
@@ -234,6 +218,13 @@ impl Clients {
     }
 }
 
+fn has_the_new_topic(gateway: &Gateway) {
+    eventually("the new topic has its records", AGREED, || {
+        let values = gateway.log_now("line-7")?.into_iter().map(|one| one.value);
+        values.eq(["first", "second"]).then_some(())
+    });
+}
+
 /// Starts everything that waits for the site, and lets `heal` end the fault while it waits.
 fn the_rest_waits<T>(gateway: &Gateway, address: SocketAddr, heal: impl FnOnce() -> T) -> T {
     let publisher = |id: &str, topic: &str, qos: u8| {
@@ -242,7 +233,7 @@ fn the_rest_waits<T>(gateway: &Gateway, address: SocketAddr, heal: impl FnOnce()
         client
     };
     let mut publishers = [publisher("once", "once", 2), publisher("safe", "safe", 1)];
-    let mut kafka = [(); 2].map(|()| raw_kafka::Client::connect(gateway.kafka_address()));
+    let mut kafka = [(); 2].map(|()| gateway.kafka());
     kafka[0].send(9, &producing("mqtt", batch(&["waits"]).bytes().clone()));
     let commit = Member::outside("group").committing("mqtt", 0, "");
     assert_eq!(
@@ -273,15 +264,14 @@ fn goes_on_alone<T>(
     let alarm = raises(gateway, "site.spooling");
     assert!(alarm["message"].as_str().unwrap().contains("QoS 2, Kafka"));
     let status = gateway.status().to_string();
-    assert!(status.contains("Devices are served, except"), "{status}");
+    assert_contains(&status, "Devices are served, except");
     clients.are_served();
     let _healed = the_rest_waits(gateway, address, heal);
     clients.get_nothing_again(gateway);
 }
 
 fn pair(network: &Network, settings: &str) -> (Gateway, Gateway) {
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(settings);
     both_vote(&second);
     (first, second)
 }
@@ -295,7 +285,7 @@ fn a_gateway_that_is_cut_off_goes_on_alone() {
         let (cut, heal) = (|| plant.cut_off(place), || plant.rejoin(place));
         goes_on_alone(plant.gateway(place), Lan::door(place), cut, heal);
     });
-    proved("lan", "a gateway that is cut off serves its own clients");
+    proved!("a gateway that is cut off serves its own clients");
 }
 
 #[test]
@@ -335,13 +325,10 @@ fn a_crash_without_a_leader_may_repeat_messages_but_loses_none() {
     clients.archive.gets(&["one"]);
     let mut display = clients.reader(Hello::v3("display"), "state/valve");
     display.gets(&["retained open"]);
-    let mut press = Client::connect(second.mqtt(), &Hello::v3("press"));
+    let mut press = second.connect(&Hello::v3("press"));
     press.publish_acked("lines/7", b"second");
     let first = network.start(1, &settings);
-    eventually("the new topic has its records", AGREED, || {
-        let values = first.log_now("line-7")?.into_iter().map(|one| one.value);
-        values.eq(["first", "second"]).then_some(())
-    });
+    has_the_new_topic(&first);
     display.gets_nothing();
     clients.archive.gets_nothing();
 }

@@ -7,7 +7,7 @@ use crate::plant::Plant;
 use crate::relay::Relay;
 use test_support::gateways::{AGREED, all_may_fail};
 use test_support::lan::Lan;
-use test_support::{eventually, proved, setting};
+use test_support::{proved, setting, wait_until};
 
 /// Strikes with every fault that a power cut is not.
 fn all_faults(count: u8) {
@@ -24,11 +24,10 @@ fn all_faults(count: u8) {
         plant.round(2000, |plant, load| plant.strike(load, *fault, time));
     }
     let found = plant.finish();
-    let text = format!(
+    proved!(
         "{count} gateways, {} faults ({faults:?}): {found}",
         faults.len()
     );
-    proved("lan", &text);
 }
 
 #[test]
@@ -52,10 +51,7 @@ fn a_pair_without_its_cable_serves_both_sides_and_makes_one_log_of_it() {
         plant.strike(load, Fault::CableCut, time)
     });
     let found = plant.finish();
-    proved(
-        "lan",
-        &format!("a cable down for {} s: {found}", time.as_secs()),
-    );
+    proved!("a cable down for {} s: {found}", time.as_secs());
 }
 
 #[test]
@@ -70,10 +66,7 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
         load.wait_for_each(100, AGREED);
         plant.strike(load, Fault::LeaderCut, Duration::from_secs(3));
     });
-    proved(
-        "lan",
-        &format!("50 ms between the gateways: {}", plant.finish()),
-    );
+    proved!("50 ms between the gateways: {}", plant.finish());
 }
 
 /// The link ends with parcels in it, and the leader stays the same: the next parcel follows a gap.
@@ -85,19 +78,16 @@ fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
     plant.round(8, |plant, load| {
         load.wait_for_each(1, AGREED);
         plant.lan.cut(3 - leader, leader);
-        eventually("the link ends", AGREED, || {
+        wait_until("the link ends", AGREED, || {
             let said = plant.gateway(3 - leader).said();
             let mut since = said
                 .iter()
                 .rev()
                 .take_while(|line| !line.contains("linked to"));
-            since.any(|line| line.contains("has ended")).then_some(())
+            since.any(|line| line.contains("has ended"))
         });
         plant.lan.heal(3 - leader, leader);
         plant.wait_until_whole();
     });
-    proved(
-        "lan",
-        &format!("a link ends with parcels in it: {}", plant.finish()),
-    );
+    proved!("a link ends with parcels in it: {}", plant.finish());
 }

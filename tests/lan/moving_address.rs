@@ -11,7 +11,7 @@ use crate::plant::Plant;
 use test_support::gateways::AGREED;
 use test_support::lan::CLIENTS;
 use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, tools};
+use test_support::{eventually, proved, tools, wait_until};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
 
@@ -20,17 +20,12 @@ const EACH: u32 = 300;
 
 /// A script publishes one message after the other with mosquitto_pub, each until it is taken.
 fn publish_by_mosquitto(plant: &Plant, number: u32) {
-    eventually("mosquitto_pub ends well", AGREED, || {
+    wait_until("mosquitto_pub ends well", AGREED, || {
         let payload = format!("mosquitto {number}");
         let mut command = plant.lan.command(CLIENTS, "timeout");
         command.args(["5", "mosquitto_pub", "-q", "1", "-t", "plant/press1"]);
         command.args(["-h", &ADDRESS.to_string(), "-m", &payload]);
-        command
-            .stderr(Stdio::null())
-            .status()
-            .unwrap()
-            .success()
-            .then_some(())
+        command.stderr(Stdio::null()).status().unwrap().success()
     });
 }
 
@@ -78,16 +73,11 @@ fn clients_that_know_one_address_go_on_when_it_moves() {
         .chain((0..10).map(|n| format!("mosquitto {n}")))
         .collect();
     for (_, gateway) in plant.running() {
-        eventually("all messages everywhere", AGREED, || {
-            let log = gateway.log("mqtt").into_iter();
-            let found: BTreeSet<String> = log.map(|one| one.value).collect();
-            (found == all).then_some(())
+        wait_until("all messages everywhere", AGREED, || {
+            BTreeSet::from_iter(gateway.values("mqtt")) == all
         });
     }
-    proved(
-        "lan",
-        "mosquitto_pub and paho-mqtt know one address, which moves: they go on, lost 0",
-    );
+    proved!("mosquitto_pub and paho-mqtt know one address, which moves: they go on, lost 0");
 }
 
 fn connect(plant: &Plant, hello: &Hello) -> Client {
@@ -125,12 +115,9 @@ fn a_plug_that_follows_the_address_is_online_and_one_that_does_not_is_offline() 
         reader.subscribe(&[(&filter, 0)]);
         reader.receive().1 == state.as_bytes()
     };
-    eventually("the will", AGREED, || is("pump", "Offline").then_some(()));
+    wait_until("the will", AGREED, || is("pump", "Offline"));
     // A wrong will of the lamp would come with that of the pump.
     std::thread::sleep(Duration::from_millis(500));
     assert!(is("lamp", "Online"));
-    proved(
-        "lan",
-        "plugs like Tasmota follow the address; one that stays away leaves its will",
-    );
+    proved!("plugs like Tasmota follow the address; one that stays away leaves its will");
 }

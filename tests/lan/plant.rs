@@ -23,7 +23,7 @@ use test_support::lan::{CLIENTS, Lan, REFEREE};
 use test_support::load::{Load, Plan};
 use test_support::recording::{Folder, Recording};
 use test_support::shim::{Shim, SyncFaults};
-use test_support::{eventually, scratch, setting};
+use test_support::{eventually, scratch, wait_until};
 
 /// Small slices, so that a short run makes and drops some.
 const STORAGE: &str = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
@@ -72,8 +72,7 @@ impl Plant {
 
     /// The same with gateways that run another program, if one is given.
     pub fn of_program(program: Option<PathBuf>, lan: Lan, count: u8, settings: &str) -> Plant {
-        let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
-        println!("EDGE_SEED={seed}");
+        let seed = test_support::seed();
         let mut plant = Plant {
             gateways: BTreeMap::new(),
             referee: None,
@@ -184,9 +183,7 @@ impl Plant {
     fn end(&mut self, place: u8, signal: Signal) -> Running {
         let mut running = self.gateways.remove(&place).expect("a gateway that runs");
         running.gateway.signal(signal);
-        eventually("the gateway ends", AGREED, || {
-            (!running.gateway.is_running()).then_some(())
-        });
+        wait_until("the gateway ends", AGREED, || !running.gateway.is_running());
         let said = self.said_earlier.entry(place).or_default();
         said.extend(running.gateway.said());
         said.push(format!("(the test ended this process with {signal:?})"));
@@ -252,14 +249,14 @@ impl Plant {
     /// Waits until all gateways see each other, and each decides with the others.
     pub fn wait_until_whole(&self) {
         let count = self.places.len();
-        eventually("all gateways belong together", 2 * AGREED, || {
+        wait_until("all gateways belong together", 2 * AGREED, || {
             let is_whole = |gateway: &Gateway| {
                 let members = members(gateway);
                 let votes = members.iter().filter(|one| one["votes"] == true).count();
                 votes == count && members.iter().any(|one| one["leads"] == true)
             };
             let whole = self.running().filter(|(_, one)| is_whole(one)).count();
-            (whole == count).then_some(())
+            whole == count
         });
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::plant::{Plant, time_without_leader};
 use test_support::gateways::members;
 use test_support::gateways::{AGREED, all_may_fail};
-use test_support::{eventually, proved};
+use test_support::{proved, wait_until};
 
 /// Cuts the power of the leader so many times. Gives how long each time nothing was acknowledged,
 /// and a line about the logs.
@@ -44,8 +44,7 @@ fn power_cuts_of_the_leader_lose_nothing() {
     for count in [3, 2] {
         let (pauses, found) = cuts(count, CUTS);
         let pauses = shown(pauses);
-        let text = format!("{CUTS} power cuts of the leader of {count}: {found}; {pauses}");
-        proved("lan", &text);
+        proved!("{CUTS} power cuts of the leader of {count}: {found}; {pauses}");
     }
 }
 
@@ -59,11 +58,11 @@ fn a_gateway_that_has_just_taken_the_other_back_does_not_start_as_if_it_were_alo
         all_may_fail(plant.gateway(other), 2);
         plant.cut_power(other);
         let wait_for = |plant: &Plant, key: &str, is_so: bool| {
-            eventually(key, AGREED, || {
+            wait_until(key, AGREED, || {
                 let all = members(plant.gateway(leader))
                     .iter()
                     .all(|one| one[key] == true);
-                (all == is_so).then_some(())
+                all == is_so
             });
         };
         wait_for(&plant, "votes", false);
@@ -78,8 +77,5 @@ fn a_gateway_that_has_just_taken_the_other_back_does_not_start_as_if_it_were_alo
             plant.wait_until_whole();
         });
     }
-    proved(
-        "lan",
-        &format!("power cuts as a pair is whole again: {}", plant.finish()),
-    );
+    proved!("power cuts as a pair is whole again: {}", plant.finish());
 }

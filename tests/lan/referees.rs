@@ -4,23 +4,21 @@ use std::time::{Duration, Instant};
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{
-    AGREED, Network, all_may_fail, follow_advice, has, invite, join, publish, raises, sees_lead,
-    site_status,
+    AGREED, Network, all_may_fail, follow_advice, has, publish, raises, sees_lead, site_status,
 };
-use test_support::{eventually, proved, scratch};
+use test_support::{proved, scratch, wait_until};
 
 /// Starts a pair with these settings, and drops its referee.
 fn outlive<R>(network: &Network, settings: &str, referee: R) -> Duration {
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(settings);
     let both = [&first, &second];
     both.iter().for_each(|gateway| all_may_fail(gateway, 2));
     drop(referee);
     let died = Instant::now();
-    eventually("none may fail", Duration::from_secs(60), || {
+    wait_until("none may fail", Duration::from_secs(60), || {
         let knows = |one: &&Gateway| one.ask(&["site", "status"]).contains("may fail = none");
         std::thread::sleep(Duration::from_millis(200));
-        both.iter().all(knows).then_some(())
+        both.iter().all(knows)
     });
     let noticed = died.elapsed();
     raises(&second, "site.referee");
@@ -46,7 +44,7 @@ fn long_a_pair_notices_that_its_referee_has_died() {
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
     let took = outlive(&network, &settings, referee).as_secs();
-    proved("lan", &format!("a dead referee shows after {took} s"));
+    proved!("a dead referee shows after {took} s");
 }
 
 #[test]
@@ -55,5 +53,5 @@ fn long_a_pair_notices_that_central_as_its_referee_has_died() {
     let central = Gateway::start(folder.path());
     let settings = format!("[central]\nbootstrap = [\"{}\"]\n", central.kafka_address());
     let took = outlive(&network, &settings, central).as_secs();
-    proved("lan", &format!("a dead central shows after {took} s"));
+    proved!("a dead central shows after {took} s");
 }

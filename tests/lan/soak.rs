@@ -59,16 +59,13 @@ fn soak(count: u8) {
         wrong.len()
     );
     assert!(findings.ok > 0 && findings.alone > 0, "{findings:?}");
-    proved(
-        "lan-long",
-        &format!(
-            "{count} gateways, {} s with {} faults {struck:?}: {found}; status asked {} times, \
-             {} of them with one copy, never ok then",
-            time.as_secs(),
-            struck.values().sum::<u32>(),
-            findings.asked,
-            findings.alone
-        ),
+    proved!(
+        "{count} gateways, {} s with {} faults {struck:?}: {found}; status asked {} times, {} of \
+         them with one copy, never ok then",
+        time.as_secs(),
+        struck.values().sum::<u32>(),
+        findings.asked,
+        findings.alone
     );
 }
 
@@ -109,6 +106,5 @@ fn long_cuts() {
     }
     fs::remove_file(&file).unwrap();
     let pauses = shown(pauses_ms.into_iter().map(Duration::from_millis).collect());
-    let text = format!("{wanted} power cuts of the leader: lost 0, twice 0; {pauses}");
-    proved("lan-long", &text);
+    proved!("{wanted} power cuts of the leader: lost 0, twice 0; {pauses}");
 }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use crate::small_disk::SmallDisk;
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
-use test_support::mqtt::{Client, End, Hello, Packet};
-use test_support::proved;
+use test_support::mqtt::{Client, End, Hello};
+use test_support::{assert_contains, proved};
 
 const PAYLOAD_BYTES: usize = 4000;
 
@@ -18,18 +18,21 @@ fn publish_until_refused(device: &mut Client, from: u32, most: u32) -> (u32, Opt
     for number in from..from + most {
         let value = load::value(1, number, PAYLOAD_BYTES);
         let id = device.publish("fill", value.as_bytes(), 1, false);
-        match device.try_wait(
-            Duration::from_secs(10),
-            |p| matches!(p, Packet::Puback { id: i, .. } if *i == id),
-        ) {
-            Ok(Packet::Puback {
-                reason: 0 | 0x10, ..
-            }) => {}
-            Ok(Packet::Puback { reason, .. }) => return (number, Some(reason)),
+        match device.reason_of(id, Duration::from_secs(10)) {
+            Ok(0 | 0x10) => {}
+            Ok(reason) => return (number, Some(reason)),
             other => panic!("message {number}: {other:?}"),
         }
     }
     (from + most, None)
+}
+
+/// The log has each of these numbered messages once.
+fn has(gateway: &Gateway, numbers: impl Iterator<Item = u32>, when: &str) {
+    let mut log = gateway.log("mqtt");
+    log.retain(|record| record.key == "fill");
+    let acked = numbers.map(|number| (1, number));
+    load::check(&log, acked, &Default::default(), PAYLOAD_BYTES).insist(when);
 }
 
 fn start(dir: &Path) -> Gateway {
@@ -43,36 +46,26 @@ fn a_full_filesystem_refuses_serves_and_resumes() {
     let disk = SmallDisk::mount(96);
     let dir = disk.at.join("data");
     let mut gateway = start(&dir);
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     let (before, refused) = publish_until_refused(&mut device, 0, 1500);
     assert_eq!(refused, None, "there was room for 6 MB on 96 MiB");
 
     let foreign = disk.fill_up_to(1 << 20);
     let (stored, reason) = publish_until_refused(&mut device, before, 5000);
     assert_eq!(reason, Some(0x97), "quota exceeded");
-    let mut live = Client::connect(gateway.mqtt(), &Hello::v3("live"));
-    live.subscribe(&[("live", 0)]);
+    let mut live = gateway.subscriber(&Hello::v3("live"), "live", 0);
     device.publish("live", b"x", 0, false);
     assert_eq!(live.receive().1, b"x", "QoS 0 stays live");
-    let log = gateway.log("mqtt");
-    let acked = (0..stored).map(|n| (1, n));
-    let fill = |log: &[_]| {
-        let of_fill = |r: &&test_support::gateway::Stored| r.key == "fill";
-        log.iter().filter(of_fill).cloned().collect::<Vec<_>>()
-    };
-    let nobody = Default::default();
-    load::check(&fill(&log), acked.clone(), &nobody, PAYLOAD_BYTES).insist("while full");
-    let state = gateway.status().to_string();
-    assert!(state.contains("storage.full"), "{state}");
+    has(&gateway, 0..stored, "while full");
+    assert_contains(&gateway.status().to_string(), "storage.full");
     assert!(gateway.is_running());
 
     gateway.kill9();
     let mut gateway = start(&dir);
-    let log = gateway.log("mqtt");
-    load::check(&fill(&log), acked.clone(), &nobody, PAYLOAD_BYTES).insist("restarted while full");
+    has(&gateway, 0..stored, "restarted while full");
 
     fs::remove_file(foreign).unwrap();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     let begun = Instant::now();
     // A refused message may be in the log or not; a fresh number is asked from here on.
     let mut next = stored + 10;
@@ -93,19 +86,10 @@ fn a_full_filesystem_refuses_serves_and_resumes() {
     let (end, refused) = publish_until_refused(&mut device, next, 300);
     assert_eq!((end, refused), (next + 300, None));
     assert!(gateway.is_running() && device.next(Duration::ZERO) == Err(End::Silent));
-    let log = gateway.log("mqtt");
-    load::check(
-        &fill(&log),
-        acked.chain((next..end).map(|n| (1, n))),
-        &nobody,
-        PAYLOAD_BYTES,
-    )
-    .insist("after room came back");
-    proved(
-        "fast",
-        &format!(
-            "a full filesystem: {stored} acked, 0 lost, all readable meanwhile and after kill -9, \
+    let all = (0..stored).chain(next..end);
+    has(&gateway, all, "after room came back");
+    proved!(
+        "a full filesystem: {stored} acked, 0 lost, all readable meanwhile and after kill -9, \
          resumed {resumed} ms after room came back"
-        ),
     );
 }

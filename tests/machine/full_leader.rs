@@ -3,20 +3,18 @@
 use std::time::Instant;
 
 use crate::small_disk::SmallDisk;
-use test_support::gateways::{Network, both_vote, invite, join, sees_lead};
-use test_support::mqtt::{Client, Hello};
-use test_support::proved;
+use test_support::gateways::{Network, both_vote, sees_lead};
+use test_support::mqtt::Hello;
+use test_support::{assert_contains, proved};
 
 #[test]
 fn a_leader_whose_disk_is_nearly_full_hands_over() {
     let (disk, network) = (SmallDisk::mount(192), Network::new());
     std::os::unix::fs::symlink(&disk.at, network.data(1)).unwrap();
     let settings = "referee = \"none\"\n[storage]\nfree_bytes_min = \"32MiB\"\n";
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(settings);
     both_vote(&first);
-    let mut device = Client::connect(second.mqtt(), &Hello::v3("device"));
-    device.subscribe(&[("tick", 1)]);
+    let mut device = second.subscriber(&Hello::v3("device"), "tick", 1);
     device.publish_acked("tick", b"before");
     assert_eq!(device.receive().1, b"before");
 
@@ -26,10 +24,6 @@ fn a_leader_whose_disk_is_nearly_full_hands_over() {
     let took = filled.elapsed();
     device.publish_acked("tick", b"after");
     assert_eq!(device.receive().1, b"after");
-    let alarms = first.status()["alarms"].to_string();
-    assert!(alarms.contains("storage.full"), "{alarms}");
-    proved(
-        "fast",
-        &format!("a leader without room hands over after {took:.1?}"),
-    );
+    assert_contains(&first.status()["alarms"].to_string(), "storage.full");
+    proved!("a leader without room hands over after {took:.1?}");
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::lost_nothing;
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello};
-use test_support::{proved, scratch, tools};
+use test_support::mqtt::Hello;
+use test_support::{assert_contains_all, proved, scratch, tools};
 
 const MESSAGES: usize = 300;
 
@@ -35,7 +35,7 @@ fn files_of_another_user_refuse_the_start_and_cost_nothing() {
     let config = "[storage]\nslice_bytes = \"1MiB\"\nwear_gb_per_day = 0\n";
     let setup = || Setup::on(dir.path()).config(config).under(&LIMITED);
     let gateway = setup().start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     let mut rng = fastrand::Rng::with_seed(1);
     let payload: String = (0..10_000).map(|_| rng.alphanumeric()).collect();
     (0..MESSAGES).for_each(|_| drop(device.publish_acked("a", payload.as_bytes())));
@@ -49,9 +49,7 @@ fn files_of_another_user_refuse_the_start_and_cost_nothing() {
         assert_eq!(ended.status.code(), Some(74), "{ended:#?}");
         let said = ended.said.join("\n");
         let remedy = format!("sudo chown -R root {folder}");
-        for words in [named, "it belongs to", remedy.as_str()] {
-            assert!(said.contains(words), "{words:?} is missing:\n{said}");
-        }
+        assert_contains_all(&said, &[named, "it belongs to", remedy.as_str()]);
     };
     give_away(dir.path(), "65534");
     refuses("identity");
@@ -65,8 +63,7 @@ fn files_of_another_user_refuse_the_start_and_cost_nothing() {
     assert_eq!(gateway.log("mqtt").len(), MESSAGES);
     lost_nothing(&gateway);
     assert_eq!(node(&gateway), before);
-    proved(
-        "fast",
-        "files of another user: the start is refused with the chown that helps, 0 lost after it",
+    proved!(
+        "files of another user: the start is refused with the chown that helps, 0 lost after it"
     );
 }

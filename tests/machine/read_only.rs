@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use crate::lost_nothing;
 use crate::small_disk::SmallDisk;
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved};
+use test_support::mqtt::{Client, Hello};
+use test_support::{assert_contains_all, proved, wait_until};
 
 /// As a service of a machine whose only card it is: no runtime folder, and `/tmp` on the card.
 fn start(dir: &Path) -> Gateway {
@@ -22,11 +22,8 @@ fn start(dir: &Path) -> Gateway {
 /// Publishes with QoS 1 and gives the reason of the answer.
 fn answer(device: &mut Client, payload: &str) -> u8 {
     let id = device.publish("a", payload.as_bytes(), 1, false);
-    let is_answer = |p: &Packet| matches!(p, Packet::Puback { id: i, .. } if *i == id);
-    match device.try_wait(Duration::from_secs(10), is_answer) {
-        Ok(Packet::Puback { reason, .. }) => reason,
-        other => panic!("{payload}: {other:?}"),
-    }
+    let reason = device.reason_of(id, Duration::from_secs(10));
+    reason.expect(payload)
 }
 
 /// The first `count` records are there; what was refused may have come in after them.
@@ -39,19 +36,17 @@ fn has(gateway: &Gateway, count: usize) {
 
 /// Readers and QoS 0 are served, QoS 1 is refused, and `status` says what to do.
 fn serves(gateway: &Gateway, stored: usize) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     assert_eq!(answer(&mut device, "refused"), 0x97, "quota exceeded");
-    let mut live = Client::connect(gateway.mqtt(), &Hello::v3("live"));
-    live.subscribe(&[("live", 0)]);
+    let mut live = gateway.subscriber(&Hello::v3("live"), "live", 0);
     device.publish("live", b"x", 0, false);
     assert_eq!(live.receive().1, b"x", "QoS 0 stays live");
     has(gateway, stored);
     let status = gateway.run(&["status"]);
     assert_eq!(status.status.code(), Some(2), "not storing");
     let said = String::from_utf8_lossy(&status.stdout).into_owned();
-    for words in ["storage.readonly", "read-only", "copy the data folder"] {
-        assert!(said.contains(words), "{words:?} is missing:\n{said}");
-    }
+    let parts = ["storage.readonly", "read-only", "copy the data folder"];
+    assert_contains_all(&said, &parts);
 }
 
 #[test]
@@ -60,7 +55,7 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     let dir = disk.at.join("data");
     let gateway = start(&dir);
     let node = gateway.status()["node"].clone();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
+    let mut device = gateway.connect(&Hello::v5("device"));
     for n in 0..200 {
         assert_eq!(answer(&mut device, &format!("message {n}")), 0);
     }
@@ -86,9 +81,9 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     serves(&gateway, 199);
     disk.remount("rw");
     let begun = Instant::now();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("device"));
-    eventually("it is written again", Duration::from_secs(20), || {
-        (answer(&mut device, "again") == 0).then_some(())
+    let mut device = gateway.connect(&Hello::v5("device"));
+    wait_until("it is written again", Duration::from_secs(20), || {
+        answer(&mut device, "again") == 0
     });
     let resumed = begun.elapsed().as_millis();
     has(&gateway, 200);
@@ -98,11 +93,8 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     lost_nothing(&gateway);
     let status = gateway.status();
     assert_eq!(status["node"], node);
-    proved(
-        "fast",
-        &format!(
-            "a read-only card: all readable, QoS 0 live, QoS 1 refused; stored again {resumed} ms \
-             after it could be written, 0 lost"
-        ),
+    proved!(
+        "a read-only card: all readable, QoS 0 live, QoS 1 refused; stored again {resumed} ms \
+         after it could be written, 0 lost"
     );
 }

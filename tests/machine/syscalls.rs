@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use test_support::gateway::Setup;
 use test_support::load::{Load, Plan};
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::{proved, scratch, tools};
 
 const CALLS: &str = "trace=fdatasync,fsync,write,pwrite64,writev,sendto,sendmsg,recvfrom,read";
@@ -42,7 +42,7 @@ fn traced() -> (String, usize) {
         .config("[storage]\nwear_gb_per_day = 0\n")
         .under(&strace)
         .start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("one-by-one"));
+    let mut device = gateway.connect(&Hello::v3("one-by-one"));
     for n in 0..100 {
         device.publish_acked("strace", format!("{MARK}{n}").as_bytes());
     }
@@ -169,10 +169,5 @@ fn no_puback_leaves_before_its_sync_and_one_sync_serves_many() {
         each > 2.0,
         "{loaded} messages of 4 × 50 in flight took {under_load} syncs"
     );
-    proved(
-        "fast",
-        &format!(
-            "strace: 100 PUBACKs each after its sync; under load {each:.0} messages for one sync"
-        ),
-    );
+    proved!("strace: 100 PUBACKs each after its sync; under load {each:.0} messages for one sync");
 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use test_support::gateway::Setup;
-use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, scratch, tools};
+use test_support::mqtt::Hello;
+use test_support::{eventually, proved, scratch, tools, wait_until};
 
 /// The 60th sync of a thread takes five seconds; a start makes fewer.
 const SLOW_SYNC: &str = "inject=fdatasync:delay_enter=5000000:when=60";
@@ -35,13 +35,13 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
         let pings = pings();
         pings.windows(2).map(|two| two[1] - two[0]).max()
     };
-    eventually("three pings", Duration::from_secs(10), || {
-        (pings().len() >= 3).then_some(())
+    wait_until("three pings", Duration::from_secs(10), || {
+        pings().len() >= 3
     });
     let before = longest_silence();
     assert!(before < Some(HANGS), "{before:?}");
 
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut device = gateway.connect(&Hello::v3("device"));
     (0..60).for_each(|_| drop(device.publish_acked("a", b"1")));
     let silence = eventually("the next ping", Duration::from_secs(10), || {
         longest_silence().filter(|silence| *silence >= HANGS)
@@ -51,12 +51,9 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
     let words = [heard.first(), heard.last()].map(|heard| heard.unwrap().1.as_str());
     assert_eq!(words, ["READY=1", "STOPPING=1"]);
     let (every, silence) = (before.unwrap().as_millis(), silence.as_millis());
-    proved(
-        "fast",
-        &format!(
-            "the watchdog hears of a gateway every {every} ms, and nothing for {silence} ms while \
-             a sync hangs"
-        ),
+    proved!(
+        "the watchdog hears of a gateway every {every} ms, and nothing for {silence} ms while a \
+         sync hangs"
     );
 }
 

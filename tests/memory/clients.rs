@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use test_support::gateway::command_on;
+use test_support::gateway::make_certificates;
 use test_support::mqtt::{Hello, subscribe};
 use test_support::tunnel::certificate;
 
@@ -33,6 +33,16 @@ pub fn hello(id: &str, is_kept: bool) -> Hello {
         clean: !is_kept,
         ..Hello::v3(id)
     }
+}
+
+/// The same with the id `KIND-NUMBER` and a clean session.
+pub fn clean(kind: &str, number: usize) -> Hello {
+    hello(&format!("{kind}-{number}"), false)
+}
+
+/// The same with a session that is kept.
+pub fn kept(kind: &str, number: usize) -> Hello {
+    hello(&format!("{kind}-{number}"), true)
 }
 
 /// The first byte and the body of the next packet.
@@ -72,32 +82,31 @@ pub fn is_accepted(stream: &mut impl Read, has_filters: bool) -> bool {
     packet(stream).1[1] == 0 && (!has_filters || !packet(stream).1[2..].contains(&0x80))
 }
 
-/// Connects so many clients, and insists that all are accepted. Each is then handed to `then`.
+/// Connects so many clients as the result is read, and insists that all are accepted.
 pub fn crowd<S: Read + Write>(
     count: usize,
     dial: impl Fn() -> S,
     mut client: impl FnMut(usize) -> (Hello, Vec<String>),
-    mut then: impl FnMut(S),
-) {
-    for first in (0..count).step_by(AT_ONCE) {
-        let begun = (first..count.min(first + AT_ONCE)).map(|number| {
+) -> impl Iterator<Item = S> {
+    let begun = (0..count).step_by(AT_ONCE).flat_map(move |first| {
+        Vec::from_iter((first..count.min(first + AT_ONCE)).map(|number| {
             let (mut stream, (hello, filters)) = (dial(), client(number));
             begin(&mut stream, &hello, &filters);
             (number, stream, !filters.is_empty())
-        });
-        for (number, mut stream, has_filters) in begun.collect::<Vec<_>>() {
-            let is_in = is_accepted(&mut stream, has_filters);
-            assert!(is_in, "client {number} or one of its filters is refused");
-            then(stream);
-        }
-    }
+        }))
+    });
+    begun.map(|(number, mut stream, has_filters)| {
+        let is_in = is_accepted(&mut stream, has_filters);
+        assert!(is_in, "client {number} or one of its filters is refused");
+        stream
+    })
 }
 
 pub type TlsClient = StreamOwned<ClientConnection, TcpStream>;
 
 /// Makes a certificate in the folder `tls` of this one, and a client that trusts it.
 pub fn certify(dir: &Path) -> impl Fn(SocketAddr) -> TlsClient + use<> {
-    assert!(command_on(dir, &["certificate"]).status.success());
+    make_certificates(dir, &[]);
     let mut roots = RootCertStore::empty();
     roots.add(certificate(&dir.join("tls"), "ca")).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());

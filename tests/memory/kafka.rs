@@ -246,8 +246,5 @@ fn groups_transactions_and_producers_are_counted_within_a_quarter_of_the_truth()
             .all(|(_, ratio)| (ratio - 1.0).abs() <= TOLERANCE)
     );
     smol::block_on(desk.site.stop());
-    proved(
-        "fast",
-        "11 kinds of Kafka's memory are counted within 25 % of the truth",
-    );
+    proved!("11 kinds of Kafka's memory are counted within 25 % of the truth");
 }

@@ -14,7 +14,9 @@ use fastrand::Rng;
 use kafka_wire::Compression;
 
 use crate::allocator::live_bytes;
-use crate::clients::{PATIENCE, certify, crowd, deep_filters, dial, filters_of, hello, packet};
+use crate::clients::{
+    PATIENCE, certify, clean, crowd, deep_filters, dial, filters_of, hello, kept, packet,
+};
 use test_support::mqtt::{Hello, frame, publish, string};
 use test_support::{eventually, proved, scratch_in_memory, setting};
 
@@ -41,19 +43,11 @@ impl Bench {
         };
         let (site, _) = Site::open(&dir.join("data"), site_config).unwrap();
         let listener = |tls: bool, websocket| {
-            let file = |name| dir.join("tls").join(name).display().to_string();
+            let file = |name| tls.then(|| dir.join("tls").join(name).display().to_string());
             ListenerConfig {
                 address: "127.0.0.1:0".into(),
-                cert_file: if tls {
-                    file("server.crt")
-                } else {
-                    String::new()
-                },
-                key_file: if tls {
-                    file("server.key")
-                } else {
-                    String::new()
-                },
+                cert_file: file("server.crt").unwrap_or_default(),
+                key_file: file("server.key").unwrap_or_default(),
                 websocket,
                 ..ListenerConfig::default()
             }
@@ -132,12 +126,7 @@ impl Bench {
     ) -> &mut [TcpStream] {
         let (address, first) = (self.address(0), self.sockets.len());
         let client = |number| client(first + number, &mut self.random);
-        crowd(
-            count,
-            || dial(address),
-            client,
-            |one| self.sockets.push(one),
-        );
+        self.sockets.extend(crowd(count, || dial(address), client));
         &mut self.sockets[first..]
     }
 
@@ -156,10 +145,7 @@ impl Bench {
             let mut numbers = first..;
             self.connect(count.min(100), |_, random| {
                 let number = numbers.next().unwrap();
-                (
-                    hello(&format!("absent-{number}"), true),
-                    filters(number, random),
-                )
+                (kept("absent", number), filters(number, random))
             });
             self.leave(count.min(100));
         }
@@ -167,7 +153,7 @@ impl Bench {
 }
 
 fn plain(number: usize) -> Hello {
-    hello(&format!("client-{number}"), false)
+    clean("client", number)
 }
 
 fn text(random: &mut Rng, lengths: std::ops::Range<usize>) -> String {
@@ -190,15 +176,9 @@ fn the_count_is_within_a_quarter_of_the_truth_for_every_kind() {
     bench.flush();
     connections(&mut bench);
     bench.measure("TLS connections", |bench| {
-        let (address, client) = (bench.address(1), |n| {
-            (hello(&format!("tls-{n}"), false), vec![])
-        });
-        crowd(
-            100,
-            || dial_tls(address),
-            client,
-            |one| bench.sockets.push(one.sock),
-        );
+        let address = bench.address(1);
+        let clients = crowd(100, || dial_tls(address), |n| (clean("tls", n), vec![]));
+        bench.sockets.extend(clients.map(|one| one.sock));
     });
     bench.measure("WebSocket connections", |bench| {
         for number in 0..300 {
@@ -216,10 +196,7 @@ fn the_count_is_within_a_quarter_of_the_truth_for_every_kind() {
     let off: Vec<_> = bench.ratios.iter().filter(is_off).collect();
     assert!(off.is_empty(), "EDGE_SEED={seed}: {off:?}");
     let kinds = bench.ratios.len();
-    proved(
-        "fast",
-        &format!("{kinds} kinds of memory are counted within 25 % of the truth"),
-    );
+    proved!("{kinds} kinds of memory are counted within 25 % of the truth");
 }
 
 fn connections(bench: &mut Bench) {
@@ -249,7 +226,7 @@ fn websocket(address: SocketAddr, number: usize) -> TcpStream {
     socket.write_all(request.as_bytes()).unwrap();
     let mut answer = [0; 512];
     assert!(socket.read(&mut answer).unwrap() > 0 && answer.starts_with(b"HTTP/1.1 101"));
-    let connect = hello(&format!("browser-{number}"), false).packet();
+    let connect = clean("browser", number).packet();
     let head = [0x82, 0x80 | connect.len() as u8, 0, 0, 0, 0];
     socket.write_all(&[&head[..], &connect].concat()).unwrap();
     assert_eq!(packet(&mut socket), (0x82, vec![0x20, 2, 0, 0]));
@@ -319,7 +296,7 @@ fn sessions(bench: &mut Bench) {
         bench.leave(50);
     });
     bench.measure("marks of QoS 2", |bench| {
-        for socket in bench.connect(5, |n, _| (hello(&format!("marks-{n}"), true), Vec::new())) {
+        for socket in bench.connect(5, |n, _| (kept("marks", n), Vec::new())) {
             for first in (1..14_000).step_by(500) {
                 let all = (first..first + 500).flat_map(|id| publish(4, "q", b"", 2, false, id));
                 socket.write_all(&all.collect::<Vec<_>>()).unwrap();
@@ -329,7 +306,7 @@ fn sessions(bench: &mut Bench) {
         bench.leave(5);
     });
     bench.measure("unacknowledged messages", |bench| {
-        let client = |n, _: &mut Rng| (hello(&format!("mute-{n}"), true), vec!["mute".into()]);
+        let client = |n, _: &mut Rng| (kept("mute", n), vec!["mute".into()]);
         let sockets = bench.connect(40, client);
         let all = (1..=250).flat_map(|id| publish(4, "mute", b"", 1, false, id));
         sockets[0].write_all(&all.collect::<Vec<_>>()).unwrap();

@@ -8,18 +8,18 @@ use rustix::process::Signal;
 
 use crate::alone;
 use crate::clients::{
-    PATIENCE, begin, certify, crowd, deep_filters, dial, filters_of, hello, is_accepted, packet,
+    PATIENCE, begin, certify, clean, crowd, deep_filters, dial, filters_of, hello, is_accepted,
+    kept, packet,
 };
-use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet, publish};
-use test_support::{eventually, proved, scratch, scratch_in_memory, setting};
+use test_support::gateway::{Gateway, Setup, certificate_lines};
+use test_support::mqtt::{Client, Hello, publish};
+use test_support::{assert_contains, eventually, proved, scratch, scratch_in_memory, setting};
 
 const MIB: u64 = 1 << 20;
 const BUDGET_100_MIB: &str = "[memory]\nbytes_max = \"100MiB\"";
 
 fn under(dir: &Path, limit_mib: u64) -> Setup {
-    let script = format!("ulimit -d {} && exec \"$@\"", limit_mib << 10);
-    Setup::on(dir).under(&["sh", "-c", &script, "sh"])
+    Setup::on(dir).memory_limit(limit_mib * MIB)
 }
 
 fn limited(dir: &Path) -> Setup {
@@ -36,9 +36,7 @@ fn figure(gateway: &Gateway, pointer: &str) -> u64 {
 
 /// The message of the alarm, if it is raised.
 fn pressure(gateway: &Gateway) -> Option<String> {
-    let status = gateway.status();
-    let mut alarms = status["alarms"].as_array().unwrap().iter();
-    let alarm = alarms.find(|alarm| alarm["code"] == "memory.pressure")?;
+    let alarm = gateway.alarm("memory.pressure")?;
     assert!(!gateway.run(&["status"]).status.success(), "status is OK");
     Some(alarm["message"].as_str().unwrap().to_owned())
 }
@@ -48,14 +46,7 @@ fn connected(
     count: usize,
     client: impl FnMut(usize) -> (Hello, Vec<String>),
 ) -> Vec<TcpStream> {
-    let mut sockets = Vec::new();
-    crowd(
-        count,
-        || dial(gateway.mqtt()),
-        client,
-        |one| sockets.push(one),
-    );
-    sockets
+    crowd(count, || dial(gateway.mqtt()), client).collect()
 }
 
 /// Connects clients one by one until one of them is refused something; gives back the others.
@@ -74,16 +65,8 @@ fn until_refused(
 /// A kept session is there, and gets the message that waited for it.
 fn comes_back(gateway: &Gateway, id: &str, topic: &str) {
     Client::connect(gateway.mqtt(), &Hello::v3("sender")).publish_acked(topic, b"waited");
-    let (mut client, answer) = Client::try_connect(gateway.mqtt(), &hello(id, true));
-    let is_present = matches!(
-        answer,
-        Ok(Packet::Connack {
-            session_present: true,
-            code: 0,
-            ..
-        })
-    );
-    assert!(is_present, "{answer:?}");
+    let (mut client, is_present) = Client::resume(gateway.mqtt(), &hello(id, true));
+    assert!(is_present, "{id} has no session");
     assert_eq!(client.receive().1, b"waited");
 }
 
@@ -101,12 +84,7 @@ fn sessions_with_thousands_of_deep_filters_abort_neither_the_gateway_nor_its_nex
     let (_alone, dir) = (alone(), scratch_in_memory());
     let gateway = limited(dir.path()).start();
     for number in 0..12 {
-        let client = |_| {
-            (
-                hello(&format!("deep-{number}"), true),
-                deep_filters(number, 3400),
-            )
-        };
+        let client = |_| (kept("deep", number), deep_filters(number, 3400));
         connected(&gateway, 1, client);
     }
     gateway.kill9();
@@ -122,7 +100,7 @@ fn sessions_beyond_the_budget_are_refused_and_stored_ones_are_kept_with_the_alar
     let long = |number, at| format!("{number}/{at}/{}", "x".repeat(25_000));
     let client = |number| {
         let filters = (0..10).map(|at| long(number, at));
-        (hello(&format!("long-{number}"), true), filters.collect())
+        (kept("long", number), filters.collect())
     };
     let count = until_refused(&gateway, client).count();
     assert!(count > 100, "only {count} fit");
@@ -137,13 +115,9 @@ fn sessions_beyond_the_budget_are_refused_and_stored_ones_are_kept_with_the_alar
     assert!(figure(&gateway, "/devices/sessions") >= count as u64);
     assert!(pressure(&gateway).is_some());
     comes_back(&gateway, "long-7", &long(7, 9));
-    let (_, answer) = Client::try_connect(gateway.mqtt(), &hello("new", true));
-    assert!(
-        matches!(answer, Ok(Packet::Connack { code: 3, .. })),
-        "{answer:?}"
-    );
-    let what = format!("{count} sessions of 250 kB fill the budget: {peak} MiB at most");
-    proved("fast", &what);
+    let code = Client::connack_code(gateway.mqtt(), &hello("new", true));
+    assert_eq!(code, 3);
+    proved!("{count} sessions of 250 kB fill the budget: {peak} MiB at most");
 }
 
 /// Every client sends these bytes at once, and gets so many acknowledgements.
@@ -162,9 +136,7 @@ fn all_are_acknowledged(sockets: &mut [TcpStream], bytes: &[u8], count: usize) {
 }
 
 fn publishers(gateway: &Gateway, count: usize) -> Vec<TcpStream> {
-    connected(gateway, count, |number| {
-        (hello(&format!("p-{number}"), false), Vec::new())
-    })
+    connected(gateway, count, |number| (clean("p", number), Vec::new()))
 }
 
 /// The gateway is stopped while its sockets fill, so that all of it is there at the same moment.
@@ -192,7 +164,7 @@ fn a_thousand_publishers_with_full_windows_wait_and_stay_connected() {
     all_are_acknowledged(&mut sockets, rest, 256);
     let peak = gateway.peak_bytes();
     let what = "1,000 publishers with 256 messages in flight";
-    proved("fast", &format!("{what}: {} MiB at most", peak / MIB));
+    proved!("{what}: {} MiB at most", peak / MIB);
     assert!(peak - idle <= 100 * MIB, "{peak} bytes, {idle} when idle");
 }
 
@@ -208,14 +180,9 @@ fn publishers_of_large_packets_wait_and_stay_connected() {
 fn one_large_message_reaches_more_subscribers_than_it_fits_into_memory() {
     let (_alone, dir) = (alone(), scratch_in_memory());
     let gateway = limited(dir.path()).start();
-    let client = |number| {
-        (
-            hello(&format!("s-{number}"), false),
-            vec!["firmware".into()],
-        )
-    };
+    let client = |number| (clean("s", number), vec!["firmware".into()]);
     let sockets = connected(&gateway, 700, client);
-    let mut sender = Client::connect(gateway.mqtt(), &Hello::v3("sender"));
+    let mut sender = gateway.connect(&Hello::v3("sender"));
     sender.publish_acked("firmware", &vec![7; 900_000]);
     std::thread::scope(|scope| {
         for mut socket in &sockets {
@@ -227,14 +194,11 @@ fn one_large_message_reaches_more_subscribers_than_it_fits_into_memory() {
 }
 
 fn machine(number: usize) -> (Hello, Vec<String>) {
-    (
-        hello(&format!("machine-{number}"), false),
-        filters_of(number, 100),
-    )
+    (clean("machine", number), filters_of(number, 100))
 }
 
 fn qos_0_reaches(gateway: &Gateway, first: &mut TcpStream) {
-    let mut sender = Client::connect(gateway.mqtt(), &Hello::v3("sender"));
+    let mut sender = gateway.connect(&Hello::v3("sender"));
     sender.publish(&filters_of(0, 1)[0], b"live", 0, false);
     assert!(packet(first).1.ends_with(b"live"));
 }
@@ -254,9 +218,9 @@ fn a_refusal_for_lack_of_memory_raises_the_alarm_and_costs_the_others_nothing() 
     let gateway = limited(dir.path()).config(BUDGET_100_MIB).start();
     let mut sockets: Vec<_> = until_refused(&gateway, machine).collect();
     let alarm = pressure(&gateway).expect("the alarm");
-    assert!(alarm.contains("no memory for a subscription"), "{alarm}");
+    assert_contains(&alarm, "no memory for a subscription");
     qos_0_reaches(&gateway, &mut sockets[0]);
-    let idle = |number| (hello(&format!("idle-{number}"), false), Vec::new());
+    let idle = |number| (clean("idle", number), Vec::new());
     sockets.extend(until_refused(&gateway, idle));
     assert!(
         pressure(&gateway)
@@ -266,14 +230,11 @@ fn a_refusal_for_lack_of_memory_raises_the_alarm_and_costs_the_others_nothing() 
 }
 
 fn with_tls(setup: Setup, dir: &Path) -> (Gateway, SocketAddr) {
-    let (certificate, key) = (dir.join("tls/server.crt"), dir.join("tls/server.key"));
     let plain = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
-    let listeners = format!("{plain}{plain}cert_file = {certificate:?}\nkey_file = {key:?}");
+    let listeners = [plain, plain, &certificate_lines(dir)].concat();
     let gateway = setup.listeners(&listeners).start();
-    let said = gateway.said().join(" ");
-    let mut words = said.split(' ');
-    let address = words.find_map(|word| word.strip_prefix("mqtts://")?.parse().ok());
-    (gateway, address.unwrap())
+    let address = gateway.listener("mqtts", 0);
+    (gateway, address)
 }
 
 /// The process also keeps what it freed, so only a part of its growth has to show in the count.
@@ -296,25 +257,16 @@ fn absent_sessions_and_tls_clients_show_in_the_count() {
             resident / MIB
         );
         assert!(counted >= resident / 2, "{figures}");
-        proved("fast", &figures);
+        proved!("{figures}");
     };
     let (before, count) = (bytes(), setting("EDGE_ABSENT_SESSIONS", 6000) as usize);
-    let client = |number| {
-        (
-            hello(&format!("away-{number}"), true),
-            filters_of(number, 5),
-        )
-    };
-    crowd(count, || dial(gateway.mqtt()), client, drop);
+    let client = |number| (kept("away", number), filters_of(number, 5));
+    crowd(count, || dial(gateway.mqtt()), client).for_each(drop);
     check(&format!("{count} absent sessions"), before);
-    let (before, mut sockets) = (bytes(), Vec::new());
-    let client = |number| (hello(&format!("tls-{number}"), false), Vec::new());
-    crowd(
-        count / 4,
-        || dial_tls(tls),
-        client,
-        |one| sockets.push(one.sock),
-    );
+    let before = bytes();
+    let client = |number| (clean("tls", number), Vec::new());
+    let clients = crowd(count / 4, || dial_tls(tls), client);
+    let _sockets = Vec::from_iter(clients.map(|one| one.sock));
     check(&format!("{} TLS clients", count / 4), before);
 }
 
@@ -327,14 +279,13 @@ fn the_defaults_fit_a_plant() {
     let (gateway, tls) = with_tls(under(dir.path(), 900), dir.path());
     let state = |number, at| format!("plant/line-{}/machine-{number}/state-{at}", number % 20);
     let client = |number| {
-        let hello = hello(&format!("machine-{number}"), true);
+        let hello = kept("machine", number);
         (
             hello.will(&state(number, 0), "gone", 1, true),
             filters_of(number, 20),
         )
     };
-    let mut machines = Vec::new();
-    crowd(count, || dial_tls(tls), client, |one| machines.push(one));
+    let mut machines = Vec::from_iter(crowd(count, || dial_tls(tls), client));
     for (number, machine) in machines.iter_mut().enumerate() {
         let states = (0..20).flat_map(|at| publish(4, &state(number, at), b"on", 1, true, at + 1));
         machine.write_all(&states.collect::<Vec<_>>()).unwrap();
@@ -350,9 +301,8 @@ fn the_defaults_fit_a_plant() {
         assert!(packet(machine).1.ends_with(b"go"));
     }
     machines.pop();
-    let mut late = eventually("a place is free", PATIENCE, || {
-        let (client, answer) = Client::try_connect(gateway.mqtt(), &Hello::v3("late"));
-        matches!(answer, Ok(Packet::Connack { code: 0, .. })).then_some(client)
+    let (mut late, _) = eventually("a place is free", PATIENCE, || {
+        Client::try_resume(gateway.mqtt(), &Hello::v3("late")).ok()
     });
     late.subscribe(&[("plant/#", 0)]);
     let mut topics = std::collections::HashSet::new();
@@ -366,12 +316,9 @@ fn the_defaults_fit_a_plant() {
         gateway.peak_bytes(),
     );
     let what = format!("{count} TLS clients with 20 filters and 20 retained topics each");
-    proved(
-        "fast",
-        &format!(
-            "{what}: {} MiB counted, {} MiB at most",
-            counted / MIB,
-            peak / MIB
-        ),
+    proved!(
+        "{what}: {} MiB counted, {} MiB at most",
+        counted / MIB,
+        peak / MIB
     );
 }

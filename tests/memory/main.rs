@@ -14,13 +14,9 @@ mod loads;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
-
 /// The tests run one after the other: they share the allocator's count and the limit of open files.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).unwrap();
+    test_support::raise_file_limit();
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }

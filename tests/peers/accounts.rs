@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use test_support::gateway::{Setup, program};
+use test_support::gateway::{Setup, import_mosquitto};
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello, Packet};
 use test_support::{proved, scratch, tools};
@@ -79,12 +79,7 @@ fn clients_of_a_mosquitto_notice_nothing_when_a_gateway_takes_its_place() {
     std::fs::write(dir.path().join("acl"), ACCESS).unwrap();
     let mosquitto = Mosquitto::start(dir.path(), "allow_anonymous true\n");
 
-    let imported = program()
-        .args(["import", "mosquitto"])
-        .arg(&mosquitto.config)
-        .output()
-        .unwrap();
-    let imported = String::from_utf8(imported.stdout).unwrap();
+    let imported = import_mosquitto(&mosquitto.config);
     let gateway = Setup::on(&dir.path().join("data"))
         .config(&imported)
         .start();
@@ -94,10 +89,7 @@ fn clients_of_a_mosquitto_notice_nothing_when_a_gateway_takes_its_place() {
         assert_eq!(here, there);
         assert!(!there.written.is_empty() && there.written.len() < TOPICS.len());
     }
-    proved(
-        "peers",
-        "an imported configuration grants 4 clients and 13 topics what Mosquitto grants",
-    );
+    proved!("an imported configuration grants 4 clients and 13 topics what Mosquitto grants");
 }
 
 /// The topics that a client wrote to, and that it got messages of.

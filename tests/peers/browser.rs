@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use test_support::gateway::{Gateway, Setup, command_on};
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
+use test_support::mqtt::{Hello, Packet};
 use test_support::{proved, scratch, tools};
 
 const BROWSER_MAX: Duration = Duration::from_secs(60);
@@ -44,15 +44,10 @@ impl Drop for Browser {
 
 /// A gateway with TLS and WebSocket for users, and a plain door for the test.
 fn open(dir: &Path) -> Gateway {
-    assert!(command_on(dir, &["certificate"]).status.success());
-    let file = |name: &str| dir.join("tls").join(name).display().to_string();
-    let listeners = format!(
-        "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n\
-         [[mqtt.listener]]\naddress = \"127.0.0.1:0\"\nwebsocket = true\nallow_anonymous = \"no\"\n\
-         cert_file = {:?}\nkey_file = {:?}\n",
-        file("server.crt"),
-        file("server.key"),
-    );
+    make_certificates(dir, &[]);
+    let plain = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
+    let files = certificate_lines(dir);
+    let listeners = format!("{plain}{plain}websocket = true\nallow_anonymous = \"no\"\n{files}");
     Setup::on(dir).listeners(&listeners).start()
 }
 
@@ -66,40 +61,26 @@ fn page(dir: &Path) -> PathBuf {
     page
 }
 
-/// The address of the secure WebSocket, by the name in the certificate.
-fn websocket(gateway: &Gateway) -> String {
-    let said = gateway.said();
-    let mut words = said.iter().flat_map(|line| line.split(' '));
-    let address = words.find_map(|word| word.strip_prefix("wss://127.0.0.1:"));
-    format!("wss://localhost:{}", address.expect("the line of the door"))
-}
-
 #[test]
 fn a_page_in_a_browser_speaks_mqtt_5_over_a_secure_websocket() {
     let dir = scratch();
     let gateway = open(dir.path());
-    let rules = ["--subscribe", "to/%u", "--publish", "from/%u", "--json"];
-    let added = command_on(dir.path(), &[&["user", "add", "page"][..], &rules].concat());
-    assert!(added.status.success(), "{added:?}");
-    let added: serde_json::Value = serde_json::from_slice(&added.stdout).expect("JSON");
-    let password = added["password"].as_str().expect("a password");
-    let url = websocket(&gateway);
+    let password = gateway.add_user("page", "--subscribe to/%u --publish from/%u");
+    // The page calls the secure WebSocket by the name in the certificate.
+    let url = format!("wss://localhost:{}", gateway.listener("wss", 0).port());
     let file = page(dir.path()).display().to_string();
     let page = format!("file://{file}?url={url}&username=page&password={password}");
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("test"));
-    client.subscribe(&[("from/page", 1)]);
+    let mut client = gateway.subscriber(&Hello::v5("test"), "from/page", 1);
     let _browser = Browser::open(dir.path(), &dir.path().join("tls/ca.crt"), &page);
-    let hears = |packet: &Packet| matches!(packet, Packet::Publish { .. });
     client
-        .try_wait(BROWSER_MAX, hears)
+        .try_wait(BROWSER_MAX, Packet::is_publish)
         .expect("the page's word that it listens");
     for qos in 0..=2 {
         let payload = format!("with QoS {qos}");
         client.publish("to/page", payload.as_bytes(), qos, false);
         assert_eq!(client.receive().1, payload.into_bytes());
     }
-    proved(
-        "peers",
-        "MQTT.js in Chromium: MQTT 5 at QoS 0, 1 and 2 by wss://, with a user and our certificate",
+    proved!(
+        "MQTT.js in Chromium: MQTT 5 at QoS 0, 1 and 2 by wss://, with a user and our certificate"
     );
 }

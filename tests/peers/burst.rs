@@ -17,7 +17,6 @@ fn a_burst_at_qos_0_arrives_whole_as_with_mosquitto() {
         let control = received_of_burst(mosquitto.address, count, 0);
         let received = received_of_burst(gateway.mqtt(), count, 0);
         assert_eq!(received, sent, "Mosquitto delivered {control}");
-        let what = format!("QoS 0 burst: all {sent} arrived, and {control} with Mosquitto");
-        proved("peers", &what);
+        proved!("QoS 0 burst: all {sent} arrived, and {control} with Mosquitto");
     }
 }

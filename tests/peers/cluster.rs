@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use crate::forwarding::{read_until, versions};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::tools::output_of;
-use test_support::{eventually, proved, scratch};
+use test_support::{proved, scratch, wait_until};
 
 /// Parking would begin after five seconds.
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n\
@@ -19,7 +19,7 @@ const TOPICS: [&str; 2] = ["alarms", "states"];
 const EACH: usize = 20;
 
 fn publish(gateway: &Gateway, from: usize) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut device = gateway.connect(&Hello::v3("device"));
     for n in from..from + EACH {
         for topic in TOPICS {
             device.publish_acked(&format!("fleet/{topic}"), n.to_string().as_bytes());
@@ -68,8 +68,8 @@ fn two_of_three_brokers_die_and_return() {
     for n in 0..EACH / 2 {
         gateway.ask(&["publish", "orders", "x", "--key", &format!("order-{n}")]);
     }
-    eventually("status names them", Duration::from_secs(40), || {
-        says_held_up(&gateway).then_some(())
+    wait_until("status names them", Duration::from_secs(40), || {
+        says_held_up(&gateway)
     });
     let orders = gateway.log("orders");
     let led = orders.iter().filter(|r| r.partition == 0).count();
@@ -78,8 +78,8 @@ fn two_of_three_brokers_die_and_return() {
     wait_for_orders(&kafka, led);
 
     others.iter_mut().for_each(Kafka::spawn);
-    eventually("replicas are back", Duration::from_secs(60), || {
-        (kafka.in_sync(&TOPICS) >= 2).then_some(())
+    wait_until("replicas are back", Duration::from_secs(60), || {
+        kafka.in_sync(&TOPICS) >= 2
     });
     let back = Instant::now();
     for topic in TOPICS {
@@ -88,13 +88,10 @@ fn two_of_three_brokers_die_and_return() {
         let expected: Vec<_> = (0..2 * EACH).map(|n| n.to_string()).collect();
         assert_eq!(got, expected, "{topic}: once each, in order");
     }
-    proved(
-        "peers",
-        &format!(
-            "two of three brokers killed: topics that lacked replicas complete and in order \
-             {:.1} s after those were back, a partition with a leader went on meanwhile",
-            back.elapsed().as_secs_f64()
-        ),
+    proved!(
+        "two of three brokers killed: topics that lacked replicas complete and in order {:.1} s \
+         after those were back, a partition with a leader went on meanwhile",
+        back.elapsed().as_secs_f64()
     );
 }
 
@@ -102,8 +99,8 @@ fn two_of_three_brokers_die_and_return() {
 fn wait_for_orders(kafka: &Kafka, count: usize) {
     let args = format!("-C -b {} -t orders -p 0 -o beginning -e -q", kafka.door);
     let args: Vec<&str> = args.split(' ').collect();
-    eventually("orders arrive", Duration::from_secs(15), || {
+    wait_until("orders arrive", Duration::from_secs(15), || {
         let text = output_of("kcat", &args);
-        (text.lines().count() == count).then_some(())
+        text.lines().count() == count
     });
 }

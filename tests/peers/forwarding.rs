@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::{Kafka, Read};
-use test_support::mqtt::{Client, Hello, Packet, frame, string};
-use test_support::{eventually, proved, scratch, setting};
+use test_support::mqtt::{Hello, Packet, frame, string};
+use test_support::{assert_contains, eventually, proved, scratch, setting};
 
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n[central]\ndrain_jitter_s = 0\n";
 
@@ -55,7 +55,7 @@ fn every_record_reaches_kafka_as_it_was_taken() {
         let setup = Setup::on(&scratch.path().join("data")).central(&kafka.address());
         let gateway = setup.config(CONFIG).start();
         let count = setting("EDGE_RECORDS", 2000) as u16;
-        let mut device = Client::connect(gateway.mqtt(), &Hello::v5("press1"));
+        let mut device = gateway.connect(&Hello::v5("press1"));
         for id in 1..=count {
             let topic = format!("plant/{}/temp", id % 7);
             device.send(&described(&topic, format!("{{\"n\":{id}}}").as_bytes(), id));
@@ -63,10 +63,7 @@ fn every_record_reaches_kafka_as_it_was_taken() {
         }
         gateway.ask(&["topic", "create", "orders", "--partitions", "4"]);
         for n in 0..40 {
-            let key = format!("order-{n}");
-            gateway.ask(&[
-                "publish", "orders", "x", "--key", &key, "-H", "h=1", "-H", "h=2",
-            ]);
+            gateway.command(&format!("publish orders x --key order-{n} -H h=1 -H h=2"));
         }
         let got = read_until(&kafka, "mqtt", count.into(), Duration::from_secs(60));
         assert_eq!(
@@ -98,12 +95,9 @@ fn every_record_reaches_kafka_as_it_was_taken() {
         let orders = read_until(&kafka, "orders", 40, Duration::from_secs(30));
         same_partitions(&gateway.log("orders"), &orders);
         is_created_compacted(&gateway, &kafka);
-        proved(
-            "peers",
-            &format!(
-                "Kafka {version}: {} records compared by key, headers, order, partition and bytes",
-                got.len() + orders.len()
-            ),
+        proved!(
+            "Kafka {version}: {} records compared by key, headers, order, partition and bytes",
+            got.len() + orders.len()
         );
     }
 }
@@ -114,7 +108,7 @@ fn is_created_compacted(gateway: &Gateway, kafka: &Kafka) {
     gateway.ask(&["publish", "states", "on", "--key", "pump"]);
     read_until(kafka, "states", 1, Duration::from_secs(30));
     let settings = kafka.topic_tool("--describe --topic states");
-    assert!(settings.contains("cleanup.policy=compact"), "{settings}");
+    assert_contains(&settings, "cleanup.policy=compact");
 }
 
 /// A key is in the partition that the edge gave it, which is the one Kafka's clients would choose.

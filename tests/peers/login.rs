@@ -30,8 +30,5 @@ fn a_gateway_logs_in_to_kafka_by_every_mechanism() {
         let records = read_until(&kafka, "mqtt", arrived + 1, Duration::from_secs(60));
         assert_eq!(records[arrived].payload, *mechanism);
     }
-    proved(
-        "peers",
-        "TLS, and a login by PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512",
-    );
+    proved!("TLS, and a login by PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512");
 }

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use test_support::gateway::{Setup, command_on, program};
+use crate::mqtt_clients::mosquitto;
+use test_support::gateway::{Setup, ask_on, command_on, import_mosquitto};
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, End, Hello, Packet};
-use test_support::{proved, scratch, tools};
+use test_support::{assert_contains, proved, scratch, tools};
 
 const ACCESS: &str = "\
 user press
@@ -39,27 +40,18 @@ fn hello(user: &str) -> Hello {
     hello.persistent().login(user, &format!("secret of {user}"))
 }
 
-/// Connects; says whether there was a session.
-fn connect(address: SocketAddr, user: &str) -> (Client, bool) {
-    match Client::try_connect(address, &hello(user)) {
-        (
-            client,
-            Ok(Packet::Connack {
-                session_present,
-                code: 0,
-                ..
-            }),
-        ) => (client, session_present),
-        (_, other) => panic!("{user}: {other:?}"),
-    }
+/// Runs a client of Mosquitto as the user `press`; `last` is an argument that may have spaces.
+fn run_as_press(program: &str, address: SocketAddr, args: &str, last: &str) -> String {
+    let mut client = mosquitto(program, address, "5", "-u press -P");
+    client.arg("secret of press").args(args.split(' '));
+    tools::stdout_of(client.arg(last))
 }
 
 /// So many messages, acknowledged; no more may come.
 fn receive(client: &mut Client, count: usize) -> Vec<Got> {
-    let is_publish = |packet: &Packet| matches!(packet, Packet::Publish { .. });
     let mut all = Vec::new();
     for _ in 0..count {
-        let packet = client.wait(is_publish);
+        let packet = client.wait(Packet::is_publish);
         let Packet::Publish {
             topic,
             payload,
@@ -82,7 +74,7 @@ fn receive(client: &mut Client, count: usize) -> Vec<Got> {
         }
         all.push((topic, String::from_utf8(payload).unwrap(), qos, retain));
     }
-    let more = client.try_wait(Duration::from_millis(500), is_publish);
+    let more = client.try_wait(Duration::from_millis(500), Packet::is_publish);
     assert_eq!(more, Err(End::Silent), "after {all:?}");
     all
 }
@@ -95,65 +87,27 @@ fn live_a_little(address: SocketAddr) {
         ("wall", "#", 1),
     ];
     for (user, filter, options) in subscriptions {
-        let (mut client, was_there) = connect(address, user);
+        let (mut client, was_there) = Client::resume(address, &hello(user));
         assert!(!was_there);
         assert_eq!(client.subscribe(&[(filter, options)]).len(), 1);
         client.disconnect();
     }
-    let (mut hmi, _) = connect(address, "hmi");
-    let (mut wall, _) = connect(address, "wall");
-    let port = address.port().to_string();
-    let publish = |args: &[&str]| {
-        let who = [
-            "-h",
-            "127.0.0.1",
-            "-p",
-            &port,
-            "-V",
-            "5",
-            "-i",
-            "press",
-            "-u",
-            "press",
-        ];
-        let password = ["-P", "secret of press"];
-        tools::output_of("mosquitto_pub", &[&who[..], &password, args].concat());
+    let (mut hmi, _) = Client::resume(address, &hello("hmi"));
+    let (mut wall, _) = Client::resume(address, &hello("wall"));
+    let publish = |args: &str, payload: &str| {
+        let args = format!("-i press -t {args} -m");
+        run_as_press("mosquitto_pub", address, &args, payload);
     };
-    let lamp = ["-t", "house/hall/lamp", "-q"];
     // The first one is on its way to `hmi` when that goes.
-    publish(&[&lamp[..], &["1", "-m", "under way"]].concat());
-    hmi.wait(|packet| matches!(packet, Packet::Publish { .. }));
+    publish("house/hall/lamp -q 1", "under way");
+    hmi.wait(Packet::is_publish);
     drop(hmi);
-    publish(&[&lamp[..], &["2", "-m", "on", "-r"]].concat());
-    publish(&[
-        "-t",
-        "house/temp",
-        "-q",
-        "1",
-        "-m",
-        "21",
-        "-r",
-        "-D",
-        "publish",
-        "content-type",
-        "text/plain",
-    ]);
-    publish(&[
-        "-t",
-        "house/temp",
-        "-q",
-        "1",
-        "-m",
-        "22",
-        "-r",
-        "-D",
-        "publish",
-        "user-property",
-        "unit",
-        "C",
-    ]);
-    publish(&["-t", "plant/x", "-q", "0", "-m", "0", "-r"]);
-    publish(&[&lamp[..], &["1", "-m", "off"]].concat());
+    publish("house/hall/lamp -q 2 -r", "on");
+    let temperature = "house/temp -q 1 -r -D publish";
+    publish(&format!("{temperature} content-type text/plain"), "21");
+    publish(&format!("{temperature} user-property unit C"), "22");
+    publish("plant/x -q 0 -r", "0");
+    publish("house/hall/lamp -q 1", "off");
     // This one has seen everything, and must not see it again.
     assert_eq!(receive(&mut wall, 5).len(), 5);
     wall.disconnect();
@@ -164,7 +118,7 @@ fn come_back(address: SocketAddr) -> Vec<Vec<Got>> {
     let mut seen = Vec::new();
     let mut clients = Vec::new();
     for (user, waiting) in [("hmi", 5), ("panel", 3), ("wall", 0)] {
-        let (mut client, was_there) = connect(address, user);
+        let (mut client, was_there) = Client::resume(address, &hello(user));
         assert!(was_there, "{user} has no session");
         seen.push(receive(&mut client, waiting));
         clients.push(client);
@@ -173,24 +127,8 @@ fn come_back(address: SocketAddr) -> Vec<Vec<Got>> {
     press.publish_acked("house/hall/lamp", b"live");
     press.publish_acked("plant/hidden", b"not for them");
     seen.extend(clients.iter_mut().map(|client| receive(client, 1)));
-    let port = address.port().to_string();
-    let format = "%t %p %q %r %C %P";
-    let who = [
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &port,
-        "-V",
-        "5",
-        "-u",
-        "press",
-        "-P",
-        "secret of press",
-    ];
-    let what = [
-        "-t", "house/#", "-t", "plant/#", "-C", "3", "-F", format, "-q", "2",
-    ];
-    let retained = tools::output_of("mosquitto_sub", &[&who[..], &what].concat());
+    let args = "-t house/# -t plant/# -C 3 -q 2 -F";
+    let retained = run_as_press("mosquitto_sub", address, args, "%t %p %q %r %C %P");
     let mut retained: Vec<Got> = retained
         .lines()
         .map(|line| (line.to_owned(), String::new(), 0, true))
@@ -202,13 +140,7 @@ fn come_back(address: SocketAddr) -> Vec<Vec<Got>> {
 
 fn import(data: &Path, database: &Path) -> serde_json::Value {
     let file = database.to_str().unwrap();
-    let out = command_on(data, &["import", "mosquitto-db", file, "--json"]);
-    assert!(
-        out.status.success(),
-        "{}",
-        String::from_utf8_lossy(&out.stderr)
-    );
-    serde_json::from_slice(&out.stdout).unwrap()
+    serde_json::from_str(&ask_on(data, &["import", "mosquitto-db", file, "--json"])).unwrap()
 }
 
 #[test]
@@ -245,14 +177,9 @@ fn clients_of_a_mosquitto_come_to_the_gateway_and_notice_nothing() {
     let (address, config) = (mosquitto.address, mosquitto.config.clone());
     mosquitto.stop();
 
-    let made = program()
-        .args(["import", "mosquitto"])
-        .arg(config)
-        .output()
-        .unwrap();
-    let made = String::from_utf8(made.stdout).unwrap();
+    let made = import_mosquitto(&config);
     let named = format!("edge-broker import mosquitto-db {}", stored.display());
-    assert!(made.contains(&named), "{made}");
+    assert_contains(&made, &named);
     // On another port, so that no client comes before its session.
     let gateway = Setup::on(data.path()).config(&made).start();
     let summary = import(data.path(), &moved);
@@ -266,8 +193,7 @@ fn clients_of_a_mosquitto_come_to_the_gateway_and_notice_nothing() {
     let gateway = Setup::on(data.path()).listeners(&made).start();
     assert_eq!(gateway.mqtt(), address);
     assert_eq!(come_back(address), expected);
-    proved(
-        "peers",
-        "a gateway for a Mosquitto: 3 clients find sessions, 8 waiting and 3 retained messages",
+    proved!(
+        "a gateway for a Mosquitto: 3 clients find sessions, 8 waiting and 3 retained messages"
     );
 }

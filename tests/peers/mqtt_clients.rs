@@ -2,6 +2,7 @@
 //! itself as a bridge.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -9,31 +10,21 @@ use std::time::Duration;
 use test_support::gateway::Gateway;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, scratch, tools};
+use test_support::{proved, scratch, tools, wait_until};
 
 const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
 
-/// A mosquitto command against the gateway.
-fn mosquitto(program: &str, gateway: &Gateway, version: &str, args: &[&str]) -> Command {
+/// A client of Mosquitto for this address, with pipes. None of the arguments has a space.
+pub fn mosquitto(program: &str, address: SocketAddr, version: &str, args: &str) -> Command {
+    let all = format!("-h 127.0.0.1 -p {} -V {version} {args}", address.port());
     let mut command = Command::new(program);
-    command.args([
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &gateway.mqtt().port().to_string(),
-        "-V",
-        version,
-    ]);
-    command
-        .args(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.args(all.split_whitespace()).stdin(Stdio::piped());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 
-fn publish(gateway: &Gateway, version: &str, args: &[&str]) {
-    let out = mosquitto("mosquitto_pub", gateway, version, args).output();
+fn publish(gateway: &Gateway, version: &str, args: &str) {
+    let out = mosquitto("mosquitto_pub", gateway.mqtt(), version, args).output();
     let out = out.expect("mosquitto_pub; tests/run installs it");
     assert!(
         out.status.success() && out.stderr.is_empty(),
@@ -43,28 +34,23 @@ fn publish(gateway: &Gateway, version: &str, args: &[&str]) {
 
 #[test]
 fn mosquitto_publishes_a_thousand_lines_and_reads_them_back() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for version in VERSIONS {
         let topic = format!("lines/{version}");
-        let reader = [
-            "-q", "1", "-t", &topic, "-C", "1000", "-W", "30", "-F", "%t %p",
-        ];
-        let reader = mosquitto("mosquitto_sub", &gateway, version, &reader)
-            .spawn()
-            .unwrap();
-        eventually("mosquitto_sub subscribes", Duration::from_secs(10), || {
+        let args = format!("-q 1 -t {topic} -C 1000 -W 30 -F");
+        let mut reader = mosquitto("mosquitto_sub", gateway.mqtt(), version, &args);
+        let reader = reader.arg("%t %p").spawn().unwrap();
+        wait_until("mosquitto_sub subscribes", Duration::from_secs(10), || {
             let said = gateway.get("/metrics").1;
             let connected = said
                 .lines()
                 .find(|l| l.starts_with("edge_devices_connected "));
-            connected.is_some_and(|l| !l.ends_with(" 0")).then_some(())
+            connected.is_some_and(|l| !l.ends_with(" 0"))
         });
         std::thread::sleep(Duration::from_millis(300));
-        let args = ["-q", "1", "-t", &topic, "-l"];
-        let mut writer = mosquitto("mosquitto_pub", &gateway, version, &args)
-            .spawn()
-            .unwrap();
+        let args = format!("-q 1 -t {topic} -l");
+        let writer = mosquitto("mosquitto_pub", gateway.mqtt(), version, &args).spawn();
+        let mut writer = writer.unwrap();
         let lines: Vec<String> = (0..1000).map(|n| format!("line {n}")).collect();
         let mut stdin = writer.stdin.take().unwrap();
         stdin
@@ -77,53 +63,27 @@ fn mosquitto_publishes_a_thousand_lines_and_reads_them_back() {
         let expected: String = lines.iter().map(|l| format!("{topic} {l}\n")).collect();
         assert_eq!(got, expected, "{version}");
     }
-    proved(
-        "peers",
-        "mosquitto_pub and _sub 3.1.1 and 5: 2,000 lines at QoS 1, in order",
-    );
+    proved!("mosquitto_pub and _sub 3.1.1 and 5: 2,000 lines at QoS 1, in order");
 }
 
 #[test]
 fn mosquitto_retains_clears_and_leaves_a_will() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     for version in VERSIONS {
-        publish(
-            &gateway,
-            version,
-            &["-q", "1", "-r", "-t", "state/lamp", "-m", "on"],
-        );
-        let read = [
-            "-q", "1", "-t", "state/#", "-C", "1", "-W", "10", "-F", "%t %p %r",
-        ];
-        let out = mosquitto("mosquitto_sub", &gateway, version, &read)
-            .output()
-            .unwrap();
+        publish(&gateway, version, "-q 1 -r -t state/lamp -m on");
+        let args = "-q 1 -t state/# -C 1 -W 10 -F";
+        let mut reader = mosquitto("mosquitto_sub", gateway.mqtt(), version, args);
+        let out = reader.arg("%t %p %r").output().unwrap();
         assert_eq!(
             String::from_utf8_lossy(&out.stdout),
             "state/lamp on 1\n",
             "{version}"
         );
-        publish(
-            &gateway,
-            version,
-            &["-q", "1", "-r", "-t", "state/lamp", "-n"],
-        );
-        let mut watcher = Client::connect(gateway.mqtt(), &Hello::v3("watcher"));
-        watcher.subscribe(&[("#", 1)]);
-        let with_will = [
-            "-t",
-            "x",
-            "--will-topic",
-            "will/sub",
-            "--will-payload",
-            "gone",
-            "--will-qos",
-            "1",
-        ];
-        let mut dying = mosquitto("mosquitto_sub", &gateway, version, &with_will)
-            .spawn()
-            .unwrap();
+        publish(&gateway, version, "-q 1 -r -t state/lamp -n");
+        let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "#", 1);
+        let with_will = "-t x --will-topic will/sub --will-payload gone --will-qos 1";
+        let dying = mosquitto("mosquitto_sub", gateway.mqtt(), version, with_will).spawn();
+        let mut dying = dying.unwrap();
         std::thread::sleep(Duration::from_millis(500));
         dying.kill().unwrap();
         dying.wait().unwrap();
@@ -133,21 +93,14 @@ fn mosquitto_retains_clears_and_leaves_a_will() {
             "{version}"
         );
     }
-    publish(
-        &gateway,
-        "mqttv311",
-        &["-q", "2", "-t", "two", "-m", "once"],
-    );
+    publish(&gateway, "mqttv311", "-q 2 -t two -m once");
     let twos = gateway
         .log("mqtt")
         .iter()
         .filter(|r| r.key == "two")
         .count();
     assert_eq!(twos, 1, "QoS 2 of 3.1.1");
-    proved(
-        "peers",
-        "mosquitto 3.1.1 and 5: retained, cleared, will; QoS 2 in 3.1.1",
-    );
+    proved!("mosquitto 3.1.1 and 5: retained, cleared, will; QoS 2 in 3.1.1");
 }
 
 /// A Mosquitto that forwards everything to a gateway and back.
@@ -166,14 +119,13 @@ fn mosquitto_as_a_bridge_sends_and_gets_each_message_once() {
     let dir = scratch();
     let gateway = Gateway::start(dir.path());
     let mosquitto = bridge(dir.path(), &gateway);
-    eventually("the bridge connects", Duration::from_secs(20), || {
+    wait_until("the bridge connects", Duration::from_secs(20), || {
         let said = gateway.get("/metrics").1;
-        said.contains("edge_devices_connected 1.0").then_some(())
+        said.contains("edge_devices_connected 1.0")
     });
     let mut phone = Client::connect(mosquitto.address, &Hello::v3("phone"));
     phone.subscribe(&[("#", 1)]);
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
-    device.subscribe(&[("#", 1)]);
+    let mut device = gateway.subscriber(&Hello::v3("device"), "#", 1);
     phone.publish("lamp/set", b"on", 1, false);
     assert_eq!(device.receive().0, "lamp/set");
     device.retain_acked("lamp/state", b"on");
@@ -185,30 +137,19 @@ fn mosquitto_as_a_bridge_sends_and_gets_each_message_once() {
     let retained = ("lamp/state".into(), b"on".to_vec(), true);
     assert_eq!(late.receive(), retained, "the retain flag is kept");
     assert_eq!(gateway.log("mqtt").len(), 2);
-    proved(
-        "peers",
-        "mosquitto as a bridge: each message once, retained ones stay so",
-    );
+    proved!("mosquitto as a bridge: each message once, retained ones stay so");
 }
 
 #[test]
 fn paho_works_in_both_versions() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/peers/paho_client.py");
     let mut said = Vec::new();
     for version in ["3.1.1", "5"] {
         let mut python = Command::new(tools::python());
-        let out = python
-            .arg(script)
-            .arg(gateway.mqtt().port().to_string())
-            .arg(version)
-            .output();
-        let out = out.unwrap();
-        let text = String::from_utf8_lossy(&out.stdout).trim().to_owned();
-        let errors = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.success(), "paho {version}: {text}\n{errors}");
-        said.push(format!("{version}: {text}"));
+        let port = gateway.mqtt().port().to_string();
+        let text = tools::stdout_of(python.args([script, &port, version]));
+        said.push(format!("{version}: {}", text.trim()));
     }
-    proved("peers", &format!("paho-mqtt {}", said.join("; ")));
+    proved!("paho-mqtt {}", said.join("; "));
 }

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::forwarding::{read_until, versions};
+use crate::mqtt_clients::mosquitto;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::{Kafka, Read};
 use test_support::{proved, scratch, setting};
@@ -28,20 +29,9 @@ struct Shared {
 
 /// Publishes the lines with one mosquitto_pub; gives how many of them, from the first, were acked.
 fn publish(address: SocketAddr, topic: &str, lines: &[String]) -> usize {
-    let mut command = Command::new("mosquitto_pub");
-    command.args([
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &address.port().to_string(),
-        "-V",
-        "mqttv311",
-    ]);
-    command.args(["-q", "1", "-d", "-t", topic, "-l", "-k", "5"]);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
+    let args = format!("-q 1 -d -t {topic} -l -k 5");
+    let mut command = mosquitto("mosquitto_pub", address, "mqttv311", &args);
+    command.stderr(Stdio::null());
     let mut child = command
         .spawn()
         .expect("mosquitto_pub; tests/run installs it");
@@ -138,15 +128,12 @@ fn ten_thousand_messages_outlive_an_outage_and_two_kills() {
     let duplicates = check(&got);
     assert!(gateway.is_running());
     let ms = back.elapsed().as_millis();
-    proved(
-        "peers",
-        &format!(
-            "{} messages of mosquitto_pub on {TOPICS} topics, Kafka away {} s, 2 kill -9: all \
-             acked in Kafka, order per key kept, {duplicates} twice ({repeated} repeated by \
-             mosquitto_pub), complete {ms} ms after the last ack",
-            TOPICS * PER_TOPIC,
-            outage.as_secs(),
-        ),
+    proved!(
+        "{} messages of mosquitto_pub on {TOPICS} topics, Kafka away {} s, 2 kill -9: all acked in \
+         Kafka, order per key kept, {duplicates} twice ({repeated} repeated by mosquitto_pub), \
+         complete {ms} ms after the last ack",
+        TOPICS * PER_TOPIC,
+        outage.as_secs()
     );
 }
 

@@ -8,9 +8,11 @@ use firmware_client::{Event, Level};
 use crate::forwarding::{read_until, versions};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::sensor::{KEY_HEX, Sensor};
-use test_support::{eventually, load, proved, scratch};
+use test_support::{
+    assert_contains, assert_contains_all, eventually, load, proved, scratch, wait_until,
+};
 
 const TOPICS: usize = 50;
 const EACH: u32 = 20;
@@ -27,7 +29,7 @@ fn name(n: usize) -> String {
 
 /// `EACH` messages to each topic, in turns.
 fn publish_all(gateway: &Gateway) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut device = gateway.connect(&Hello::v3("device"));
     for number in 0..EACH {
         for n in 0..TOPICS {
             let value = load::value(n as u32, number, 200);
@@ -50,9 +52,9 @@ fn complete(kafka: &Kafka, n: usize, time: Duration) {
 /// topics that it never wrote to.
 fn device_hears_of_central(gateway: &Gateway) {
     let topic = format!("fleet/{}/data", name(0));
-    gateway.ask(&[
-        "device", "add", "press-7", "--key", KEY_HEX, "--allow", &topic,
-    ]);
+    gateway.command(&format!(
+        "device add press-7 --key {KEY_HEX} --allow {topic}"
+    ));
     let mut sensor = Sensor::new("press-7");
     let topic = sensor.client.topic(&topic).unwrap();
     let now_ms = sensor.now_ms();
@@ -104,18 +106,15 @@ fn a_refused_topic_is_parked_and_the_others_go_on() {
         gateway.ask(&["central", "retry", &name(n)]);
         complete(&kafka, n, Duration::from_secs(60));
     }
-    eventually(
+    wait_until(
         "nothing is parked any more",
         Duration::from_secs(10),
-        || (!gateway.status().to_string().contains("topic.parked")).then_some(()),
+        || !gateway.status().to_string().contains("topic.parked"),
     );
-    proved(
-        "peers",
-        &format!(
-            "{TOPICS} topics, one missing, one with max.message.bytes=100: {} went on, both \
-             arrived complete and in order after repair",
-            others.len()
-        ),
+    proved!(
+        "{TOPICS} topics, one missing, one with max.message.bytes=100: {} went on, both arrived \
+         complete and in order after repair",
+        others.len()
     );
 }
 
@@ -128,7 +127,7 @@ fn a_record_that_central_refuses_goes_to_the_dead_letters() {
         .central(&kafka.address())
         .config("[central]\ndrain_jitter_s = 0\nlinger_ms = 50\n");
     let gateway = setup.start();
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut device = gateway.connect(&Hello::v3("device"));
     let mut rng = fastrand::Rng::with_seed(1);
     let large: String = (0..9000).map(|_| rng.alphanumeric()).collect();
     for n in 0..30 {
@@ -146,19 +145,10 @@ fn a_record_that_central_refuses_goes_to_the_dead_letters() {
         .map(|n| format!("small {n}"))
         .collect();
     assert_eq!(got, expected, "the others, in order");
-    let line = gateway.ask(&[
-        "tail",
-        "_dead_letter",
-        "--from-beginning",
-        "-e",
-        "--format",
-        r"%h|%s\n",
-    ]);
+    let line = gateway.command(r"tail _dead_letter --from-beginning -e --format %h|%s\n");
     let (headers, value) = line.trim_end().split_once('|').expect("one dead letter");
     assert_eq!(value, large);
-    for header in ["edge-error", "edge-src"] {
-        assert!(headers.contains(header), "{headers}");
-    }
+    assert_contains_all(headers, &["edge-error", "edge-src"]);
     // Otherwise the newest records are sent again, and the refused one becomes a second letter.
     eventually("progress is noted", Duration::from_secs(10), || {
         let status = gateway.status();
@@ -171,15 +161,14 @@ fn a_record_that_central_refuses_goes_to_the_dead_letters() {
     let status = gateway.status();
     assert_eq!(status["letters"]["unseen"], 1);
     let verdict = status["verdict"]["text"].as_str().unwrap_or_default();
-    assert!(verdict.contains("central refused 1 record"), "{verdict}");
+    assert_contains(verdict, "central refused 1 record");
     gateway.ask(&["central", "letters", "--seen"]);
     assert!(gateway.status()["letters"].is_null());
     gateway.kill9();
     let status = setup.start().status();
     assert!(status["letters"].is_null(), "{status}");
-    proved(
-        "peers",
+    proved!(
         "a record too large for central went to _dead_letter, 29 others arrived; status names it \
-         until it was seen, also over kill -9",
+         until it was seen, also over kill -9"
     );
 }

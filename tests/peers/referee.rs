@@ -149,17 +149,14 @@ fn central_names_one_of_two_gateways_at_a_time() {
 
     let unanswered: usize = heard.iter().map(|heard| heard.unanswered).sum();
     let mut took: Vec<Duration> = heard.into_iter().flat_map(|heard| heard.took).collect();
-    proved(
-        "peers",
-        &format!(
-            "Kafka as referee of two gateways over a link that stalls and breaks: {} questions, {} \
-             without answer, {} changes, each written once; p50 {:.0} ms, undisturbed {:.0} ms",
-            took.len() + unanswered,
-            unanswered,
-            written.len(),
-            median_ms(&mut took),
-            undisturbed_ms(&direct),
-        ),
+    proved!(
+        "Kafka as referee of two gateways over a link that stalls and breaks: {} questions, {} \
+         without answer, {} changes, each written once; p50 {:.0} ms, undisturbed {:.0} ms",
+        took.len() + unanswered,
+        unanswered,
+        written.len(),
+        median_ms(&mut took),
+        undisturbed_ms(&direct)
     );
 }
 
@@ -194,29 +191,14 @@ fn each_right_that_central_withholds_is_named_with_its_remedy() {
     lacks("Describe, Read and Write on this topic");
     grant(
         &kafka,
-        &[
-            "--topic",
-            "edge-site",
-            "--operation",
-            "Read",
-            "--operation",
-            "Write",
-        ],
+        "--topic edge-site --operation Read --operation Write",
     );
     lacks("create it there");
     kafka.create_topic("edge-site", 1, &["cleanup.policy=delete"]);
     lacks("Write and Describe on transactional ids that begin with edge.");
-    let ids = [
-        "--transactional-id",
-        "edge.",
-        "--resource-pattern-type",
-        "prefixed",
-    ];
-    grant(&kafka, &[&ids[..], &["--operation", "Write"]].concat());
-    grant(
-        &kafka,
-        &["--topic", "edge-site", "--operation", "DescribeConfigs"],
-    );
+    let ids = "--transactional-id edge. --resource-pattern-type prefixed";
+    grant(&kafka, &format!("{ids} --operation Write"));
+    grant(&kafka, "--topic edge-site --operation DescribeConfigs");
     lacks("cleanup.policy=compact");
     kafka.alter_topic("edge-site", "cleanup.policy=compact");
     block_on(seat.probe()).unwrap();
@@ -228,7 +210,7 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 ";
 
-fn grant(kafka: &Kafka, what: &[&str]) {
-    let args = format!("--add --allow-principal User:{USER} {}", what.join(" "));
+fn grant(kafka: &Kafka, what: &str) {
+    let args = format!("--add --allow-principal User:{USER} {what}");
     kafka.tool("org.apache.kafka.tools.AclCommand", &args);
 }

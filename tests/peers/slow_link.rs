@@ -8,7 +8,7 @@ use crate::forwarding::{read_until, versions};
 use test_support::gateway::Setup;
 use test_support::kafka::{Kafka, Read};
 use test_support::load::{Load, Plan};
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::relay::Link;
 use test_support::{proved, scratch};
 
@@ -52,7 +52,7 @@ fn a_backlog_crosses_a_slow_link_once_and_an_alarm_passes_it() {
     let gateway = Setup::on(&data).config(CONFIG).central(&central).start();
     let begun = Instant::now();
     std::thread::sleep(Duration::from_secs(10));
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("smoke"));
+    let mut device = gateway.connect(&Hello::v3("smoke"));
     device.publish_acked("alarm", b"fire");
     let alarmed = Instant::now();
     read_until(&kafka, "alarms", 1, Duration::from_secs(15));
@@ -71,11 +71,8 @@ fn a_backlog_crosses_a_slow_link_once_and_an_alarm_passes_it() {
         took_s <= ideal_s * 1.3,
         "{took_s:.1} s instead of {ideal_s:.1}"
     );
-    proved(
-        "peers",
-        &format!(
-            "{RECORDS} records over a modem of 32 kbit/s in {took_s:.1} s, possible {ideal_s:.1}, \
-             none twice; an alarm passed them in {alarm_s:.1} s"
-        ),
+    proved!(
+        "{RECORDS} records over a modem of 32 kbit/s in {took_s:.1} s, possible {ideal_s:.1}, none \
+         twice; an alarm passed them in {alarm_s:.1} s"
     );
 }

@@ -8,8 +8,8 @@ use test_support::gateways::{
 };
 use test_support::kafka::Kafka;
 use test_support::load::{Load, Plan, identity};
-use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved, scratch};
+use test_support::mqtt::{Hello, Packet};
+use test_support::{eventually, proved, scratch, wait_until};
 
 const SETTINGS: &str = "[central]\ndrain_jitter_s = 0\n\
                         [[route]]\nfilter = \"orders\"\ntopic = \"orders\"\nack = \"central\"\n";
@@ -34,16 +34,16 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
     for (dies, stays) in [(0, 1), (1, 0)] {
         all_may_fail(&gateways[stays], 2);
         load.wait_for(1500, AGREED);
-        let mut till = Client::connect(gateways[stays].mqtt(), &Hello::v5("till"));
+        let mut till = gateways[stays].connect(&Hello::v5("till"));
         till.publish("orders", b"x", 1, false);
         let Ok(Packet::Puback { properties, .. }) = till.next(AGREED) else {
             panic!("no acknowledgement at the level central");
         };
         assert_eq!(properties.user("edge-ack"), Some("central"));
         assert_eq!(kafka.read("orders").len(), dies + 1, "none is sent again");
-        eventually("the follower knows who forwards", AGREED, || {
+        wait_until("the follower knows who forwards", AGREED, || {
             let verdict = gateways[stays].status()["verdict"].to_string();
-            verdict.contains("leads sends them").then_some(())
+            verdict.contains("leads sends them")
         });
         gateways.remove(dies).kill9();
         sees_lead(&gateways[0], &format!("gw{}", stays + 1));
@@ -59,8 +59,7 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
         acked.is_subset(&found).then(|| records.len() - found.len())
     });
     let acked = acked.len();
-    let text = format!("a pair forwards, each dies once: {acked} acked, lost 0, {repeats} repeats");
-    proved("peers", &text);
+    proved!("a pair forwards, each dies once: {acked} acked, lost 0, {repeats} repeats");
 }
 
 /// The leader passed over its hole. The records came back to it later, and never to central.

@@ -8,15 +8,15 @@ use crate::forwarding::{read_until, versions};
 use test_support::clock::{WallClock, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
-use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved, scratch};
+use test_support::mqtt::Hello;
+use test_support::{assert_contains, eventually, proved, scratch};
 
 /// How far a stamp may be from the publish: this machine may be busy.
 const NEAR_MS: i64 = 2_000;
 
 /// Publishes some messages, one after the other; each payload is the moment it was sent.
 fn publish(gateway: &Gateway, count: usize) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v5("press1"));
+    let mut device = gateway.connect(&Hello::v5("press1"));
     for _ in 0..count {
         device.publish_acked("plant/press1", wall_ms().to_string().as_bytes());
         std::thread::sleep(Duration::from_millis(100));
@@ -53,13 +53,10 @@ fn records_of_1970_are_in_kafka_with_the_time_they_were_taken() {
         stored.contains("1970-01-01"),
         "kept as it was made: {stored}"
     );
-    proved(
-        "peers",
-        &format!(
-            "a boot in 1970, a kill -9, then the right time: {} records in Kafka at most \
-             {worst_ms} ms from when they were sent",
-            got.len()
-        ),
+    proved!(
+        "a boot in 1970, a kill -9, then the right time: {} records in Kafka at most {worst_ms} ms \
+         from when they were sent",
+        got.len()
     );
 }
 
@@ -77,14 +74,10 @@ fn records_of_a_clock_that_is_ahead_wait_for_the_right_time() {
     let gateway = setup.start();
     publish(&gateway, 10);
     let alarm = eventually("an alarm names the clock", Duration::from_secs(30), || {
-        let status = gateway.status();
-        let alarms = status["alarms"].as_array()?;
-        let alarm = alarms
-            .iter()
-            .find(|alarm| alarm["code"] == "clock.refused")?;
+        let alarm = gateway.alarm("clock.refused")?;
         Some(alarm["message"].as_str()?.to_owned())
     });
-    assert!(alarm.contains("central takes none after"), "{alarm}");
+    assert_contains(&alarm, "central takes none after");
     assert!(gateway.status()["letters"].is_null());
     clock.set_right();
     publish(&gateway, 10);
@@ -98,9 +91,8 @@ fn records_of_a_clock_that_is_ahead_wait_for_the_right_time() {
     }
     let status = gateway.status();
     assert!(status["letters"].is_null(), "{status}");
-    proved(
-        "peers",
-        "a clock three hours ahead: the records waited, and were in Kafka with the right time \
-         once it was set",
+    proved!(
+        "a clock three hours ahead: the records waited, and were in Kafka with the right time once \
+         it was set"
     );
 }

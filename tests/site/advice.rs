@@ -1,26 +1,17 @@
 //! The remedies of the alarms and errors of a site work as they are printed.
 
-use test_support::eventually;
-use test_support::gateway::Gateway;
 use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, follow_advice, has, invite, join, publish, raises,
     sees_lead, site_status,
 };
-
-/// The error of a command that has to fail.
-fn refusal(gateway: &Gateway, args: &[&str]) -> String {
-    let out = gateway.run(args);
-    assert!(!out.status.success(), "{args:?} is accepted");
-    String::from_utf8(out.stderr).unwrap()
-}
+use test_support::{assert_contains, eventually};
 
 #[test]
 fn a_gateway_with_a_referee_is_promoted_as_its_alarm_advises() {
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
-    let (first, second) = (network.start(1, &settings), network.start(2, &settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(&settings);
     all_may_fail(&second, 2);
     second.kill9();
     raises(&first, "site.single_copy");
@@ -69,13 +60,13 @@ fn a_removed_gateway_is_told_and_cannot_be_promoted() {
         &["site", "promote", "--the-other-is-off"][..],
         &["site", "invite"],
     ] {
-        let refused = refusal(&third, args);
-        assert!(refused.contains("was removed"), "{refused}");
+        let refused = third.refusal(args);
+        assert_contains(&refused, "was removed");
     }
 
     let token = invite(&first, "gw1");
-    let refused = refusal(&first, &["site", "join", &token]);
-    assert!(refused.contains("made the token"), "{refused}");
+    let refused = first.refusal(&["site", "join", &token]);
+    assert_contains(&refused, "made the token");
     join(&third, &token, "gw3", &[]);
     has(&first, &["inside", "outside"]);
     assert!(!third.status().to_string().contains("site.removed"));

@@ -1,5 +1,6 @@
 //! The commands about sites, as far as one gateway goes.
 
+use test_support::assert_contains;
 use test_support::gateways::{Network, invite, site_status};
 
 #[test]
@@ -7,7 +8,7 @@ fn a_gateway_without_a_site_says_how_to_get_one() {
     let network = Network::new();
     let gateway = network.start(1, "");
     let text = gateway.ask(&["site", "status"]);
-    assert!(text.contains("edge-broker site invite"), "{text}");
+    assert_contains(&text, "edge-broker site invite");
     assert_eq!(site_status(&gateway)["members"], serde_json::json!([]));
     assert!(gateway.status().get("members").is_none());
 }
@@ -36,20 +37,13 @@ fn the_first_invitation_makes_a_site_of_one() {
 fn a_wrong_token_is_refused_with_a_remedy() {
     let network = Network::new();
     let (first, second) = (network.start(1, ""), network.start(2, ""));
-    let refusal = |token: &str| {
-        let out = second.run(&["site", "join", token]);
-        assert!(!out.status.success());
-        String::from_utf8(out.stderr).unwrap()
-    };
+    let refusal = |token: &str| second.refusal(&["site", "join", token]);
     let token = invite(&first, "gw1");
-    let cut = refusal(&token[..token.len() - 3]);
-    assert!(cut.contains("no whole token"), "{cut}");
+    assert_contains(&refusal(&token[..token.len() - 3]), "no whole token");
     first.kill9();
-    let silent = refusal(&token);
-    assert!(silent.contains("nobody answers"), "{silent}");
+    assert_contains(&refusal(&token), "nobody answers");
     // A restart ends the invitations.
     let _first = network.start(1, "");
-    let unknown = refusal(&token);
-    assert!(unknown.contains("edge-broker site invite"), "{unknown}");
+    assert_contains(&refusal(&token), "edge-broker site invite");
     second.ask(&["publish", "plant/press1/temp", "1"]);
 }

@@ -25,8 +25,7 @@ fn a_copy_of_a_member_is_refused_until_it_joins_as_a_gateway_of_its_own() {
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
-    let (first, second) = (network.start(1, &settings), network.start(2, &settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(&settings);
     publish(&first, "shared");
     all_may_fail(&second, 2);
     let (addresses, links) = (site_status(&second)["members"].clone(), links_made(&second));
@@ -56,18 +55,14 @@ fn a_copy_of_a_member_is_refused_until_it_joins_as_a_gateway_of_its_own() {
     join(&third, &invite(&second, "gw2"), "gw3", &[]);
     all_may_fail(&first, 3);
     has(&first, &["shared", "at the original", "at the copy"]);
-    proved(
-        "site",
-        "a copy of a member's data folder is refused, and the original keeps its link",
-    );
+    proved!("a copy of a member's data folder is refused, and the original keeps its link");
 }
 
 /// Without a referee the copy of the leader goes on alone, and stores messages in its own log.
 #[test]
 fn a_copy_of_the_leader_replaces_the_other_gateway_and_brings_only_its_own_messages() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair("");
     publish(&first, "shared");
     second.kill9();
     raises(&first, "site.single_copy");

@@ -6,7 +6,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{
     AGREED, Network, PICTURES, SMALL, both_vote, count, has_all_pictures, sees_lead,
 };
-use test_support::{eventually, proved};
+use test_support::{eventually, proved, wait_until};
 
 /// Records in the ledger; none while the gateway starts again.
 fn lost(gateway: &Gateway) -> Option<usize> {
@@ -32,10 +32,7 @@ fn records_that_one_disk_lost_come_back_whoever_leads() {
     sees_lead(&second, "gw2");
     has_all_pictures(&first);
     assert_eq!(lost(&second), Some(0));
-    proved(
-        "site",
-        "records that a disk lost come back from the other gateway",
-    );
+    proved!("records that a disk lost come back from the other gateway");
 }
 
 #[test]
@@ -44,9 +41,7 @@ fn a_leader_that_finds_damage_while_it_runs_copies_the_log() {
     let [first, second] = network.filled(SMALL);
     // Only the file: a folder that is gone looks like a disk that is not mounted.
     fs::remove_file(network.slices(1)[2].join("db")).unwrap();
-    eventually("a reader meets it", AGREED, || {
-        (count(&first) < PICTURES).then_some(())
-    });
+    wait_until("a reader meets it", AGREED, || count(&first) < PICTURES);
     sees_lead(&second, "gw2");
     has_all_pictures(&first);
     assert_eq!(lost(&second), Some(0));
@@ -64,7 +59,7 @@ fn two_disks_that_lost_different_records_mend_each_other() {
     let both = [1, 2].map(|number| network.start(number, SMALL));
     both.iter().for_each(has_all_pictures);
     assert_eq!(both.each_ref().map(lost), [Some(0); 2]);
-    proved("site", "two damaged disks mend each other: lost 0");
+    proved!("two damaged disks mend each other: lost 0");
 }
 
 /// Two of them left at once to copy, and the third could take nobody in.

@@ -8,7 +8,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
 use test_support::load::value;
 use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved};
+use test_support::{eventually, proved, wait_until};
 
 #[test]
 fn two_gateways_share_one_log() {
@@ -16,8 +16,7 @@ fn two_gateways_share_one_log() {
     let (first, second) = (network.start(1, ""), network.start(2, ""));
     publish(&first, "1");
     publish(&second, "2");
-    let mut reader = Client::connect(first.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("#", 1)]);
+    let mut reader = first.subscriber(&Hello::v3("reader"), "#", 1);
     let said = join(&second, &invite(&first, "gw1"), "gw2", &[]);
     assert!(said.ends_with("member of plant-north, 2 of 2\n"), "{said}");
     assert_eq!(site_status(&second)["before_left"], 0);
@@ -32,10 +31,7 @@ fn two_gateways_share_one_log() {
     assert_eq!(received, [b"3", b"4"]);
     let meaning = site_status(&second)["acknowledged"].clone();
     assert_eq!(meaning, "on the disks of two gateways");
-    proved(
-        "site",
-        "two gateways share one log; what each had before is there once",
-    );
+    proved!("two gateways share one log; what each had before is there once");
 }
 
 #[test]
@@ -52,8 +48,7 @@ fn messages_of_before_can_be_dropped() {
 #[test]
 fn a_new_card_takes_the_place_of_a_gateway() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair("");
     publish(&second, "1");
     second.kill9();
     let third = network.start(3, "");
@@ -69,7 +64,7 @@ fn a_new_card_takes_the_place_of_a_gateway() {
 }
 
 fn retain(gateway: &Gateway, topic: &str, payload: &str) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("device"));
+    let mut device = gateway.connect(&Hello::v3("device"));
     device.retain_acked(topic, payload.as_bytes());
     device.disconnect();
 }
@@ -87,8 +82,7 @@ fn of_two_states_of_one_thing_that_of_the_site_stays() {
         let list: serde_json::Value = serde_json::from_str(&said).unwrap();
         (said.contains("lamp/2") && said.contains("lamp/1")).then_some(list)
     });
-    let mut reader = Client::connect(first.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("lamp/1", 1)]);
+    let mut reader = first.subscriber(&Hello::v3("reader"), "lamp/1", 1);
     assert_eq!(reader.receive().1, b"on");
 }
 
@@ -110,8 +104,7 @@ fn of_the_states_that_a_gateway_brings_the_newest_stays() {
         said.contains("lamp/1").then_some(said)
     });
     assert!(!said.contains("lamp/gone"), "a deleted state is back");
-    let mut reader = Client::connect(first.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("lamp/1", 1)]);
+    let mut reader = first.subscriber(&Hello::v3("reader"), "lamp/1", 1);
     assert!(reader.receive().1 == b"off", "an older state stays");
 }
 
@@ -127,16 +120,16 @@ fn a_gateway_that_was_taken_out_comes_back_with_what_it_took_meanwhile() {
     publish(&first, "outside");
     publish(&second, "inside");
     let token = invite(&second, "gw2");
-    eventually("it joins", AGREED, || {
+    wait_until("it joins", AGREED, || {
         let joined = first.run(&["site", "join", &token, "--name", "gw1"]);
-        joined.status.success().then_some(())
+        joined.status.success()
     });
     has(&second, &["before", "outside", "inside"]);
 }
 
 /// One of a device's messages at a time, so that each is a request of its own.
 fn publish_numbers(gateway: &Gateway, numbers: Range<u32>) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("meter"));
+    let mut device = gateway.connect(&Hello::v3("meter"));
     for number in numbers {
         device.publish_acked("meter", value(0, number, 1000).as_bytes());
     }
@@ -144,13 +137,13 @@ fn publish_numbers(gateway: &Gateway, numbers: Range<u32>) {
 
 /// Lets a gateway join, and publishes the next numbers there as soon as it has started again.
 fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
-    let mut witness = Client::connect(joins.mqtt(), &Hello::v3("witness"));
+    let mut witness = joins.connect(&Hello::v3("witness"));
     let token = invite(member, "gw1");
     thread::scope(|scope| {
         scope.spawn(|| {
-            eventually("it joins", AGREED, || {
+            wait_until("it joins", AGREED, || {
                 let joined = joins.run(&["site", "join", &token, "--name", "gw2"]);
-                joined.status.success().then_some(())
+                joined.status.success()
             });
         });
         witness.until_closed(AGREED).unwrap();
@@ -169,7 +162,7 @@ fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
 fn a_join_keeps_the_order_of_each_key() {
     let network = Network::new();
     let (first, second) = (network.start(1, ""), network.start(2, ""));
-    let mut device = Client::connect(second.mqtt(), &Hello::v3("meter"));
+    let mut device = second.connect(&Hello::v3("meter"));
     for number in 0..3000 {
         let payload = value(0, number, 1000);
         match number % 100 {
@@ -184,8 +177,7 @@ fn a_join_keeps_the_order_of_each_key() {
 #[test]
 fn a_gateway_that_is_invited_again_hands_in_its_spool_first() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair("");
     publish_numbers(&second, 0..1);
     first.ask(&["site", "remove", "gw2"]);
     publish_numbers(&second, 1..200);
@@ -211,18 +203,14 @@ fn messages_of_before_that_cannot_be_added_raise_an_alarm_and_hold_nobody_up_for
     std::fs::rename(network.data(3), network.data(2).join("before")).unwrap();
 
     let second = network.start(2, "");
-    let is_merging = || {
-        second.status()["alarms"]
-            .to_string()
-            .contains("site.merging")
-    };
+    let is_merging = || second.alarm("site.merging").is_some();
     assert!(is_merging());
-    let mut device = Client::connect(second.mqtt(), &Hello::v3("device"));
+    let mut device = second.connect(&Hello::v3("device"));
     device.publish("plant/press1/temp", b"2", 1, false);
     let is_ack = |packet: &Packet| matches!(packet, Packet::Puback { .. });
     device.try_wait(Duration::from_secs(30), is_ack).unwrap();
     let first = network.start(1, "");
-    eventually("the alarm ends", AGREED, || (!is_merging()).then_some(()));
+    wait_until("the alarm ends", AGREED, || !is_merging());
     has(&first, &["1", "2"]);
     eventually("the old message", AGREED, || first.log_now("old")?.pop());
 }

@@ -31,8 +31,7 @@ fn a_route_at_the_level_site_waits_for_the_second_disk() {
     assert!(has_one_copy(&first), "it lacks a second gateway");
     join(&second, &invite(&first, "gw1"), "gw2", &[]);
     both_vote(&first);
-    let [mut till, mut sensor] =
-        ["till", "sensor"].map(|id| Client::connect(first.mqtt(), &Hello::v5(id)));
+    let [mut till, mut sensor] = ["till", "sensor"].map(|id| first.connect(&Hello::v5(id)));
     let said = till.publish_acked("orders/1", b"1");
     assert_eq!(said.user("edge-ack"), Some("site"));
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use test_support::eventually;
-use test_support::gateways::{AGREED, Network, has, invite, join, publish, sees_lead};
-use test_support::mqtt::{Client, Hello};
+use test_support::gateways::{AGREED, Network, has, publish, sees_lead};
+use test_support::mqtt::Hello;
 use test_support::proved;
 
 /// A site of two has told its referee within this time that both belong.
@@ -15,8 +15,7 @@ fn either_gateway_of_a_pair_goes_on_alone() {
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
-    let (first, second) = (network.start(1, &settings), network.start(2, &settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(&settings);
     publish(&second, "1");
     sees_lead(&second, "gw1");
 
@@ -36,12 +35,9 @@ fn either_gateway_of_a_pair_goes_on_alone() {
     sees_lead(&first, "gw1");
     let second = network.start(2, &settings);
     has(&second, &["1", "2", "3"]);
-    proved(
-        "site",
-        &format!(
-            "a killed gateway of a pair costs {:.1} s",
-            pause.as_secs_f64()
-        ),
+    proved!(
+        "a killed gateway of a pair costs {:.1} s",
+        pause.as_secs_f64()
     );
 }
 
@@ -49,19 +45,17 @@ fn either_gateway_of_a_pair_goes_on_alone() {
 #[test]
 fn the_first_will_and_retained_message_of_a_site_need_no_leader() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair("");
     first.kill9();
     let hello = Hello::v3("plug").will("plug/state", "gone", 1, true);
-    Client::connect(second.mqtt(), &hello).retain_acked("plug/state", b"here");
+    second.connect(&hello).retain_acked("plug/state", b"here");
 }
 
 /// Its door stayed closed for half a minute for each new topic.
 #[test]
 fn a_gateway_with_a_new_route_starts_without_a_leader() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair("");
     first.kill9();
     second.kill9();
     let second = network.start(2, "[[route]]\nfilter = \"new/#\"\ntopic = \"new\"\n");

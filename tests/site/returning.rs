@@ -4,12 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 use test_support::gateway::Gateway;
-use test_support::gateways::{
-    AGREED, Network, all_may_fail, both_vote, has, invite, join, publish, sees_lead,
-};
+use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, has, publish, sees_lead};
 use test_support::load::value;
-use test_support::mqtt::{Client, Hello};
-use test_support::{eventually, proved};
+use test_support::mqtt::Hello;
+use test_support::{eventually, proved, wait_until};
 
 fn copy(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);
@@ -22,8 +20,7 @@ fn an_old_image_of_the_disk_takes_no_part() {
     let network = Network::new();
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
-    let (first, second) = (network.start(1, &settings), network.start(2, &settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(&settings);
     publish(&second, "1");
     all_may_fail(&first, 2);
     second.kill9();
@@ -39,10 +36,7 @@ fn an_old_image_of_the_disk_takes_no_part() {
     publish(&first, "3");
     has(&second, &["1", "2", "3"]);
     all_may_fail(&second, 2);
-    proved(
-        "site",
-        "an old image of a gateway's disk takes no part: it copies the log and joins anew",
-    );
+    proved!("an old image of a gateway's disk takes no part: it copies the log and joins anew");
 }
 
 /// Its old log and the copy did not fit under `storage.bytes_max` together.
@@ -52,9 +46,8 @@ fn a_gateway_with_a_full_log_returns_after_the_leader_wrote_a_whole_log_anew() {
     let network = Network::new();
     let settings = "referee = \"none\"\n[storage]\nbytes_max = \"12MiB\"\nslice_bytes = \"1MiB\"\n\
                     compression = \"none\"\n";
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
-    let mut camera = Client::connect(first.mqtt(), &Hello::v3("camera"));
+    let (first, second) = network.pair(settings);
+    let mut camera = first.connect(&Hello::v3("camera"));
     let mut fill_log = |round| {
         for number in 0..40 {
             camera.publish_acked("pictures", value(round, number, 400_000).as_bytes());
@@ -86,10 +79,9 @@ fn a_gateway_whose_spool_took_the_last_room_of_a_full_log_can_lead() {
     let network = Network::new();
     let settings = "referee = \"none\"\nspool_bytes_max = \"32MiB\"\n[storage]\n\
                     bytes_max = \"24MiB\"\nslice_bytes = \"1MiB\"\ncompression = \"none\"\n";
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(settings);
     both_vote(&second);
-    let mut camera = Client::connect(second.mqtt(), &Hello::v3("camera"));
+    let mut camera = second.connect(&Hello::v3("camera"));
     for number in 0..120 {
         camera.publish_acked("pictures", value(1, number, 200_000).as_bytes());
     }
@@ -97,9 +89,9 @@ fn a_gateway_whose_spool_took_the_last_room_of_a_full_log_can_lead() {
     for number in 0..40 {
         camera.publish("pictures", value(2, number, 200_000).as_bytes(), 1, false);
     }
-    eventually("it is heard no more", AGREED, || {
+    wait_until("it is heard no more", AGREED, || {
         let promoted = second.run(&["site", "promote", "--the-other-is-off"]);
-        promoted.status.success().then_some(())
+        promoted.status.success()
     });
     let log = eventually("the spool is in the log", AGREED, || {
         let log = second.log_now("mqtt")?;
@@ -114,15 +106,14 @@ fn a_gateway_whose_spool_took_the_last_room_of_a_full_log_can_lead() {
 fn what_an_overruled_gateway_took_is_not_lost() {
     let network = Network::new();
     let settings = "referee = \"none\"\n";
-    let (first, second) = (network.start(1, settings), network.start(2, settings));
-    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let (first, second) = network.pair(settings);
     publish(&first, "1");
     both_vote(&second);
     has(&second, &["1"]);
     first.kill9();
-    eventually("it is heard no more", AGREED, || {
+    wait_until("it is heard no more", AGREED, || {
         let promoted = second.run(&["site", "promote", "--the-other-is-off"]);
-        promoted.status.success().then_some(())
+        promoted.status.success()
     });
     sees_lead(&second, "gw2");
     publish(&second, "2");
@@ -139,8 +130,5 @@ fn what_an_overruled_gateway_took_is_not_lost() {
         both_vote(gateway);
         sees_lead(gateway, "gw2");
     }
-    proved(
-        "site",
-        "after a wrong promote the messages of both gateways are there, each once",
-    );
+    proved!("after a wrong promote the messages of both gateways are there, each once");
 }

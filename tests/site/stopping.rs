@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use test_support::gateway::Gateway;
 use test_support::gateways::{Network, all_may_fail, both_vote, has, publish};
 use test_support::gateways::{found, leads, sees_lead};
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::Hello;
 use test_support::proved;
 
 const NO_REFEREE: &str = "referee = \"none\"\n";
@@ -32,9 +32,8 @@ fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
 
 /// Stops a gateway, and returns the longest time that a message took to a subscriber of another.
 fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
-    let mut reader = Client::connect(stays.mqtt(), &Hello::v3("reader"));
-    reader.subscribe(&[("tick", 1)]);
-    let mut device = Client::connect(stays.mqtt(), &Hello::v3("device"));
+    let mut reader = stays.subscriber(&Hello::v3("reader"), "tick", 1);
+    let mut device = stays.connect(&Hello::v3("device"));
     let mut round_trip = || {
         let begun = Instant::now();
         device.publish_acked("tick", b"1");
@@ -74,7 +73,7 @@ fn the_leader_of_a_pair_without_a_referee_hands_over_before_it_stops() {
     both_vote(&first);
     let of_follower = pause_of_stop(first, &second);
     let figures = format!("{of_leader:.0?} for the leader, {of_follower:.0?} for the follower");
-    proved("site", &format!("a stop in a pair pauses it: {figures}"));
+    proved!("a stop in a pair pauses it: {figures}");
 }
 
 #[test]
@@ -83,7 +82,7 @@ fn the_leader_of_a_pair_with_a_referee_hands_over_before_it_stops() {
     let referee = network.referee();
     let [first, second] = site(&network, &format!("referee = \"{}\"\n", referee.address));
     let pause = pause_of_stop(first, &second);
-    proved("site", &format!("a stop with a referee: {pause:.0?}"));
+    proved!("a stop with a referee: {pause:.0?}");
 }
 
 #[test]
@@ -91,7 +90,7 @@ fn the_leader_of_three_hands_over_before_it_stops() {
     let network = Network::new();
     let [first, second, _third] = site(&network, "");
     let pause = pause_of_stop(first, &second);
-    proved("site", &format!("a stop of one of three: {pause:.0?}"));
+    proved!("a stop of one of three: {pause:.0?}");
 }
 
 #[test]
@@ -136,12 +135,11 @@ fn a_pair_that_stops_together_keeps_its_leader() {
 fn a_gateway_whose_leader_is_gone_stops_without_waiting_for_it() {
     let network = Network::new();
     let [first, second] = site(&network, NO_REFEREE);
-    let mut reader = Client::connect(second.mqtt(), &Hello::v3("reader").persistent());
-    reader.subscribe(&[("#", 1)]);
+    let mut reader = second.subscriber(&Hello::v3("reader").persistent(), "#", 1);
     publish(&second, "1");
     reader.receive();
     first.kill9();
     let (status, took) = second.stop();
     assert!(status.success() && took.as_secs() < 3, "{took:?}");
-    proved("site", &format!("a stop without a leader takes {took:.1?}"));
+    proved!("a stop without a leader takes {took:.1?}");
 }

@@ -7,11 +7,11 @@ use kafka_wire::protocol::ErrorCode;
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, PICTURES, SMALL, has_all_pictures, invite, join};
 use test_support::load::value;
-use test_support::mqtt::{self, Hello};
+use test_support::mqtt::Hello;
 use test_support::raw_kafka::Client;
 use test_support::raw_kafka::groups::{Member, Transactor, offsets_of};
-use test_support::raw_kafka::topics::{batch, fetching};
-use test_support::{eventually, reserved_address};
+use test_support::raw_kafka::topics::{aborted, batch, fetching};
+use test_support::{eventually, reserved_address, wait_until};
 
 /// A gateway, and its Kafka door, which is at the same address after it joined.
 fn start(network: &Network, number: u8) -> (Gateway, SocketAddr) {
@@ -68,7 +68,7 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
     let producer = abort_commit_and_leave_open(&mut client);
     let commit = Member::outside("readers").committing("t", 3, "");
     assert_eq!(client.commit(&commit), ErrorCode::NONE);
-    let mut camera = mqtt::Client::connect(first.mqtt(), &Hello::v3("camera"));
+    let mut camera = first.connect(&Hello::v3("camera"));
     for _ in 0..PICTURES {
         camera.publish_acked("pictures", value(0, 0, 500_000).as_bytes());
     }
@@ -77,9 +77,7 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
 
     let mut client = Client::connect(new);
     let fetched = client.fetched(&fetching("t", 0).with_isolation_level(1));
-    let aborted = fetched.aborted_transactions.unwrap();
-    let aborted = aborted.iter().map(|it| (it.producer_id, it.first_offset));
-    assert_eq!(Vec::from_iter(aborted), [(producer.id, 0)]);
+    assert_eq!(aborted(&fetched), [(producer.id, 0)]);
     assert_eq!(fetched.last_stable_offset, 4);
     // A gateway that has just joined may not know who leads.
     let offset = eventually("the offset", AGREED, || {
@@ -87,8 +85,8 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
         Some(answer.topics.pop()?.partitions[0].committed_offset)
     });
     assert_eq!(offset, 3);
-    eventually("the commit", AGREED, || {
-        (client.end(&producer, true) == ErrorCode::NONE).then_some(())
+    wait_until("the commit", AGREED, || {
+        client.end(&producer, true) == ErrorCode::NONE
     });
     assert_eq!(values_up_to(&second, "open"), ["committed", "open"]);
 }

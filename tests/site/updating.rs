@@ -3,13 +3,12 @@
 //! `EDGE_BROKER_OTHER_PROGRAM` names the other version, such as the last release. Without it this
 //! program plays that part: it reads and writes one level less, and stops at a log of the newest.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, Network, all_may_fail, invite, join, sees_lead};
-use test_support::load::{Insist, Load, Plan, check};
-use test_support::{eventually, proved};
+use test_support::load::{Insist, Load, Plan};
+use test_support::{assert_contains, eventually, proved};
 
 /// Messages that are acknowledged between two changes.
 const BETWEEN: u64 = 300;
@@ -73,9 +72,7 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
             let stored = gateway.log_now("mqtt")?;
             (stored.len() >= report.acked.len()).then_some(())
         });
-        let acked = report.acked.iter().copied();
-        let sent_twice: &BTreeSet<_> = &report.repeated;
-        let mut verdict = check(&gateway.log("mqtt"), acked, sent_twice, plan.payload_bytes);
+        let mut verdict = report.check(&gateway.log("mqtt"), plan.payload_bytes);
         // Devices went from one gateway to the other: order is promised for those that stay.
         verdict.disordered.clear();
         verdict.insist("after five changes");
@@ -84,10 +81,7 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
     gateways.remove(1).stop();
     let old = network.setup(2, &settings).env(ONE_LEVEL_LESS, "1").start();
     let alarms = old.status()["alarms"].to_string();
-    assert!(alarms.contains("run the newer program again"), "{alarms}");
+    assert_contains(&alarms, "run the newer program again");
     let (acked, gap) = (report.acked.len(), report.longest_gap.as_secs_f64());
-    proved(
-        "site",
-        &format!("updated one at a time and back: {acked} acked, 0 lost, longest gap {gap:.1} s"),
-    );
+    proved!("updated one at a time and back: {acked} acked, 0 lost, longest gap {gap:.1} s");
 }

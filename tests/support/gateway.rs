@@ -12,10 +12,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
+use tempfile::TempDir;
+
 use super::clock::WallClock;
+use super::mqtt::{Client, Hello, SOON};
 use super::process::{Process, under};
 use super::shim::Shim;
 
@@ -36,6 +41,8 @@ pub struct Setup {
     args: Vec<String>,
     env: Vec<(String, String)>,
     wrapper: Vec<String>,
+    /// The folder of [`Setup::fresh`], which its gateways share.
+    scratch: Option<Arc<TempDir>>,
 }
 
 /// A running gateway. Dropped, it is killed.
@@ -45,6 +52,7 @@ pub struct Gateway {
     mqtt: SocketAddr,
     http: Option<SocketAddr>,
     started_in: Duration,
+    _scratch: Option<Arc<TempDir>>,
 }
 
 /// A start that ended by itself.
@@ -61,6 +69,14 @@ impl Setup {
             dir: dir.to_path_buf(),
             ..Setup::default()
         }
+    }
+
+    /// The same on a new folder, which lasts as long as this value or a gateway that it started.
+    pub fn fresh() -> Setup {
+        let scratch = Arc::new(super::scratch());
+        let mut setup = Setup::on(scratch.path());
+        setup.scratch = Some(scratch);
+        setup
     }
 
     /// Adds lines to its configuration file.
@@ -127,6 +143,12 @@ impl Setup {
         self
     }
 
+    /// Runs it under `ulimit -d`, so that an allocation beyond the limit ends the process.
+    pub fn memory_limit(self, bytes: u64) -> Setup {
+        let script = format!("ulimit -d {} && exec \"$@\"", bytes / 1024);
+        self.under(&["sh", "-c", &script, "sh"])
+    }
+
     /// Starts it and waits until it is ready.
     pub fn start(&self) -> Gateway {
         match self.try_start() {
@@ -160,6 +182,7 @@ impl Setup {
             process,
             dir: self.dir.clone(),
             started_in: begun.elapsed(),
+            _scratch: self.scratch.clone(),
         })
     }
 
@@ -243,6 +266,37 @@ impl Gateway {
         Setup::on(dir).start()
     }
 
+    /// The same on a new folder, which goes away with the gateway.
+    pub fn fresh() -> Gateway {
+        Setup::fresh().start()
+    }
+
+    /// Connects an MQTT client, and insists that it is accepted.
+    pub fn connect(&self, hello: &Hello) -> Client {
+        Client::connect(self.mqtt, hello)
+    }
+
+    /// Connects an MQTT client that subscribes to one filter.
+    pub fn subscriber(&self, hello: &Hello, filter: &str, qos: u8) -> Client {
+        let mut client = self.connect(hello);
+        client.subscribe(&[(filter, qos)]);
+        client
+    }
+
+    /// Connects a Kafka client.
+    pub fn kafka(&self) -> super::raw_kafka::Client {
+        super::raw_kafka::Client::connect(self.kafka_address())
+    }
+
+    /// The address of one of the listeners with a scheme, such as `mqtts`, counted from 0.
+    pub fn listener(&self, scheme: &str, nth: usize) -> SocketAddr {
+        let said = self.said();
+        let urls = said.iter().flat_map(|line| line.split(' '));
+        let mut addresses = urls.filter_map(|word| word.strip_prefix(scheme)?.strip_prefix("://"));
+        let address = addresses.nth(nth).expect("the line of the door");
+        address.parse().expect("an address")
+    }
+
     /// The address for MQTT clients.
     pub fn mqtt(&self) -> SocketAddr {
         self.mqtt
@@ -273,6 +327,18 @@ impl Gateway {
     /// Everything it has said so far.
     pub fn said(&self) -> Vec<String> {
         self.process.printed()
+    }
+
+    /// Waits until it has said a line with these words.
+    pub fn wait_for_line(&self, words: &str, time: Duration) {
+        let has_words = |line: &String| line.contains(words);
+        super::wait_until(words, time, || self.said().iter().any(has_words));
+    }
+
+    /// Fails if it has said that anything panicked.
+    pub fn assert_no_panic(&self) {
+        let said = self.said().join("\n");
+        assert!(!said.contains("panicked"), "{said}");
     }
 
     /// True while the process lives.
@@ -314,18 +380,54 @@ impl Gateway {
 
     /// The same; insists on success and gives what it printed.
     pub fn ask(&self, args: &[&str]) -> String {
+        ask_on(&self.dir, args)
+    }
+
+    /// The same for a command whose words have no spaces. `''` is an empty word.
+    pub fn command(&self, line: &str) -> String {
+        let words = line.split_whitespace();
+        self.ask(&Vec::from_iter(words.map(|word| word.trim_matches('\''))))
+    }
+
+    /// The answer of such a command with `--json`.
+    pub fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.command(&format!("{line} --json"))).expect(line)
+    }
+
+    /// Runs a command that has to fail, and gives its error.
+    #[track_caller]
+    pub fn refusal(&self, args: &[&str]) -> String {
         let out = self.run(args);
-        let text = String::from_utf8_lossy(&out.stdout).into_owned();
-        assert!(
-            out.status.success(),
-            "{args:?}: {text}{}",
-            String::from_utf8_lossy(&out.stderr)
-        );
-        text
+        assert!(!out.status.success(), "{args:?}: {out:?}");
+        String::from_utf8(out.stderr).unwrap()
+    }
+
+    /// Adds a user with these flags of `user add`, and gives its password.
+    pub fn add_user(&self, name: &str, rights: &str) -> String {
+        let added = self.json(&format!("user add {name} {rights}"));
+        added["password"].as_str().unwrap().to_owned()
+    }
+
+    /// An alarm as `status --json` has it, if it is raised.
+    pub fn alarm(&self, code: &str) -> Option<Value> {
+        let status = self.status();
+        let mut alarms = status["alarms"].as_array().unwrap().iter();
+        alarms.find(|alarm| alarm["code"] == code).cloned()
+    }
+
+    /// Waits until its ledger has so many messages under a cause.
+    pub fn expect_counted(&self, cause: &str, count: u64) {
+        super::eventually(&format!("{count} of {cause}"), SOON, || {
+            let status = self.status();
+            let entries = status["ledger"]["entries"].as_array()?.iter();
+            let of_cause = entries.filter(|entry| entry["cause"] == cause);
+            let counted: u64 = of_cause.filter_map(|entry| entry["count"].as_u64()).sum();
+            (counted == count).then_some(())
+        });
     }
 
     /// `status --json`.
-    pub fn status(&self) -> serde_json::Value {
+    pub fn status(&self) -> Value {
         let out = self.run(&["status", "--json"]);
         serde_json::from_slice(&out.stdout).unwrap_or_else(|e| {
             panic!("status --json: {e}: {out:?}");
@@ -351,6 +453,11 @@ impl Gateway {
         let out = self.run(&Stored::asked(topic, from));
         let text = String::from_utf8_lossy(&out.stdout);
         out.status.success().then(|| Stored::parse_all(&text))
+    }
+
+    /// The values of all records of a topic, oldest first.
+    pub fn values(&self, topic: &str) -> Vec<String> {
+        self.log(topic).into_iter().map(|one| one.value).collect()
     }
 
     /// An HTTP GET on the read-only door: status code and body.
@@ -390,6 +497,33 @@ pub fn command_on(dir: &Path, args: &[&str]) -> Output {
     command.args(args).arg("--data").arg(dir);
     command.env_remove("EDGE_BROKER_CONFIG");
     output_within(command, COMMAND_MAX)
+}
+
+/// The same; insists on success and gives what it printed.
+pub fn ask_on(dir: &Path, args: &[&str]) -> String {
+    let out = command_on(dir, args);
+    let [text, errors] = [&out.stdout, &out.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(out.status.success(), "{args:?}: {text}{errors}");
+    text.into_owned()
+}
+
+/// Makes the certificates of a gateway and of these clients in the folder `tls` of `dir`.
+pub fn make_certificates(dir: &Path, clients: &[&str]) {
+    ask_on(dir, &["certificate"]);
+    for name in clients {
+        ask_on(dir, &["certificate", "client", name]);
+    }
+}
+
+/// The lines of a listener that shows that certificate of the gateway.
+pub fn certificate_lines(dir: &Path) -> String {
+    let (certificate, key) = (dir.join("tls/server.crt"), dir.join("tls/server.key"));
+    format!("cert_file = {certificate:?}\nkey_file = {key:?}\n")
+}
+
+/// The configuration that the program makes of one of Mosquitto.
+pub fn import_mosquitto(file: &Path) -> String {
+    super::tools::stdout_of(program().args(["import", "mosquitto"]).arg(file))
 }
 
 /// How long a command of the program may take before a test calls it stuck.

@@ -15,7 +15,7 @@ use crate::gateway::{Gateway, Setup, program};
 use crate::load::value;
 use crate::mqtt::{Client, Hello};
 use crate::process::Process;
-use crate::{eventually, scratch};
+use crate::{eventually, scratch, wait_until};
 
 /// How long a site may take to agree on something.
 pub const AGREED: Duration = Duration::from_secs(60);
@@ -49,6 +49,13 @@ impl Network {
     /// Starts gateway `number`, also again on what it left.
     pub fn start(&self, number: u8, more: &str) -> Gateway {
         self.setup(number, more).start()
+    }
+
+    /// Starts the gateways 1 and 2, and lets the second one join the first.
+    pub fn pair(&self, settings: &str) -> (Gateway, Gateway) {
+        let (first, second) = (self.start(1, settings), self.start(2, settings));
+        found([&first, &second]);
+        (first, second)
     }
 
     /// Everything that gateway `number` needs.
@@ -162,16 +169,16 @@ pub fn count(gateway: &Gateway) -> usize {
 
 /// Waits until this gateway has all that its site was filled with.
 pub fn has_all_pictures(gateway: &Gateway) {
-    eventually("all pictures", AGREED, || {
+    wait_until("all pictures", AGREED, || {
         // Each look reads them all.
         std::thread::sleep(Duration::from_millis(300));
-        (count(gateway) == PICTURES).then_some(())
+        count(gateway) == PICTURES
     });
 }
 
 /// `site status --json`.
 pub fn site_status(gateway: &Gateway) -> Value {
-    serde_json::from_str(&gateway.ask(&["site", "status", "--json"])).unwrap()
+    gateway.json("site status")
 }
 
 /// The members of the site, as a gateway sees them; none while it starts again.
@@ -198,10 +205,10 @@ pub fn all_may_fail(gateway: &Gateway, count: usize) {
 }
 
 fn all_have(gateway: &Gateway, count: usize, flag: &str) {
-    eventually(&format!("{count} members with {flag}"), AGREED, || {
+    wait_until(&format!("{count} members with {flag}"), AGREED, || {
         let members = members(gateway);
         let all = members.iter().all(|one| one[flag] == true);
-        (all && members.len() == count).then_some(())
+        all && members.len() == count
     });
 }
 

@@ -36,10 +36,28 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// One line for the table of `tests/run`: what a test has proved, with its figures.
-pub fn proved(group: &str, what: &str) {
-    println!("proved {group}: {what}");
+/// Prints one line for the table of `tests/run`: what a test has proved, with its figures.
+#[macro_export]
+macro_rules! proved {
+    ($($format:tt)+) => {
+        println!("proved {}: {}", env!("CARGO_CRATE_NAME"), format_args!($($format)+))
+    };
+}
+
+/// Fails unless the text contains these words.
+#[track_caller]
+pub fn assert_contains(text: &str, words: &str) {
+    assert!(text.contains(words), "no {words:?} in:\n{text}");
+}
+
+/// Fails unless the text contains each of these parts.
+#[track_caller]
+pub fn assert_contains_all(text: &str, parts: &[&str]) {
+    for words in parts {
+        assert_contains(text, words);
+    }
 }
 
 /// The folder `target/PROFILE`, found from the running test, which is in its folder `deps`.
@@ -102,6 +120,25 @@ pub fn eventually<T>(what: &str, time: Duration, mut done: impl FnMut() -> Optio
         assert!(Instant::now() < until, "not within {time:?}: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Waits until `is_done` holds; fails with `what` after `time`.
+pub fn wait_until(what: &str, time: Duration, mut is_done: impl FnMut() -> bool) {
+    eventually(what, time, || is_done().then_some(()));
+}
+
+/// The seed that `EDGE_SEED` names, or a random one. It is printed, so that a run can be repeated.
+pub fn seed() -> u64 {
+    let seed = setting("EDGE_SEED", fastrand::u64(..1 << 32));
+    println!("EDGE_SEED={seed}");
+    seed
+}
+
+/// Lets this process open as many files as the system allows. Many systems begin with 1,024.
+pub fn raise_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).unwrap();
 }
 
 /// A number from the environment, for longer runs than the normal one.

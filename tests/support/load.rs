@@ -61,6 +61,14 @@ pub struct Report {
     pub longest_gap: Duration,
 }
 
+impl Report {
+    /// Compares a log with what the devices know.
+    pub fn check(&self, log: &[Stored], payload_bytes: usize) -> Verdict {
+        let acked = self.acked.iter().copied();
+        check(log, acked, &self.repeated, payload_bytes)
+    }
+}
+
 /// All sendings of one message.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sendings {
@@ -192,9 +200,7 @@ impl Load {
     /// Waits until so many more were acknowledged.
     pub fn wait_for(&self, more: u64, time: Duration) {
         let goal = self.acked() + more;
-        super::eventually("acknowledgements", time, || {
-            (self.acked() >= goal).then_some(())
-        });
+        super::wait_until("acknowledgements", time, || self.acked() >= goal);
     }
 
     /// The same for each device.

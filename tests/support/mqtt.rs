@@ -53,6 +53,13 @@ impl Hello {
         }
     }
 
+    /// A clean session in either version, without properties.
+    pub fn in_version(version: u8, id: &str) -> Hello {
+        let mut hello = Hello::v3(id);
+        hello.version = version;
+        hello
+    }
+
     /// Adds a will: topic, payload, QoS, retained.
     pub fn will(mut self, topic: &str, payload: &str, qos: u8, retain: bool) -> Hello {
         self.will = Some((topic.to_owned(), payload.as_bytes().to_vec(), qos, retain));
@@ -144,6 +151,17 @@ pub enum Packet {
     },
 }
 
+impl Packet {
+    pub fn is_publish(&self) -> bool {
+        matches!(self, Packet::Publish { .. })
+    }
+
+    /// Whether it is a PUBACK that says that the message was taken.
+    pub fn is_taken(&self) -> bool {
+        matches!(self, Packet::Puback { reason, .. } if [0, 0x10].contains(reason))
+    }
+}
+
 /// MQTT 5 properties: user properties by name, all others by number as raw bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Properties {
@@ -216,10 +234,34 @@ pub struct Client {
 impl Client {
     /// Connects and insists on being accepted.
     pub fn connect(address: SocketAddr, hello: &Hello) -> Client {
+        Client::resume(address, hello).0
+    }
+
+    /// The same, and says whether its session was there.
+    pub fn resume(address: SocketAddr, hello: &Hello) -> (Client, bool) {
+        let accepted = Client::try_resume(address, hello);
+        accepted.unwrap_or_else(|answer| panic!("{} was not accepted: {answer}", hello.id))
+    }
+
+    /// The same for a client that may be refused. The error shows the answer.
+    pub fn try_resume(address: SocketAddr, hello: &Hello) -> Result<(Client, bool), String> {
         let (client, answer) = Client::try_connect(address, hello);
         match answer {
-            Ok(Packet::Connack { code: 0, .. }) => client,
-            other => panic!("{} was not accepted: {other:?}", hello.id),
+            Ok(Packet::Connack {
+                code: 0,
+                session_present,
+                ..
+            }) => Ok((client, session_present)),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
+    /// Connects only to learn the code of the CONNACK.
+    #[track_caller]
+    pub fn connack_code(address: SocketAddr, hello: &Hello) -> u8 {
+        match Client::try_connect(address, hello).1 {
+            Ok(Packet::Connack { code, .. }) => code,
+            other => panic!("no CONNACK: {other:?}"),
         }
     }
 
@@ -307,6 +349,32 @@ impl Client {
         }
     }
 
+    /// Waits for the next PUBACK, and gives its packet id and its reason.
+    pub fn puback(&mut self) -> (u16, u8) {
+        match self.wait(|p| matches!(p, Packet::Puback { .. })) {
+            Packet::Puback { id, reason, .. } => (id, reason),
+            other => panic!("not a PUBACK: {other:?}"),
+        }
+    }
+
+    /// Waits at most `time` for the PUBACK with this packet id, and gives its reason.
+    pub fn reason_of(&mut self, id: u16, time: Duration) -> Result<u8, End> {
+        match self.try_wait(
+            time,
+            |p| matches!(p, Packet::Puback { id: i, .. } if *i == id),
+        )? {
+            Packet::Puback { reason, .. } => Ok(reason),
+            other => panic!("not a PUBACK: {other:?}"),
+        }
+    }
+
+    /// Takes a PUBLISH at QoS 2 that was sent through the rest of its exchange.
+    pub fn complete(&mut self, id: u16) {
+        self.wait(|p| *p == Packet::Pubrec { id, reason: 0 });
+        self.ack(0x62, id);
+        self.wait(|p| *p == Packet::Pubcomp { id });
+    }
+
     /// Subscribes and gives the granted codes.
     pub fn subscribe(&mut self, filters: &[(&str, u8)]) -> Vec<u8> {
         let id = self.fresh_id();
@@ -319,7 +387,7 @@ impl Client {
 
     /// Waits for the next PUBLISH and acknowledges it if it asks for that.
     pub fn receive(&mut self) -> (String, Vec<u8>, bool) {
-        match self.wait(|p| matches!(p, Packet::Publish { .. })) {
+        match self.wait(Packet::is_publish) {
             Packet::Publish {
                 topic,
                 payload,
@@ -337,6 +405,12 @@ impl Client {
         }
     }
 
+    /// The same, and insists on its topic, its payload and its retain flag.
+    #[track_caller]
+    pub fn expect_message(&mut self, topic: &str, payload: &[u8], retain: bool) {
+        assert_eq!(self.receive(), (topic.to_owned(), payload.to_vec(), retain));
+    }
+
     /// True when a ping is answered.
     pub fn is_alive(&mut self) -> bool {
         self.send(&[0xc0, 0]);
@@ -352,6 +426,12 @@ impl Client {
     /// Leaves politely.
     pub fn disconnect(mut self) {
         self.send(&[0xe0, 0]);
+    }
+
+    /// The same, and waits until the gateway has read everything and closes the connection.
+    pub fn leave(mut self) {
+        self.send(&[0xe0, 0]);
+        self.until_closed(SOON).unwrap();
     }
 
     /// Waits for a packet that fits; others stay for later.

@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use kafka_wire::Bytes;
-use kafka_wire::protocol::{KafkaString, Request, parse_response, request_frame};
+use kafka_wire::protocol::*;
 
 /// An answer may take so long before a test gives up.
 pub const PATIENCE: Duration = Duration::from_secs(10);
@@ -57,6 +57,16 @@ impl Client {
             sent: 0,
             answered: 0,
         }
+    }
+
+    /// Logs in by PLAIN, and insists on being accepted.
+    pub fn log_in(mut self, user: &str, password: &str) -> Client {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
+        self.ask(1, &handshake);
+        let login = format!("\0{user}\0{password}");
+        let login = SaslAuthenticateRequest::default().with_auth_bytes(login.into());
+        assert_eq!(self.ask(2, &login).error_code, 0);
+        self
     }
 
     /// Sends a request and waits for its answer.

@@ -119,6 +119,13 @@ impl SyncFaults {
             .expect("the control page");
     }
 
+    /// Lets one of the next seven syncs fail, and waits until it is the `n`-th that has failed.
+    pub fn fail_once_more(&self, n: u64) {
+        self.fail_after(1 + n % 7);
+        let time = Duration::from_secs(20);
+        super::wait_until("the sync that is to fail", time, || self.failed() >= n);
+    }
+
     /// From now on for so long no sync ends, as on a card that tidies up.
     pub fn stall_for(&self, time: Duration) {
         let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);

@@ -7,10 +7,10 @@ use kafka_wire::{Compression, Record};
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::value;
-use test_support::mqtt::{self, Hello, Packet};
+use test_support::mqtt::{self, Hello};
 use test_support::raw_kafka::Client;
 use test_support::raw_kafka::topics::{batch_of, offset_at, producing, record};
-use test_support::{eventually, reserved_address, scratch};
+use test_support::{assert_contains, eventually, reserved_address, wait_until};
 
 /// The share of compacted topics is 6 MiB.
 const SMALL: &str = "[storage]\nbytes_max = '24MiB'\nslice_bytes = '1MiB'\ncompression = 'none'";
@@ -32,27 +32,18 @@ fn put(client: &mut Client, topic: &str, key: u32, bytes: Option<usize>) -> Resu
 /// Publishes at QoS 1 and gives the reason code of the PUBACK.
 pub(super) fn publish(device: &mut mqtt::Client, topic: &str, payload: &[u8], retain: bool) -> u8 {
     device.publish(topic, payload, 1, retain);
-    match device.wait(|packet| matches!(packet, Packet::Puback { .. })) {
-        Packet::Puback { reason, .. } => reason,
-        other => panic!("{other:?}"),
-    }
+    device.puback().1
 }
 
 /// Publishes so many MB by MQTT. A slow machine may take a moment to make room for a message.
 fn flood(gateway: &Gateway, megabytes: usize) {
-    let mut device = mqtt::Client::connect(gateway.mqtt(), &Hello::v5("camera"));
+    let mut device = gateway.connect(&Hello::v5("camera"));
     let picture = value(0, 0, 200_000);
     for _ in 0..5 * megabytes {
-        eventually("room for a picture", PATIENCE, || {
-            (publish(&mut device, "camera/1", picture.as_bytes(), false) < 0x80).then_some(())
+        wait_until("room for a picture", PATIENCE, || {
+            publish(&mut device, "camera/1", picture.as_bytes(), false) < 0x80
         });
     }
-}
-
-pub(super) fn has_alarm(gateway: &Gateway, code: &str) -> bool {
-    gateway.status()["alarms"]
-        .to_string()
-        .contains(&format!("\"{code}\""))
 }
 
 /// Writes what `write` makes of each number until that is refused, and gives that number. Beyond
@@ -69,10 +60,9 @@ fn until_refused(mut write: impl FnMut(u32) -> bool) -> u32 {
 
 #[test]
 fn a_full_store_keeps_the_newest_value_of_each_key_and_compact_delete_still_expires() {
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(SMALL);
+    let setup = Setup::fresh().config(SMALL);
     let gateway = setup.start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     let both = ("cleanup.policy", "compact,delete");
     client.create("_schemas", 1, &[COMPACT]);
     client.create("week", 1, &[both]);
@@ -85,39 +75,37 @@ fn a_full_store_keeps_the_newest_value_of_each_key_and_compact_delete_still_expi
         client.listed(&offset_at("mqtt", -2)).0 > 0,
         "the store was full"
     );
-    eventually("the expiry", PATIENCE, || {
-        (client.listed(&offset_at("moment", -2)).0 == 1).then_some(())
+    wait_until("the expiry", PATIENCE, || {
+        client.listed(&offset_at("moment", -2)).0 == 1
     });
     gateway.kill9();
     let gateway = setup.start();
     for topic in ["_schemas", "week"] {
-        let values = gateway.log(topic).into_iter().map(|record| record.value);
-        assert_eq!(Vec::from_iter(values), [value(1, 0, 100)], "{topic}");
+        assert_eq!(gateway.values(topic), [value(1, 0, 100)], "{topic}");
     }
 }
 
 #[test]
 fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(SMALL);
+    let setup = Setup::fresh().config(SMALL);
     let gateway = setup.start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     client.create("state", 1, &[COMPACT]);
-    let mut device = mqtt::Client::connect(gateway.mqtt(), &Hello::v5("panel"));
+    let mut device = gateway.connect(&Hello::v5("panel"));
     device.retain_acked("lamp/1", b"on");
     let taken = until_refused(|key| put(&mut client, "state", key, Some(VALUE_BYTES)).is_ok());
     assert!((120..180).contains(&taken), "{taken} keys");
     gateway.kill9();
 
     let gateway = setup.start();
-    eventually("the alarm", PATIENCE, || {
-        has_alarm(&gateway, "storage.compacted").then_some(())
+    wait_until("the alarm", PATIENCE, || {
+        gateway.alarm("storage.compacted").is_some()
     });
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     assert_eq!(put(&mut client, "state", 9999, Some(1)), FULL);
     assert!(put(&mut client, "state", 0, Some(VALUE_BYTES)).is_ok());
     let hello = Hello::v5("panel").will("panel/state", "gone", 1, false);
-    let mut device = mqtt::Client::connect(gateway.mqtt(), &hello);
+    let mut device = gateway.connect(&hello);
     assert_eq!(publish(&mut device, "lamp/2", b"on", true), 0x97);
     device.retain_acked("lamp/1", b"off");
     gateway.ask(&["user", "add", "anna"]);
@@ -135,29 +123,22 @@ fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
     eventually("room", PATIENCE, || {
         put(&mut client, "state", 9999, Some(1)).ok()
     });
-    assert!(!has_alarm(&gateway, "storage.compacted"));
+    assert!(gateway.alarm("storage.compacted").is_none());
 }
 
 #[test]
 fn retained_messages_cannot_fill_the_store() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).config(SMALL).start();
-    let mut device = mqtt::Client::connect(gateway.mqtt(), &Hello::v5("camera"));
+    let gateway = Setup::fresh().config(SMALL).start();
+    let mut device = gateway.connect(&Hello::v5("camera"));
     let picture = value(0, 0, VALUE_BYTES);
-    let retain = |at| {
-        publish(
-            &mut device,
-            &format!("still/{at}"),
-            picture.as_bytes(),
-            true,
-        ) < 0x80
-    };
+    let picture = picture.as_bytes();
+    let retain = |at| publish(&mut device, &format!("still/{at}"), picture, true) < 0x80;
     let taken = until_refused(retain);
     assert!((115..180).contains(&taken), "{taken} topics");
-    assert!(has_alarm(&gateway, "storage.compacted"));
+    assert!(gateway.alarm("storage.compacted").is_some());
     let by_command = gateway.run(&["publish", "--mqtt", "--retain", "still/new", "x"]);
     let said = String::from_utf8_lossy(&by_command.stderr);
-    assert!(said.contains("storage.compacted_percent_max"), "{said}");
+    assert_contains(&said, "storage.compacted_percent_max");
     gateway.ask(&["user", "add", "anna"]);
     flood(&gateway, 15);
 }
@@ -165,10 +146,9 @@ fn retained_messages_cannot_fill_the_store() {
 /// Compaction leaves records alone that central lacks, so one key is enough to fill a store.
 #[test]
 fn values_that_wait_for_central_are_refused_before_they_fill_the_store() {
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(SMALL);
+    let setup = Setup::fresh().config(SMALL);
     let gateway = setup.central(&reserved_address().to_string()).start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     client.create("state", 1, &[COMPACT, ("edge.forward", "true")]);
     let taken = until_refused(|_| put(&mut client, "state", 1, Some(VALUE_BYTES)).is_ok());
     assert!((180..240).contains(&taken), "{taken} values");
@@ -180,23 +160,16 @@ fn values_that_wait_for_central_are_refused_before_they_fill_the_store() {
 /// The queue of appends is larger than this store's share.
 #[test]
 fn a_producer_that_does_not_wait_for_answers_cannot_fill_the_store() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).config(SMALL).start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let gateway = Setup::fresh().config(SMALL).start();
+    let mut client = gateway.kafka();
     client.create("state", 1, &[COMPACT]);
     for key in 0..60 {
         put(&mut client, "state", key, Some(VALUE_BYTES)).unwrap();
     }
-    let picture = record(value(0, 0, 500_000));
+    let mut picture = [record(value(0, 0, 500_000))];
     for key in 0..60 {
-        let key = Some(format!("picture-{key}").into());
-        let batch = batch_of(
-            Compression::None,
-            &[Record {
-                key,
-                ..picture.clone()
-            }],
-        );
+        picture[0].key = Some(format!("picture-{key}").into());
+        let batch = batch_of(Compression::None, &picture);
         client.send(11, &producing("state", batch.into_bytes()));
     }
     let answers = (0..60).map(|_| client.receive::<ProduceRequest>(11).responses.remove(0));

@@ -17,7 +17,7 @@ use crate::old_data::archive::fixture;
 use crate::old_data::pair::leader_of_both;
 use test_support::gateway::{Gateway, Setup, command_on, program};
 use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string};
-use test_support::{eventually, raw_kafka, reserved_address, scratch};
+use test_support::{reserved_address, scratch, wait_until};
 
 /// Fields that depend on the machine or on the moment, so that no test can insist on them.
 const UNSTEADY: [&str; 4] = ["synced", "next_try_ms", "room_s", "month_projected_bytes"];
@@ -83,18 +83,9 @@ pub fn observe(released_routes: &Facts) -> Facts {
         ask(&mut facts, &gateway, command);
     }
     let database = fixture("mosquitto-2.0.11.db");
-    let import = [
-        "import",
-        "mosquitto-db",
-        "--anyway",
-        "--json",
-        database.to_str().unwrap(),
-    ];
-    add_json(
-        &mut facts,
-        "import mosquitto-db",
-        central.ask(&import).as_bytes(),
-    );
+    let file = database.to_str().unwrap();
+    let imported = central.ask(&["import", "mosquitto-db", "--anyway", "--json", file]);
+    add_json(&mut facts, "import mosquitto-db", imported.as_bytes());
     add_site(&mut facts, &gateway, &member(2).start());
     add_own_processes(&mut facts, folder.path(), &network);
     facts
@@ -167,7 +158,7 @@ fn add_status(facts: &mut Facts, gateway: &Gateway) {
 fn connect_clients(facts: &mut Facts, gateway: &Gateway) -> Client {
     let user = ask(facts, gateway, "user add: press");
     let hello = Hello::v5("press").login("press", user["password"].as_str().unwrap());
-    let mut press = Client::connect(gateway.mqtt(), &hello);
+    let mut press = gateway.connect(&hello);
     // It has the subscription identifier 9.
     press.send(&frame(
         0x82,
@@ -177,12 +168,11 @@ fn connect_clients(facts: &mut Facts, gateway: &Gateway) -> Client {
     press.subscribe(&[("too/many/levels/for/it", 0)]);
     press.retain_acked("state/text", b"on");
     press.retain_acked("state/bytes", b"\xff");
-    let mut away = Client::connect(gateway.mqtt(), &Hello::v3("away").persistent());
+    let mut away = gateway.connect(&Hello::v3("away").persistent());
     away.subscribe(&[("jobs", 1), ("$share/workers/jobs", 1)]);
-    away.send(&[0xe0, 0]);
-    away.until_closed(SOON).unwrap();
+    away.leave();
 
-    let mut consumer = raw_kafka::Client::connect(gateway.kafka_address());
+    let mut consumer = gateway.kafka();
     let member = consumer.join_alone("readers", &Bytes::new());
     consumer.commit(&member.committing("mqtt", 1, ""));
     press
@@ -202,7 +192,7 @@ fn add_trouble(facts: &mut Facts, gateway: &Gateway) {
         gateway.ask(&["publish", topic, payload]);
     }
     gateway.ask(&["topic", "delete", "doomed"]);
-    eventually("status shows all of it", SOON, || {
+    wait_until("status shows all of it", SOON, || {
         let status = gateway.status();
         let is_parked = status["topics"].to_string().contains("parked_ms");
         let paths = [
@@ -210,7 +200,7 @@ fn add_trouble(facts: &mut Facts, gateway: &Gateway) {
             "/ledger/entries/0",
             "/forward/oldest_age_ms",
         ];
-        (is_parked && paths.iter().all(|path| status.pointer(path).is_some())).then_some(())
+        is_parked && paths.iter().all(|path| status.pointer(path).is_some())
     });
     add_status(facts, gateway);
 }
@@ -259,21 +249,9 @@ fn add_own_processes(facts: &mut Facts, folder: &Path, network: &str) {
             add_json(facts, "the log", line.as_bytes());
         }
     }
-    let demo = [
-        "demo",
-        "--json",
-        "--seconds",
-        "6",
-        "--devices",
-        "2",
-        "--rate",
-        "50",
-    ];
-    add_json(
-        facts,
-        "demo",
-        &command_on(&folder.join("demo"), &demo).stdout,
-    );
+    let demo = Vec::from_iter("demo --json --seconds 6 --devices 2 --rate 50".split(' '));
+    let report = command_on(&folder.join("demo"), &demo);
+    add_json(facts, "demo", &report.stdout);
 }
 
 fn first_json(from: impl Read) -> String {

@@ -6,100 +6,67 @@ use std::process::ExitStatus;
 use super::Facts;
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::mqtt::SOON;
-use test_support::{eventually, reserved_address, scratch};
+use test_support::{reserved_address, scratch, wait_until};
 
 pub fn observe() -> Facts {
-    let all = of_commands()
-        .into_iter()
-        .chain(of_serve())
-        .chain(of_status());
-    let fact =
-        |(when, status): (&str, ExitStatus)| format!("exit {when}: {}", status.code().unwrap());
-    all.map(fact).collect()
+    let mut facts = Facts::new();
+    let mut note = |when: &str, status: ExitStatus| {
+        facts.insert(format!("exit {when}: {}", status.code().unwrap()));
+    };
+    of_commands(&mut note);
+    of_serve(&mut note);
+    of_status(&mut note);
+    facts
 }
 
-fn of_commands() -> Vec<(&'static str, ExitStatus)> {
+fn of_commands(mut note: impl FnMut(&str, ExitStatus)) {
     let folder = scratch();
     let (data, wrong) = (folder.path().join("data"), folder.path().join("wrong.toml"));
     std::fs::write(&wrong, "[mqtt]\nhold_s_max = \"long\"\n").unwrap();
     let run = |args: &[&str]| command_on(&data, args).status;
-    let mut all = vec![
-        ("status without a gateway", run(&["status"])),
-        ("publish without a gateway", run(&["publish", "a/b", "1"])),
-        ("an unknown flag", run(&["status", "--no-such-flag"])),
-        (
-            "check-config of a wrong file",
-            run(&["check-config", wrong.to_str().unwrap()]),
-        ),
-    ];
+    note("status without a gateway", run(&["status"]));
+    note("publish without a gateway", run(&["publish", "a/b", "1"]));
+    note("an unknown flag", run(&["status", "--no-such-flag"]));
+    let check = ["check-config", wrong.to_str().unwrap()];
+    note("check-config of a wrong file", run(&check));
     let gateway = Gateway::start(&data);
-    all.extend([
-        ("status while all is well", run(&["status"])),
-        ("publish", run(&["publish", "a/b", "1"])),
-        (
-            "topic describe of an unknown topic",
-            run(&["topic", "describe", "none"]),
-        ),
-        (
-            "topic delete without a terminal",
-            run(&["topic", "delete", "mqtt"]),
-        ),
-        (
-            "serve on a folder that is in use",
-            refused(&Setup::on(&data)),
-        ),
-        ("serve after SIGTERM", gateway.stop().0),
-    ]);
-    all
+    note("status while all is well", run(&["status"]));
+    note("publish", run(&["publish", "a/b", "1"]));
+    let (describe, delete) = (["topic", "describe", "none"], ["topic", "delete", "mqtt"]);
+    note("topic describe of an unknown topic", run(&describe));
+    note("topic delete without a terminal", run(&delete));
+    let second = Setup::on(&data);
+    note("serve on a folder that is in use", refused(&second));
+    note("serve after SIGTERM", gateway.stop().0);
 }
 
-fn of_serve() -> Vec<(&'static str, ExitStatus)> {
+fn of_serve(mut note: impl FnMut(&str, ExitStatus)) {
     let folder = scratch();
     let (data, file) = (folder.path().join("data"), folder.path().join("file"));
     std::fs::write(&file, "").unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let listener = format!(
-        "[[mqtt.listener]]\naddress = \"{}\"",
-        taken.local_addr().unwrap()
-    );
-    vec![
-        (
-            "serve with a wrong file",
-            refused(&Setup::on(&data).config("no_such_key = 1")),
-        ),
-        (
-            "serve at a port that is in use",
-            refused(&Setup::on(&data).listeners(&listener)),
-        ),
-        (
-            "serve on a folder that cannot be made",
-            refused(&Setup::on(&file.join("data"))),
-        ),
-    ]
+    let address = taken.local_addr().unwrap();
+    let wrong = Setup::on(&data).config("no_such_key = 1");
+    note("serve with a wrong file", refused(&wrong));
+    let busy = Setup::on(&data).listeners(&format!("[[mqtt.listener]]\naddress = \"{address}\""));
+    note("serve at a port that is in use", refused(&busy));
+    let blocked = Setup::on(&file.join("data"));
+    note("serve on a folder that cannot be made", refused(&blocked));
 }
 
-fn of_status() -> Vec<(&'static str, ExitStatus)> {
-    let status_at = |degree: &str, setup: Setup| {
+fn of_status(mut note: impl FnMut(&str, ExitStatus)) {
+    let mut note_at = |when: &str, degree: &str, setup: Setup| {
         let gateway = setup.start();
-        eventually(degree, SOON, || {
+        wait_until(degree, SOON, || {
             gateway.run(&["publish", "a/b", "1"]);
-            (gateway.status()["verdict"]["degree"] == degree).then_some(())
+            gateway.status()["verdict"]["degree"] == degree
         });
-        gateway.run(&["status"]).status
+        note(when, gateway.run(&["status"]).status);
     };
-    let (first, second) = (scratch(), scratch());
-    let cut_off = Setup::on(first.path()).central(&reserved_address().to_string());
-    let full = Setup::on(second.path()).config("[storage]\nfree_bytes_min = \"1TiB\"");
-    vec![
-        (
-            "status while central is away",
-            status_at("degraded", cut_off),
-        ),
-        (
-            "status while the disk is full",
-            status_at("not-storing", full),
-        ),
-    ]
+    let cut_off = Setup::fresh().central(&reserved_address().to_string());
+    note_at("status while central is away", "degraded", cut_off);
+    let full = Setup::fresh().config("[storage]\nfree_bytes_min = \"1TiB\"");
+    note_at("status while the disk is full", "not-storing", full);
 }
 
 fn refused(setup: &Setup) -> ExitStatus {

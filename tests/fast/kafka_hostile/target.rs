@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::protocol::ErrorCode;
 use kafka_wire::{Bytes, Compression};
-use tempfile::TempDir;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::Client;
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use test_support::{proved, scratch};
+use test_support::{proved, raise_file_limit};
 
 const MEMORY_BYTES_MAX: u64 = 128_000_000;
 
@@ -24,14 +23,12 @@ pub struct Target {
     is_over: Arc<AtomicBool>,
     /// Gives its longest round.
     honest: JoinHandle<Duration>,
-    _dir: TempDir,
 }
 
 impl Target {
     pub fn start() -> Target {
-        raise_the_limit_of_files();
-        let dir = scratch();
-        let gateway = limited(Setup::on(dir.path())).start();
+        raise_file_limit();
+        let gateway = limited(Setup::fresh()).start();
         let address = gateway.kafka_address();
         let mut client = Client::connect(address);
         client.create("t", 1, &[("max.message.bytes", "8000000")]);
@@ -44,12 +41,11 @@ impl Target {
             gateway,
             is_over,
             honest,
-            _dir: dir,
         }
     }
 
     pub fn client(&self) -> Client {
-        Client::connect(self.gateway.kafka_address())
+        self.gateway.kafka()
     }
 
     /// Runs `attack` on so many threads at once; each gets its number.
@@ -67,11 +63,7 @@ impl Target {
         self.is_over.store(true, Ordering::Relaxed);
         let longest = self.honest.join();
         assert!(self.gateway.is_running(), "{attack} ended the gateway");
-        let said = self.gateway.said();
-        assert!(
-            !said.iter().any(|line| line.contains("panicked")),
-            "{said:#?}"
-        );
+        self.gateway.assert_no_panic();
         let longest = longest.expect("the honest client is served");
         let peak = self.gateway.peak_bytes();
         assert!(
@@ -79,10 +71,7 @@ impl Target {
             "{attack}: {peak} bytes"
         );
         let (mb, ms) = (peak / 1_000_000, longest.as_millis());
-        proved(
-            "fast",
-            &format!("Kafka door, {attack}: {mb} MB at most, others waited {ms} ms"),
-        );
+        proved!("Kafka door, {attack}: {mb} MB at most, others waited {ms} ms");
     }
 }
 
@@ -116,19 +105,10 @@ fn limited(setup: Setup) -> Setup {
     if is_emulated() {
         return setup;
     }
-    let script = format!("ulimit -d {} && exec \"$@\"", MEMORY_BYTES_MAX / 1024);
-    setup.under(&["sh", "-c", &script, "sh"])
+    setup.memory_limit(MEMORY_BYTES_MAX)
 }
 
 /// An emulator's own memory would count, too.
 fn is_emulated() -> bool {
     std::env::var_os("EDGE_BROKER_PROGRAM").is_some()
-}
-
-/// Many systems begin with 1,024.
-fn raise_the_limit_of_files() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).unwrap();
 }

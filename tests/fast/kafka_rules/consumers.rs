@@ -71,19 +71,9 @@ fn a_member_gets_and_sees_no_topic_that_it_has_no_right_to() {
     let (door, mut client) = Door::open();
     client.create("top-secret", 1, &[]);
     client.ask(1, &subscribing("spies", "m", &["top-secret"]));
-    let add = "user add app --json --subscribe $kafka/topic/t --subscribe $kafka/group/*";
-    let added = door.gateway.ask(&Vec::from_iter(add.split(' ')));
-    let added: serde_json::Value = serde_json::from_str(&added).unwrap();
-    let login = format!("\0app\0{}", added["password"].as_str().unwrap());
-    let mut app = door.client();
-    app.ask(
-        1,
-        &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")),
-    );
-    app.ask(
-        2,
-        &SaslAuthenticateRequest::default().with_auth_bytes(login.into()),
-    );
+    let rights = "--subscribe $kafka/topic/t --subscribe $kafka/group/*";
+    let password = door.gateway.add_user("app", rights);
+    let mut app = door.client().log_in("app", &password);
 
     let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0;
     let by_name = app.ask(1, &subscribing("g", "m", &["t", "top-secret"]));

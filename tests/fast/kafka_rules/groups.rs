@@ -4,10 +4,10 @@ use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
 
 use super::Door;
-use test_support::eventually;
 use test_support::raw_kafka::groups::{Member, joining, offsets_of};
 use test_support::raw_kafka::topics::batch;
 use test_support::raw_kafka::{PATIENCE, frame_of, text};
+use test_support::wait_until;
 
 const METADATA: &[u8] = b"\xff not a subscription";
 
@@ -63,8 +63,8 @@ fn a_second_member_makes_a_generation_with_the_protocol_that_both_have() {
     one.ask(3, &old.syncing(&[&old]));
     let mut two = door.client();
     two.send(3, &join(&["b"]));
-    let told = || (one.heartbeat(&old) == ErrorCode::REBALANCE_IN_PROGRESS).then_some(());
-    eventually("the rebalance", PATIENCE, told);
+    let is_told = || one.heartbeat(&old) == ErrorCode::REBALANCE_IN_PROGRESS;
+    wait_until("the rebalance", PATIENCE, is_told);
     // A member commits what it has read before it gives up its partitions.
     assert_eq!(one.commit(&old.committing("t", 1, "")), ErrorCode::NONE);
 
@@ -170,13 +170,6 @@ fn the_lag_of_a_group_has_the_name_that_dashboards_know() {
             && line.contains(r#"consumergroup="g""#)
             && line.ends_with(" 2.0")
     };
-    let shown = || {
-        door.gateway
-            .get("/metrics")
-            .1
-            .lines()
-            .any(is_lag)
-            .then_some(())
-    };
-    eventually("a lag of 2", PATIENCE, shown);
+    let shown = || door.gateway.get("/metrics").1.lines().any(is_lag);
+    wait_until("a lag of 2", PATIENCE, shown);
 }

@@ -7,14 +7,12 @@ use kafka_wire::protocol::{ErrorCode, OffsetCommitRequest};
 
 use super::Door;
 use test_support::gateway::{Gateway, Setup};
-use test_support::raw_kafka::Client;
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::batch;
-use test_support::scratch;
 
 /// A gateway whose allocations fail beyond 512 MiB.
-pub(super) fn limited(setup: Setup) -> Setup {
-    setup.under(&["sh", "-c", "ulimit -d 524288 && exec \"$@\"", "sh"])
+pub(super) fn limited() -> Setup {
+    Setup::fresh().memory_limit(512 << 20)
 }
 
 /// A commit of the first partitions of the topic `wide`.
@@ -60,9 +58,8 @@ fn the_lag_of_a_group_has_the_name_that_dashboards_know() {
 #[test]
 fn many_large_groups_are_scraped_whole_in_little_memory() {
     const GROUPS: usize = 63;
-    let dir = scratch();
-    let gateway = limited(Setup::on(dir.path())).start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let gateway = limited().start();
+    let mut client = gateway.kafka();
     client.create("wide", 1000, &[]);
     for number in 0..GROUPS {
         let commit = committing(&format!("{number:01000}"), 1000, "");

@@ -1,37 +1,27 @@
 //! One user takes all the memory that it can get, and another one is served all the same.
 
-use kafka_wire::Bytes;
 use kafka_wire::protocol::*;
 use rustix::process::Signal;
 
 use super::metrics::{committing, limited};
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::Gateway;
 use test_support::raw_kafka::groups::{Transactor, initing, joining, subscribing};
 use test_support::raw_kafka::topics::{batch, fetching, producing};
 use test_support::raw_kafka::{Client, PATIENCE, text};
-use test_support::{eventually, scratch};
+use test_support::wait_until;
 
 const REFUSED: ErrorCode = ErrorCode::POLICY_VIOLATION;
 
-/// A user with all rights, as the bytes of its login.
-struct User(Bytes);
+/// The name and the password of a user with all rights.
+struct User(&'static str, String);
 
 impl User {
-    fn add(gateway: &Gateway, name: &str) -> User {
-        let added = gateway.ask(&["user", "add", name, "--json"]);
-        let added: serde_json::Value = serde_json::from_str(&added).unwrap();
-        User(format!("\0{name}\0{}", added["password"].as_str().unwrap()).into())
+    fn add(gateway: &Gateway, name: &'static str) -> User {
+        User(name, gateway.add_user(name, ""))
     }
 
     fn connect(&self, gateway: &Gateway) -> Client {
-        let mut client = Client::connect(gateway.kafka_address());
-        client.ask(
-            1,
-            &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")),
-        );
-        let login = SaslAuthenticateRequest::default().with_auth_bytes(self.0.clone());
-        assert_eq!(client.ask(2, &login).error_code, 0);
-        client
+        gateway.kafka().log_in(self.0, &self.1)
     }
 }
 
@@ -63,12 +53,7 @@ fn transaction(client: &mut Client, id: &str, size: usize) -> ErrorCode {
     if begun.error_code != 0 {
         return ErrorCode(begun.error_code);
     }
-    let (name, epoch) = (text(id), begun.producer_epoch);
-    let producer = Transactor {
-        name,
-        id: begun.producer_id,
-        epoch,
-    };
+    let producer = Transactor::of(id, &begun);
     let added = client.ask(3, &producer.adding_group(id)).error_code;
     let mut commit = producer.committing(id, "wide", 0);
     let first = commit.topics[0].partitions[0].clone();
@@ -92,19 +77,12 @@ fn fill(client: &mut Client, make: Make, round: &str) {
     }
 }
 
-#[track_caller]
-fn assert_pressure(gateway: &Gateway) {
-    let alarms = gateway.status()["alarms"].to_string();
-    assert!(alarms.contains("memory.pressure"), "{alarms}");
-}
-
 const KINDS: [Make; 4] = [offsets, member, consumer, transaction];
 
 #[test]
 fn one_user_cannot_take_the_memory_of_all_groups_and_transactions() {
     for greed in KINDS {
-        let dir = scratch();
-        let gateway = limited(Setup::on(dir.path())).start();
+        let gateway = limited().start();
         let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
         let (mut greedy, mut modest) = (greedy.connect(&gateway), modest.connect(&gateway));
         greedy.create("wide", 101, &[]);
@@ -115,14 +93,13 @@ fn one_user_cannot_take_the_memory_of_all_groups_and_transactions() {
                 ErrorCode::NONE
             );
         }
-        assert_pressure(&gateway);
+        assert!(gateway.alarm("memory.pressure").is_some());
     }
 }
 
 #[test]
 fn a_user_is_charged_for_its_groups_after_a_restart_until_it_deletes_them() {
-    let dir = scratch();
-    let setup = limited(Setup::on(dir.path()));
+    let setup = limited();
     let mut gateway = setup.start();
     let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
     greedy.connect(&gateway).create("wide", 100, &[]);
@@ -150,15 +127,14 @@ fn a_user_is_charged_for_its_groups_after_a_restart_until_it_deletes_them() {
         2,
         &DeleteGroupsRequest::default().with_groups_names(ids.collect()),
     );
-    eventually("room again", PATIENCE, || {
-        (offsets(&mut greedy, "greedy-more", 100) == ErrorCode::NONE).then_some(())
+    wait_until("room again", PATIENCE, || {
+        offsets(&mut greedy, "greedy-more", 100) == ErrorCode::NONE
     });
 }
 
 #[test]
 fn one_user_cannot_take_the_memory_of_all_fetch_sessions() {
-    let dir = scratch();
-    let gateway = limited(Setup::on(dir.path())).start();
+    let gateway = limited().start();
     let [greedy, modest] = ["greedy", "modest"].map(|name| User::add(&gateway, name));
     greedy.connect(&gateway).create("wide", 1000, &[]);
     let session = |user: &User, partitions: i32| {
@@ -175,14 +151,13 @@ fn one_user_cannot_take_the_memory_of_all_fetch_sessions() {
     }
     assert!((10..100).contains(&held.len()), "{} sessions", held.len());
     assert!(session(&modest, 1000).is_some());
-    assert_pressure(&gateway);
+    assert!(gateway.alarm("memory.pressure").is_some());
 }
 
 #[test]
 fn a_crowd_of_producers_in_one_topic_makes_no_other_producer_forgotten() {
-    let dir = scratch();
-    let gateway = limited(Setup::on(dir.path())).start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let gateway = limited().start();
+    let mut client = gateway.kafka();
     client.create("orders", 1, &[]);
     client.create("wide", 1000, &[]);
     let order = batch(&["order 1"]).with_producer(7, 0, 0);
@@ -202,9 +177,8 @@ fn a_crowd_of_producers_in_one_topic_makes_no_other_producer_forgotten() {
 
 #[test]
 fn many_clients_that_ask_for_large_groups_at_once_take_turns() {
-    let dir = scratch();
-    let mut gateway = limited(Setup::on(dir.path())).start();
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut gateway = limited().start();
+    let mut client = gateway.kafka();
     client.create("wide", 1000, &[]);
     let commit = committing("large", 1000, "");
     for some in commit.topics[0].partitions.chunks(100) {
@@ -220,9 +194,7 @@ fn many_clients_that_ask_for_large_groups_at_once_take_turns() {
     let all = OffsetFetchRequest::default()
         .with_group_id(text("large"))
         .with_topics(None);
-    let mut deaf: Vec<_> = (0..300)
-        .map(|_| Client::connect(gateway.kafka_address()))
-        .collect();
+    let mut deaf: Vec<_> = (0..300).map(|_| gateway.kafka()).collect();
     deaf.iter_mut()
         .for_each(|one| _ = one.ask(0, &ApiVersionsRequest::default()));
     gateway.signal(Signal::STOP);

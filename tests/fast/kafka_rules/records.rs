@@ -6,6 +6,7 @@ use kafka_wire::protocol::*;
 use kafka_wire::{Compression, Record, RecordBatch};
 
 use super::Door;
+use test_support::clock::wall_ms;
 use test_support::raw_kafka::groups::initing;
 use test_support::raw_kafka::topics::*;
 
@@ -121,7 +122,7 @@ fn a_partition_takes_exactly_one_whole_batch() {
     let good = batch(&["v"]).into_bytes();
     let mut flipped = good.to_vec();
     flipped[65] ^= 1;
-    let marker = RecordBatch::marker(1, 0, true, now_ms()).into_bytes();
+    let marker = RecordBatch::marker(1, 0, true, wall_ms()).into_bytes();
     assert!(client.produced(&producing("t", marker)).is_err());
     let cases = [
         (good.repeat(2).into(), ErrorCode::INVALID_RECORD),
@@ -178,7 +179,7 @@ fn log_append_time_replaces_the_time_of_the_producer() {
     let sent = batch_of(Compression::None, &[at(1000)]);
     let answer = client.ask(8, &producing("stamped", sent.into_bytes()));
     let stamp = answer.responses[0].partition_responses[0].log_append_time_ms;
-    assert!((now_ms() - stamp).abs() < 60_000, "{stamp}");
+    assert!((wall_ms() - stamp).abs() < 60_000, "{stamp}");
     let header = batches(&client.fetched(&fetching("stamped", 0)))[0].header();
     assert!(header.is_log_append_time() && header.max_timestamp_ms == stamp);
 }
@@ -216,7 +217,7 @@ fn an_unknown_producer_may_begin_anywhere_and_its_sequence_wraps() {
 #[test]
 fn an_offset_is_found_by_the_time_of_its_record() {
     let (_door, mut client) = Door::open();
-    let t = now_ms() - 1000;
+    let t = wall_ms() - 1000;
     for times in [[10, 30, 20], [15, 50, 40], [41, 42, 43]] {
         // As Sarama writes it: without the largest timestamp in the header.
         let sent = batch_of(Compression::None, &times.map(|ms| at(t + ms))).with_max_timestamp(-1);
@@ -236,18 +237,10 @@ fn an_offset_is_found_by_the_time_of_its_record() {
 
 #[test]
 fn deleted_records_move_the_start_also_into_a_batch() {
-    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let (_door, mut client) = Door::open();
     client.produce("t", &batch(&["a", "b", "c"])).unwrap();
     let mut delete = |offset| {
-        let partition = DeleteRecordsPartition::default().with_offset(offset);
-        let topic = DeleteRecordsTopic::default()
-            .with_name("t".to_owned().into())
-            .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(9000);
-        let answer = &client.ask(2, &request).topics[0].partitions[0];
+        let answer = &client.ask(2, &deleting_records("t", offset)).topics[0].partitions[0];
         (ErrorCode(answer.error_code), answer.low_watermark)
     };
     assert_eq!(delete(4).0, ErrorCode::OFFSET_OUT_OF_RANGE);

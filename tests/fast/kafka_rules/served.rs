@@ -1,16 +1,13 @@
 //! The form in which batches are served: the gateway's own uncompressed, a producer's as they came.
 
-use std::process::Command;
-
 use kafka_wire::protocol::FetchRequest;
 use kafka_wire::{Compression, RecordBatch};
 
 use super::Door;
+use crate::old_data::archive::unpack;
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{self, Hello, Packet};
-use test_support::raw_kafka::Client;
+use test_support::mqtt::Hello;
 use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
-use test_support::scratch;
 
 /// A reading of a machine, of about 1 KB, that compresses well.
 fn reading(number: usize) -> String {
@@ -23,20 +20,20 @@ fn reading(number: usize) -> String {
 }
 
 fn publish(gateway: &Gateway, count: usize) {
-    let mut device = mqtt::Client::connect(gateway.mqtt(), &Hello::v3("press"));
+    let mut device = gateway.connect(&Hello::v3("press"));
     for first in (0..count).step_by(20) {
         for number in first..first + 20 {
             device.publish("plant/press/state", reading(number).as_bytes(), 1, false);
         }
         for _ in 0..20 {
-            device.wait(|packet| matches!(packet, Packet::Puback { .. }));
+            device.puback();
         }
     }
 }
 
 /// The batches of each answer, up to the end of the partition.
 fn answers(gateway: &Gateway, version: i16, mut request: FetchRequest) -> Vec<Vec<RecordBatch>> {
-    let (mut client, mut answers) = (Client::connect(gateway.kafka_address()), Vec::new());
+    let (mut client, mut answers) = (gateway.kafka(), Vec::new());
     loop {
         let answer = &client.ask(version, &request).responses[0].partitions[0];
         assert_eq!(answer.error_code, 0, "{answer:?}");
@@ -69,8 +66,7 @@ fn mqtt_messages_are_served_uncompressed_within_the_limits_of_the_request() {
     const COUNT: usize = 3000;
     let sent: Vec<String> = (0..COUNT).map(reading).collect();
     for codec in ["lz4", "zstd"] {
-        let dir = scratch();
-        let setup = Setup::on(dir.path()).config(&format!("[storage]\ncompression = '{codec}'"));
+        let setup = Setup::fresh().config(&format!("[storage]\ncompression = '{codec}'"));
         let gateway = setup.start();
         publish(&gateway, COUNT);
         // Version 4 is older than zstd.
@@ -114,14 +110,7 @@ fn a_producers_batch_stays_as_it_came_among_those_of_the_gateway() {
 
 #[test]
 fn what_version_0_1_stored_is_served_uncompressed() {
-    let dir = scratch();
-    let archive = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/fixtures/data-0.1.tar.xz"
-    );
-    let mut tar = Command::new("tar");
-    let unpacked = tar.args(["-xJf", archive, "-C"]).arg(dir.path()).status();
-    assert!(unpacked.unwrap().success());
+    let dir = unpack("data-0.1");
     let gateway = Gateway::start(&dir.path().join("d"));
     for topic in ["mqtt", "states"] {
         let mut stored = gateway.log(topic);

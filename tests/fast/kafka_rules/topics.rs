@@ -3,9 +3,9 @@
 use kafka_wire::protocol::*;
 
 use super::Door;
-use test_support::eventually;
 use test_support::raw_kafka::topics::*;
 use test_support::raw_kafka::{Client, PATIENCE, text};
+use test_support::{assert_contains_all, wait_until};
 
 /// One operation on a key of `t`: 0 sets, 1 deletes, 2 appends, 3 subtracts.
 pub fn altering(key: &str, operation: i8, value: &str) -> IncrementalAlterConfigsRequest {
@@ -100,10 +100,7 @@ fn the_broker_is_the_address_that_was_reached_and_ids_outlive_a_kill() {
 fn a_topic_that_is_made_again_has_another_id_and_no_records() {
     let (door, mut client) = Door::open();
     client.produce("t", &batch(&["v"])).unwrap();
-    let delete = DeleteTopicsRequest::default()
-        .with_topic_names(vec![text("t")])
-        .with_timeout_ms(9000);
-    assert_eq!(client.ask(5, &delete).responses[0].error_code, 0);
+    assert_eq!(client.ask(5, &deleting("t")).responses[0].error_code, 0);
     assert_ne!(client.create("t", 1, &[]), door.topic_id);
     assert_eq!(client.listed(&offset_at("t", -1)).0, 0);
     let mut by_old_id = fetching("t", 0);
@@ -121,9 +118,7 @@ fn metadata_creates_a_topic_only_if_the_client_allows_it() {
         [ErrorCode::NONE, ErrorCode::LEADER_NOT_AVAILABLE].contains(&first),
         "{first}"
     );
-    eventually("the topic", PATIENCE, || {
-        exists(&mut client, "auto").then_some(())
-    });
+    wait_until("the topic", PATIENCE, || exists(&mut client, "auto"));
     let invalid = client.ask(12, &metadata_of("a/b")).topics[0].error_code;
     assert_eq!(ErrorCode(invalid), ErrorCode::INVALID_TOPIC_EXCEPTION);
 }
@@ -248,10 +243,7 @@ fn a_list_is_appended_to_and_subtracted_from() {
     let key = "cleanup.policy";
     assert_eq!(alter(&mut client, key, 2, "compact"), ErrorCode::NONE);
     let both = config(&mut client, key).0;
-    assert!(
-        both.contains("compact") && both.contains("delete"),
-        "{both}"
-    );
+    assert_contains_all(&both, &["compact", "delete"]);
     assert_eq!(alter(&mut client, key, 3, "delete"), ErrorCode::NONE);
     assert_eq!(config(&mut client, key), ("compact".to_owned(), 1));
     assert_eq!(alter(&mut client, key, 1, ""), ErrorCode::NONE);

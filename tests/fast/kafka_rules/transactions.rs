@@ -20,12 +20,6 @@ fn read_committed(client: &mut Client, offset: i64) -> PartitionData {
     client.fetched(&fetching("t", offset).with_isolation_level(1))
 }
 
-/// Producer and first offset of each aborted transaction.
-fn aborted(fetched: &PartitionData) -> Vec<(i64, i64)> {
-    let all = fetched.aborted_transactions.iter().flatten();
-    all.map(|one| (one.producer_id, one.first_offset)).collect()
-}
-
 #[test]
 fn an_open_transaction_holds_back_all_records_behind_it() {
     let (door, mut client) = Door::open();
@@ -118,12 +112,7 @@ fn the_timeout_of_a_transaction_is_checked_and_kept() {
         let code = ErrorCode(client.ask(4, &timed(ms)).error_code);
         assert_eq!(code, ErrorCode::INVALID_TRANSACTION_TIMEOUT);
     }
-    let given = client.ask(4, &timed(1500));
-    let producer = Transactor {
-        name: "x".to_owned().into(),
-        id: given.producer_id,
-        epoch: given.producer_epoch,
-    };
+    let producer = Transactor::of("x", &client.ask(4, &timed(1500)));
     write(&mut client, &producer, 0);
     let ended = client.fetched(
         &fetching("t", 0)

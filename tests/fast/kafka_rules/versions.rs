@@ -42,17 +42,7 @@ fn every_advertised_version_is_answered() {
     tour.logins_and_rights();
     assert_eq!(tour.left, BTreeMap::new(), "advertised, and not asked here");
     let (asked, apis) = (tour.asked, apis.len());
-    proved(
-        "fast",
-        &format!("{asked} versions of {apis} Kafka requests were answered"),
-    );
-}
-
-/// A struct of the protocol with these fields, and defaults in all others.
-macro_rules! with {
-    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {
-        $($path)::+ { $($field: $value,)* ..Default::default() }
-    };
+    proved!("{asked} versions of {apis} Kafka requests were answered");
 }
 
 impl Tour {
@@ -81,7 +71,6 @@ impl Tour {
     }
 
     fn records(&mut self) {
-        use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
         use offset_for_leader_epoch_request::OffsetForLeaderTopic;
         let id = self.door.topic_id;
         self.each(|_| producing("t", batch(&["v"]).into_bytes()));
@@ -91,26 +80,11 @@ impl Tour {
             request
         });
         self.each(|_| offset_at("t", 0));
-        let topic = with!(OffsetForLeaderTopic {
-            topic: text("t"),
-            partitions: vec![Default::default()]
-        });
-        self.each(|_| {
-            with!(OffsetForLeaderEpochRequest {
-                topics: vec![topic.clone()]
-            })
-        });
-        let first = vec![with!(DeleteRecordsPartition { offset: 1 })];
-        let topic = with!(DeleteRecordsTopic {
-            name: text("t"),
-            partitions: first
-        });
-        self.each(|_| {
-            with!(DeleteRecordsRequest {
-                topics: vec![topic.clone()],
-                timeout_ms: 9000
-            })
-        });
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(text("t"))
+            .with_partitions(vec![Default::default()]);
+        self.each(|_| OffsetForLeaderEpochRequest::default().with_topics(vec![topic.clone()]));
+        self.each(|_| deleting_records("t", 1));
     }
 
     fn topics(&mut self) {
@@ -125,22 +99,20 @@ impl Tour {
             )])
         });
         self.each(|v| {
-            let topic = with!(CreatePartitionsTopic {
-                name: text("new-2"),
-                count: 2 + i32::from(v),
-                assignments: None
-            });
-            with!(CreatePartitionsRequest {
-                topics: vec![topic],
-                timeout_ms: 9000
-            })
+            let topic = CreatePartitionsTopic::default()
+                .with_name(text("new-2"))
+                .with_count(2 + i32::from(v))
+                .with_assignments(None);
+            CreatePartitionsRequest::default()
+                .with_topics(vec![topic])
+                .with_timeout_ms(9000)
         });
         self.each(|v| {
             let name = text(&format!("new-{}", v + 1));
-            let request = with!(DeleteTopicsRequest { timeout_ms: 9000 });
+            let request = DeleteTopicsRequest::default().with_timeout_ms(9000);
             match v {
                 ..6 => request.with_topic_names(vec![name]),
-                _ => request.with_topics(vec![with!(DeleteTopicState { name: Some(name) })]),
+                _ => request.with_topics(vec![DeleteTopicState::default().with_name(Some(name))]),
             }
         });
     }
@@ -159,10 +131,8 @@ impl Tour {
         use leave_group_request::MemberIdentity;
         let (mut client, metadata) = (self.door.client(), Bytes::from("m"));
         self.each(|v| match v {
-            ..4 => with!(FindCoordinatorRequest { key: text("g") }),
-            _ => with!(FindCoordinatorRequest {
-                coordinator_keys: vec![text("g")]
-            }),
+            ..4 => FindCoordinatorRequest::default().with_key(text("g")),
+            _ => FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]),
         });
         self.each(|v| {
             let request = joining(&format!("joined-{v}"), &["a"], &metadata);
@@ -178,18 +148,17 @@ impl Tour {
         });
         self.each(|_| member.beating());
         self.each(|v| {
-            with!(DescribeGroupsRequest {
-                groups: vec![text("g")],
-                include_authorized_operations: v >= 3
-            })
+            DescribeGroupsRequest::default()
+                .with_groups(vec![text("g")])
+                .with_include_authorized_operations(v >= 3)
         });
         self.each(|_| ListGroupsRequest::default());
         self.each(|v| {
             let Member { group, id, .. } = client.join_alone(&format!("left-{v}"), &metadata);
-            let request = with!(LeaveGroupRequest { group_id: group });
+            let request = LeaveGroupRequest::default().with_group_id(group);
             match v {
                 ..3 => request.with_member_id(id),
-                _ => request.with_members(vec![with!(MemberIdentity { member_id: id })]),
+                _ => request.with_members(vec![MemberIdentity::default().with_member_id(id)]),
             }
         });
         self.each(|_| subscribing("new", "m", &["t"]));
@@ -200,30 +169,23 @@ impl Tour {
         use offset_delete_request::OffsetDeleteRequestTopic;
         use offset_fetch_request::OffsetFetchRequestGroup;
         self.each(|v| Member::outside(&format!("o-{v}")).committing("t", 1, "m"));
-        let group = with!(OffsetFetchRequestGroup {
-            group_id: text("o-2"),
-            topics: None
-        });
+        let group = OffsetFetchRequestGroup::default()
+            .with_group_id(text("o-2"))
+            .with_topics(None);
         self.each(|v| match v {
             ..8 => offsets_of("o-2", "t"),
-            _ => with!(OffsetFetchRequest {
-                groups: vec![group.clone()]
-            }),
+            _ => OffsetFetchRequest::default().with_groups(vec![group.clone()]),
         });
-        let topic = with!(OffsetDeleteRequestTopic {
-            name: text("t"),
-            partitions: vec![Default::default()]
-        });
+        let topic = OffsetDeleteRequestTopic::default()
+            .with_name(text("t"))
+            .with_partitions(vec![Default::default()]);
         self.each(|_| {
-            with!(OffsetDeleteRequest {
-                group_id: text("o-2"),
-                topics: vec![topic.clone()]
-            })
+            OffsetDeleteRequest::default()
+                .with_group_id(text("o-2"))
+                .with_topics(vec![topic.clone()])
         });
         self.each(|v| {
-            with!(DeleteGroupsRequest {
-                groups_names: vec![text(&format!("o-{}", v + 3))]
-            })
+            DeleteGroupsRequest::default().with_groups_names(vec![text(&format!("o-{}", v + 3))])
         });
     }
 
@@ -239,20 +201,13 @@ impl Tour {
         self.each(|_| producer.adding_group("tx"));
         self.each(|_| producer.committing("tx", "t", 1));
         self.each(|_| {
-            with!(DescribeTransactionsRequest {
-                transactional_ids: vec![text("x")]
-            })
+            DescribeTransactionsRequest::default().with_transactional_ids(vec![text("x")])
         });
         self.each(|_| ListTransactionsRequest::default());
-        let topic = with!(TopicRequest {
-            name: text("t"),
-            partition_indexes: vec![0]
-        });
-        self.each(|_| {
-            with!(DescribeProducersRequest {
-                topics: vec![topic.clone()]
-            })
-        });
+        let topic = TopicRequest::default()
+            .with_name(text("t"))
+            .with_partition_indexes(vec![0]);
+        self.each(|_| DescribeProducersRequest::default().with_topics(vec![topic.clone()]));
         self.each(|v| {
             let producer = client.transactor(&format!("end-{v}"));
             assert_eq!(client.add(&producer, "t"), ErrorCode::NONE);
@@ -261,26 +216,19 @@ impl Tour {
     }
 
     fn cluster(&mut self) {
-        let software = with!(ApiVersionsRequest {
-            client_software_name: text("raw"),
-            client_software_version: text("1.0")
-        });
+        let software = ApiVersionsRequest::default()
+            .with_client_software_name(text("raw"))
+            .with_client_software_version(text("1.0"));
         self.each(|_| software.clone());
         self.each(|_| {
-            with!(DescribeClusterRequest {
-                include_cluster_authorized_operations: true
-            })
+            DescribeClusterRequest::default().with_include_cluster_authorized_operations(true)
         });
-        self.each(|_| with!(DescribeLogDirsRequest { topics: None }));
+        self.each(|_| DescribeLogDirsRequest::default().with_topics(None));
         self.each(|_| ListPartitionReassignmentsRequest::default());
     }
 
     fn logins_and_rights(&mut self) {
-        self.each(|_| {
-            with!(SaslHandshakeRequest {
-                mechanism: text("PLAIN")
-            })
-        });
+        self.each(|_| SaslHandshakeRequest::default().with_mechanism(text("PLAIN")));
         // No handshake came before it on its connection.
         self.each_or(ErrorCode::ILLEGAL_SASL_STATE, |_| {
             SaslAuthenticateRequest::default()
@@ -288,14 +236,10 @@ impl Tour {
         let disabled = ErrorCode::SECURITY_DISABLED;
         self.each_or(disabled, |_| DescribeAclsRequest::default());
         self.each_or(disabled, |_| {
-            with!(CreateAclsRequest {
-                creations: vec![Default::default()]
-            })
+            CreateAclsRequest::default().with_creations(vec![Default::default()])
         });
         self.each_or(disabled, |_| {
-            with!(DeleteAclsRequest {
-                filters: vec![Default::default()]
-            })
+            DeleteAclsRequest::default().with_filters(vec![Default::default()])
         });
     }
 }

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_wire::protocol::*;
 use kafka_wire::{Compression, Header, Record};
 use serde_json::Value;
 
-use test_support::eventually;
 use test_support::gateway::Gateway;
 use test_support::mqtt::{Client, Hello, SOON};
-use test_support::raw_kafka::topics::{batch_of, record};
-use test_support::raw_kafka::{self, text};
+use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
+use test_support::wait_until;
 
 /// A store that a few megabytes fill.
 pub const SMALL_STORE: &str = "[storage]\nbytes_max = \"12MiB\"\nslice_bytes = \"1MiB\"\n\
@@ -44,7 +42,7 @@ pub fn has_drop_alarm(status: &Value) -> bool {
 
 /// The rows of `sessions`, by client id.
 pub fn sessions(gateway: &Gateway) -> BTreeMap<String, Value> {
-    let list: Value = serde_json::from_str(&gateway.ask(&["sessions", "--json"])).unwrap();
+    let list = gateway.json("sessions");
     let rows = list["items"].as_array().unwrap().iter();
     rows.map(|row| (row["client"].as_str().unwrap().to_owned(), row.clone()))
         .collect()
@@ -59,34 +57,17 @@ pub fn kept_for(id: &str, expiry_s: u32) -> Hello {
 }
 
 /// Disconnects, and waits until the gateway has taken note of it.
-pub fn leave(gateway: &Gateway, mut client: Client, id: &str) {
-    client.send(&[0xe0, 0]);
-    client.until_closed(SOON).unwrap();
-    eventually("the client is away", SOON, || {
+pub fn leave(gateway: &Gateway, client: Client, id: &str) {
+    client.leave();
+    wait_until("the client is away", SOON, || {
         let is_connected = |row: &Value| row["state"] == "connected";
-        (!sessions(gateway).get(id).is_some_and(is_connected)).then_some(())
+        !sessions(gateway).get(id).is_some_and(is_connected)
     });
-}
-
-/// Adds a user who may do everything, and returns its password.
-pub fn add_user(gateway: &Gateway, name: &str) -> String {
-    let added = gateway.ask(&[
-        "user",
-        "add",
-        name,
-        "--publish",
-        "#",
-        "--subscribe",
-        "#",
-        "--json",
-    ]);
-    let added: Value = serde_json::from_str(&added).unwrap();
-    added["password"].as_str().unwrap().to_owned()
 }
 
 /// Publishes more than a `SMALL_STORE` holds, to an MQTT topic that nobody reads.
 pub fn fill_store(gateway: &Gateway) {
-    let mut client = Client::connect(gateway.mqtt(), &Hello::v5("filler"));
+    let mut client = gateway.connect(&Hello::v5("filler"));
     let payload = vec![7; 200_000];
     for _ in 0..90 {
         client.publish_acked("bulk", &payload);
@@ -105,37 +86,21 @@ pub fn record_for(topic: &str, value: &str, expiry_s: Option<u32>) -> Record {
     record
 }
 
-pub fn kafka(gateway: &Gateway) -> raw_kafka::Client {
-    raw_kafka::Client::connect(gateway.kafka_address())
-}
-
 pub fn produce(gateway: &Gateway, topic: &str, record: Record) {
     let batch = batch_of(Compression::None, &[record]);
-    kafka(gateway).produce(topic, &batch).unwrap();
+    gateway.kafka().produce(topic, &batch).unwrap();
 }
 
 /// DeleteRecords up to an offset; -1 is the end.
 pub fn delete_records(gateway: &Gateway, topic: &str, offset: i64) {
-    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-    let partition = DeleteRecordsPartition::default().with_offset(offset);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(text(topic))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(9000);
-    assert_eq!(
-        kafka(gateway).ask(2, &request).topics[0].partitions[0].error_code,
-        0
-    );
+    let answer = gateway.kafka().ask(2, &deleting_records(topic, offset));
+    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
 
 /// DeleteTopics.
 pub fn delete_topic(gateway: &Gateway, topic: &str) {
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(vec![text(topic)])
-        .with_timeout_ms(9000);
-    assert_eq!(kafka(gateway).ask(5, &request).responses[0].error_code, 0);
+    let answer = gateway.kafka().ask(5, &deleting(topic));
+    assert_eq!(answer.responses[0].error_code, 0);
 }
 
 /// Waits until the ledger has exactly these counts, apart from records that no reader awaited.

@@ -20,7 +20,7 @@ use test_support::mqtt::{Client, Hello, Packet, SOON};
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batches, fetching, offset_at};
 use test_support::sensor::{KEY_HEX, Sensor};
-use test_support::{proved, reserved_address, scratch, setting};
+use test_support::{proved, reserved_address, setting, wait_until};
 
 const ROUTES: &str = r#"
 [mqtt]
@@ -37,6 +37,8 @@ filter = "state/#"
 topic = "state"
 forward = false
 "#;
+
+const ALL_RIGHTS: &str = "--publish # --subscribe #";
 
 /// MQTT topics of the messages, and the topics of the log that they go to.
 const TOPICS: [(&str, &str); 5] = [
@@ -202,14 +204,14 @@ impl Model {
             id,
             filter,
             prefix,
-            password: add_user(&gateway, id),
+            password: gateway.add_user(id, ALL_RIGHTS),
             owed: BTreeSet::new(),
         });
         let mut sensor = Sensor::new("press");
         let device_topics = TOPICS.map(|(name, _)| (name, sensor.client.topic(name).unwrap()));
         let mut model = Model {
             device_topics: device_topics.into(),
-            intruder_password: add_user(&gateway, "intruder"),
+            intruder_password: gateway.add_user("intruder", ALL_RIGHTS),
             setup,
             gateway,
             rng: Rng::with_seed(seed),
@@ -238,14 +240,14 @@ impl Model {
             clean: true,
             ..one.hello(3600)
         };
-        let mut client = Client::connect(self.gateway.mqtt(), &hello);
+        let mut client = self.gateway.connect(&hello);
         let end = format!("end/{}", one.id);
         assert_eq!(client.subscribe(&[(one.filter, 1), (&end, 1)]), [1, 1]);
         leave(&self.gateway, client, one.id);
     }
 
     fn connect(&self) -> Client {
-        Client::connect(self.gateway.mqtt(), &Hello::v5("sensor"))
+        self.gateway.connect(&Hello::v5("sensor"))
     }
 
     /// Has one message acknowledged at a random door.
@@ -292,11 +294,11 @@ impl Model {
         let end = self.subscribers[at].end_topic();
         let mut publisher = self.connect();
         let one = &mut self.subscribers[at];
-        let mut client = Client::connect(self.gateway.mqtt(), &one.hello(expiry_s));
+        let mut client = self.gateway.connect(&one.hello(expiry_s));
         let mark = self.rng.u64(..).to_string();
         publisher.publish_acked(&end, mark.as_bytes());
         loop {
-            let packet = client.wait(|packet| matches!(packet, Packet::Publish { .. }));
+            let packet = client.wait(Packet::is_publish);
             let Packet::Publish {
                 topic, payload, id, ..
             } = packet
@@ -327,19 +329,19 @@ impl Model {
 
     fn commit(&mut self, offset: i64) {
         let committing = Member::outside("billing").committing("jobs", offset, "");
-        assert_eq!(kafka(&self.gateway).commit(&committing), ErrorCode::NONE);
+        assert_eq!(self.gateway.kafka().commit(&committing), ErrorCode::NONE);
         self.group.0 = offset;
     }
 
     /// The offsets that the Kafka group can still read.
     fn unread_by_group(&self) -> std::ops::Range<i64> {
-        let mut client = kafka(&self.gateway);
+        let mut client = self.gateway.kafka();
         let [start, end] = [-2, -1].map(|which| client.listed(&offset_at("jobs", which)).0);
         start.max(self.group.0)..end
     }
 
     fn read_as_group(&mut self) {
-        let (mut unread, mut client) = (self.unread_by_group(), kafka(&self.gateway));
+        let (mut unread, mut client) = (self.unread_by_group(), self.gateway.kafka());
         while !unread.is_empty() {
             let fetched = client.fetched(&fetching("jobs", unread.start));
             if ErrorCode(fetched.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
@@ -364,11 +366,7 @@ impl Model {
         let cause = match step {
             Step::Takeover => {
                 let hello = Hello::v5(id).login("intruder", &self.intruder_password);
-                leave(
-                    &self.gateway,
-                    Client::connect(self.gateway.mqtt(), &hello),
-                    id,
-                );
+                leave(&self.gateway, self.gateway.connect(&hello), id);
                 "session_taken"
             }
             Step::Forget => {
@@ -420,9 +418,7 @@ impl Model {
             _ => rustix::process::Signal::TERM,
         };
         self.gateway.signal(signal);
-        test_support::eventually("it has ended", SOON, || {
-            (!self.gateway.is_running()).then_some(())
-        });
+        wait_until("it has ended", SOON, || !self.gateway.is_running());
         self.gateway = self.setup.start();
         self.sensor.cut();
     }
@@ -541,8 +537,7 @@ impl Model {
 
 #[test]
 fn every_acknowledged_message_is_delivered_or_waits_or_is_counted() {
-    let dir = scratch();
-    let setup = Setup::on(dir.path()).config(&format!("{SMALL_STORE}{ROUTES}"));
+    let setup = Setup::fresh().config(&format!("{SMALL_STORE}{ROUTES}"));
     let setup = setup.args(&["--device", "127.0.0.1:0"]);
     let setup = setup.central(&reserved_address().to_string());
     let mut model = Model::new(setup, setting("LEDGER_SEED", 1));
@@ -554,8 +549,5 @@ fn every_acknowledged_message_is_delivered_or_waits_or_is_counted() {
     (0..model.subscribers.len()).for_each(|at| model.read(at, 3600, usize::MAX));
     model.read_as_group();
     let (counts, acknowledged) = (model.check(), model.acknowledged);
-    proved(
-        "fast",
-        &format!("ledger: {acknowledged} acknowledged, counted {counts:?}"),
-    );
+    proved!("ledger: {acknowledged} acknowledged, counted {counts:?}");
 }

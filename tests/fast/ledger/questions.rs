@@ -9,7 +9,7 @@ use super::books::expect_ledger;
 use super::{absent_subscriber, publish};
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::sensor::serial_line;
-use test_support::{reserved_address, scratch};
+use test_support::{assert_contains, reserved_address, scratch};
 
 /// Runs a command whose input is a terminal on which somebody types a line; returns all it prints.
 fn on_terminal(dir: &Path, args: &[&str], typed: &str) -> String {
@@ -67,10 +67,7 @@ fn ending_a_session_or_revoking_a_device_asks() {
     publish(&gateway, "plant/temp", 3);
     super::waits(&gateway, "hmi", 3);
     let said = on_terminal(dir.path(), &["kick", "hmi", "--forget"], "n");
-    assert!(
-        said.contains("Messages that wait for it: 3. [y/N] nothing"),
-        "{said}"
-    );
+    assert_contains(&said, "Messages that wait for it: 3. [y/N] nothing");
     super::waits(&gateway, "hmi", 3);
     gateway.ask(&["device", "add", "press-7"]);
     let said = on_terminal(dir.path(), &["device", "revoke", "press-7"], "n");

@@ -1,9 +1,7 @@
 //! Users and groups of a fixture: passwords of both kinds, rules, a lock, a removed user.
 
-use serde_json::Value;
-
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::mqtt::{Client, Hello};
 
 const CHOSEN: &str = "a password that a person chose";
 
@@ -31,19 +29,17 @@ pub fn write(gateway: &Gateway, round: &str) -> String {
     ask("user set ROUND-locked --lock");
     ask("user add ROUND-removed --password-file FILE");
     ask("user remove ROUND-removed");
-    let added = ask("user add ROUND-press --group ROUND-line --json");
-    let added: Value = serde_json::from_str(&added).unwrap();
-    let password = added["password"].as_str().unwrap();
+    let password = gateway.add_user(&format!("{round}-press"), &format!("--group {round}-line"));
 
-    let mut press = Client::connect(gateway.mqtt(), &hello_of_press(round, password));
+    let mut press = gateway.connect(&hello_of_press(round, &password));
     assert_eq!(press.subscribe(&[(&format!("{round}/line/all"), 1)]), [1]);
     press.disconnect();
     ask("publish ROUND/line/all stop");
-    password.to_owned()
+    password
 }
 
 pub fn check(gateway: &Gateway, round: &str, password: &str) {
-    let mut press = Client::connect(gateway.mqtt(), &hello_of_press(round, password));
+    let mut press = gateway.connect(&hello_of_press(round, password));
     let waited = (format!("{round}/line/all"), b"stop".to_vec(), false);
     assert_eq!(press.receive(), waited, "a user's session");
     press.publish_acked(&format!("{round}/line/{round}-press/count"), b"1");
@@ -56,21 +52,16 @@ pub fn check(gateway: &Gateway, round: &str, password: &str) {
         let user = format!("{round}-{user}");
         Hello::v5(&format!("{user}-1")).login(&user, password)
     };
-    let mut panel = Client::connect(gateway.mqtt(), &hello("panel", CHOSEN));
+    let mut panel = gateway.connect(&hello("panel", CHOSEN));
     let by_client_id = format!("{round}/panel/{round}-panel-1");
     assert_eq!(panel.subscribe(&[(&by_client_id, 1)]), [1]);
     panel.publish_acked(&format!("{round}/light"), b"on");
     panel.publish(&format!("{round}/recipe/1"), b"denied", 1, false);
-    let answer = panel.wait(|packet| matches!(packet, Packet::Puback { .. }));
-    assert!(
-        matches!(answer, Packet::Puback { reason: 0x87, .. }),
-        "{answer:?}"
-    );
+    assert_eq!(panel.puback().1, 0x87);
 
     // Each refusal makes the next one slower, so `user list` stands for the other users.
-    let (_, answer) = Client::try_connect(gateway.mqtt(), &hello("locked", CHOSEN));
-    let is_refused = matches!(answer, Ok(Packet::Connack { code: 0x80.., .. }));
-    assert!(is_refused, "{round}-locked: {answer:?}");
+    let code = Client::connack_code(gateway.mqtt(), &hello("locked", CHOSEN));
+    assert!(code >= 0x80, "{round}-locked: {code}");
 }
 
 fn hello_of_press(round: &str, password: &str) -> Hello {

@@ -37,14 +37,7 @@ pub fn keep_if_asked(kind: &str, folder: &Path) {
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "--sort=name"]);
     tar.args(["--exclude=*.sock", "--exclude=lock", "--exclude=ballast"]);
     tar.arg("-cJf").arg(archive);
-    assert!(
-        tar.arg("-C")
-            .arg(folder)
-            .arg(".")
-            .status()
-            .unwrap()
-            .success()
-    );
+    tools::stdout_of(tar.arg("-C").arg(folder).arg("."));
 }
 
 /// Saves what the writer of a fixture saw, for the test that opens it.

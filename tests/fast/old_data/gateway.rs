@@ -12,8 +12,8 @@ use serde_json::{Map, Value, json};
 use super::archive::{after_a_boot, can_boot, notes, save_notes};
 use super::{accounts, devices, kafka, mqtt};
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, SOON};
-use test_support::{eventually, scratch, setting};
+use test_support::mqtt::{Hello, SOON};
+use test_support::{scratch, setting, wait_until};
 
 const ROUNDS: [&str; 2] = ["checkpoint", "log"];
 
@@ -119,7 +119,7 @@ fn questions(gateway: &Gateway) -> Vec<String> {
         .chain(of_clients)
         .map(Into::into)
         .collect();
-    let topics: Value = serde_json::from_str(&gateway.ask(&["topic", "list", "--json"])).unwrap();
+    let topics = gateway.json("topic list");
     let topics = topics.as_array().unwrap().iter();
     for topic in topics.map(|topic| topic["name"].as_str().unwrap()) {
         all.push(format!("topic describe {topic}"));
@@ -168,15 +168,15 @@ fn assert_includes(today: &Value, recorded: &Value, place: &str) {
 
 /// Forwards one half of a topic, and stores the other half when central is gone.
 fn write_backlog(gateway: &Gateway, central: Gateway, round: &str) {
-    let mut device = Client::connect(gateway.mqtt(), &Hello::v3("meter"));
+    let mut device = gateway.connect(&Hello::v3("meter"));
     let mut publish = |numbers: std::ops::Range<usize>| {
         for number in numbers {
             device.publish_acked(&format!("{round}/backlog/1"), reading(number).as_bytes());
         }
     };
     publish(0..FORWARDED);
-    eventually("central has the first half", SOON, || {
-        (forwarded(gateway, round) == FORWARDED).then_some(())
+    wait_until("central has the first half", SOON, || {
+        forwarded(gateway, round) == FORWARDED
     });
     central.kill9();
     publish(FORWARDED..2 * FORWARDED);
@@ -188,11 +188,10 @@ fn write_backlog(gateway: &Gateway, central: Gateway, round: &str) {
 }
 
 fn check_backlog(gateway: &Gateway, central: &Gateway, round: &str) {
-    eventually("central has the second half", SOON, || {
-        (forwarded(gateway, round) == 2 * FORWARDED).then_some(())
+    wait_until("central has the second half", SOON, || {
+        forwarded(gateway, round) == 2 * FORWARDED
     });
-    let arrived = central.log(&format!("{round}-backlog")).into_iter();
-    let arrived: Vec<String> = arrived.map(|record| record.value).collect();
+    let arrived = central.values(&format!("{round}-backlog"));
     let second_half: Vec<String> = (FORWARDED..2 * FORWARDED).map(reading).collect();
     assert_eq!(arrived, second_half, "{round}");
 }
@@ -202,8 +201,7 @@ fn reading(number: usize) -> String {
 }
 
 fn forwarded(gateway: &Gateway, round: &str) -> usize {
-    let said = gateway.ask(&["topic", "describe", &format!("{round}-backlog"), "--json"]);
-    let topic: Value = serde_json::from_str(&said).unwrap();
+    let topic = gateway.json(&format!("topic describe {round}-backlog"));
     topic["partitions"][0]["forwarded"].as_u64().unwrap() as usize
 }
 

@@ -18,14 +18,14 @@ const CODECS: [Compression; 5] = [
 ];
 
 pub fn write(gateway: &Gateway, round: &str) {
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     write_topics(&mut client, round);
     write_groups(&mut client, round);
     write_transactions(&mut client, round);
 }
 
 pub fn check(gateway: &Gateway, round: &str) {
-    let mut client = Client::connect(gateway.kafka_address());
+    let mut client = gateway.kafka();
     check_topics(&mut client, round);
     check_groups(&mut client, round);
     check_transactions(&mut client, round);
@@ -41,12 +41,7 @@ fn write_topics(client: &mut Client, round: &str) {
         let batch = batch.with_producer(producer.producer_id, producer.producer_epoch, sequence);
         client.produce(&topic, &batch).unwrap();
     }
-    let partition = delete_records_request::DeleteRecordsPartition::default().with_offset(1);
-    let records = delete_records_request::DeleteRecordsTopic::default()
-        .with_name(text(&topic))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![records]);
-    let deleted = client.ask(2, &request.with_timeout_ms(9000));
+    let deleted = client.ask(2, &deleting_records(&topic, 1));
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 1);
 
     let compacted = format!("{round}-schemas");
@@ -119,12 +114,7 @@ fn write_transactions(client: &mut Client, round: &str) {
     let topic = format!("{round}-payments");
     client.create(&topic, 1, &[]);
     let request = initing(Some(&topic)).with_transaction_timeout_ms(900_000);
-    let given = client.ask(4, &request);
-    let producer = Transactor {
-        name: text(&topic),
-        id: given.producer_id,
-        epoch: given.producer_epoch,
-    };
+    let producer = Transactor::of(&topic, &client.ask(4, &request));
     for (sequence, value) in (0..).zip(["committed", "aborted", "open"]) {
         assert_eq!(client.add(&producer, &topic), ErrorCode::NONE);
         let request = producer.producing(&topic, batch(&[value]), sequence);
@@ -148,10 +138,7 @@ fn check_transactions(client: &mut Client, round: &str) {
         id: first.id,
         epoch: first.epoch,
     };
-    let aborted = fetched.aborted_transactions.iter().flatten();
-    let aborted: Vec<_> = aborted
-        .map(|it| (it.producer_id, it.first_offset))
-        .collect();
+    let aborted = aborted(&fetched);
     if !can_boot() && aborted == [(producer.id, 2), (producer.id, 4)] {
         return println!("{topic}: the open transaction timed out by this machine's uptime");
     }

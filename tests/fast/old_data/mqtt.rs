@@ -28,28 +28,14 @@ fn hello_v5(round: &str, name: &str) -> Hello {
 
 /// Connects, and insists that the gateway has the session.
 fn resume(gateway: &Gateway, hello: &Hello) -> Client {
-    match Client::try_connect(gateway.mqtt(), hello) {
-        (
-            client,
-            Ok(Packet::Connack {
-                session_present: true,
-                code: 0,
-                ..
-            }),
-        ) => client,
-        (_, answer) => panic!("{} has no session: {answer:?}", hello.id),
-    }
-}
-
-/// Leaves once the gateway has read everything before.
-fn leave(mut client: Client) {
-    client.send(&[0xe0, 0]);
-    client.until_closed(SOON).unwrap();
+    let (client, has_session) = Client::resume(gateway.mqtt(), hello);
+    assert!(has_session, "{} has no session", hello.id);
+    client
 }
 
 /// The payload, QoS and packet id of the next message, which is not acknowledged.
 fn next_message(client: &mut Client) -> (String, u8, u16) {
-    match client.wait(|packet| matches!(packet, Packet::Publish { .. })) {
+    match client.wait(Packet::is_publish) {
         Packet::Publish {
             payload, qos, id, ..
         } => (String::from_utf8(payload).unwrap(), qos, id),
@@ -59,20 +45,18 @@ fn next_message(client: &mut Client) -> (String, u8, u16) {
 
 fn publish_exactly_once(client: &mut Client, topic: &str, payload: &str) {
     let id = client.publish(topic, payload.as_bytes(), 2, false);
-    client.wait(|packet| *packet == Packet::Pubrec { id, reason: 0 });
-    client.ack(PUBREL, id);
-    client.wait(|packet| *packet == Packet::Pubcomp { id });
+    client.complete(id);
 }
 
 pub fn write(gateway: &Gateway, round: &str) {
-    let mut sender = Client::connect(gateway.mqtt(), &hello(round, "sender"));
+    let mut sender = gateway.connect(&hello(round, "sender"));
     write_at_qos_1(gateway, round, &mut sender);
     write_at_qos_2(gateway, round, &mut sender);
     write_retained(gateway, round);
     let topic = format!("{round}/unreleased");
     sender.send(&publish(4, &topic, b"once", 2, false, UNRELEASED));
     sender.wait(|packet| matches!(packet, Packet::Pubrec { .. }));
-    leave(sender);
+    sender.leave();
 }
 
 pub fn check(gateway: &Gateway, round: &str) {
@@ -95,16 +79,16 @@ pub fn check(gateway: &Gateway, round: &str) {
 /// A reader that got two of five messages, and a shared subscription whose worker is away.
 fn write_at_qos_1(gateway: &Gateway, round: &str, sender: &mut Client) {
     let topic = format!("{round}/jobs/1");
-    let mut reader = Client::connect(gateway.mqtt(), &hello(round, "reader"));
+    let mut reader = gateway.connect(&hello(round, "reader"));
     reader.subscribe(&[(&format!("{round}/jobs/+"), 1)]);
     for payload in ["0", "1"] {
         sender.publish_acked(&topic, payload.as_bytes());
         reader.receive();
     }
-    leave(reader);
-    let mut worker = Client::connect(gateway.mqtt(), &hello_v5(round, "worker"));
+    reader.leave();
+    let mut worker = gateway.connect(&hello_v5(round, "worker"));
     worker.subscribe(&[(&format!("$share/workers/{round}/jobs/#"), 1)]);
-    leave(worker);
+    worker.leave();
     for payload in ["2", "3", "4"] {
         sender.publish_acked(&topic, payload.as_bytes());
     }
@@ -122,7 +106,7 @@ fn check_at_qos_1(gateway: &Gateway, round: &str, sender: &mut Client) {
 /// A reader with a message in each step of QoS 2: complete, released, sent, and waiting.
 fn write_at_qos_2(gateway: &Gateway, round: &str, sender: &mut Client) {
     let topic = format!("{round}/orders");
-    let mut reader = Client::connect(gateway.mqtt(), &hello_v5(round, "exact"));
+    let mut reader = gateway.connect(&hello_v5(round, "exact"));
     // It has the subscription identifier 9, No Local, Retain As Published and QoS 2.
     let head = [&[0, 1][..], &with_length(&[0x0b, 9])].concat();
     reader.send(&frame(0x82, &[head, string(&topic), vec![0x0e]].concat()));
@@ -138,7 +122,7 @@ fn write_at_qos_2(gateway: &Gateway, round: &str, sender: &mut Client) {
             reader.ack(PUBCOMP, id);
         }
     }
-    leave(reader);
+    reader.leave();
     publish_exactly_once(sender, &topic, "waiting");
 }
 
@@ -153,7 +137,7 @@ fn check_at_qos_2(gateway: &Gateway, round: &str, sender: &mut Client) {
 }
 
 fn write_retained(gateway: &Gateway, round: &str) {
-    let mut lamp = Client::connect(gateway.mqtt(), &Hello::v5("lamp"));
+    let mut lamp = gateway.connect(&Hello::v5("lamp"));
     for (name, payload) in [
         ("a", "on"),
         ("a", "off"),
@@ -177,7 +161,7 @@ fn write_retained(gateway: &Gateway, round: &str) {
 }
 
 fn check_retained(gateway: &Gateway, round: &str) {
-    let mut reader = Client::connect(gateway.mqtt(), &Hello::v5("display"));
+    let mut reader = gateway.connect(&Hello::v5("display"));
     reader.subscribe(&[(&format!("{round}/state/#"), 1)]);
     let mut got = [reader.receive(), reader.receive()];
     got.sort();
@@ -189,7 +173,7 @@ fn check_retained(gateway: &Gateway, round: &str) {
 /// A client with a retained will, which the log has when this returns.
 pub fn connect_with_will(gateway: &Gateway, id: &str) -> Client {
     let hello = Hello::v3(id).will(&format!("wills/{id}"), "offline", 1, true);
-    let client = Client::connect(gateway.mqtt(), &hello);
+    let client = gateway.connect(&hello);
     eventually("the will is stored", SOON, || {
         let wills = gateway.log_now("_wills")?;
         wills.iter().any(|will| will.key == id).then_some(())
@@ -199,15 +183,12 @@ pub fn connect_with_will(gateway: &Gateway, id: &str) -> Client {
 
 /// Waits until the gateway sends the will of such a client.
 pub fn expect_will(gateway: &Gateway, id: &str, time: Duration) {
-    let mut reader = Client::connect(
-        gateway.mqtt(),
-        &Hello {
-            keep_alive_s: 0,
-            ..Hello::v3("")
-        },
-    );
+    let mut reader = gateway.connect(&Hello {
+        keep_alive_s: 0,
+        ..Hello::v3("")
+    });
     reader.subscribe(&[(&format!("wills/{id}"), 1)]);
-    let will = reader.try_wait(time, |packet| matches!(packet, Packet::Publish { .. }));
+    let will = reader.try_wait(time, Packet::is_publish);
     let is_right = matches!(&will, Ok(Packet::Publish { payload, .. }) if payload == b"offline");
     assert!(is_right, "the will of {id}: {will:?}");
 }

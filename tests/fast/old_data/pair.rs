@@ -1,20 +1,17 @@
 //! The fixture of a pair: the leader was killed, and the other gateway spooled until it was, too.
 
 use std::path::Path;
-use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::archive::{after_a_boot, notes, save_notes};
 use super::mqtt::{connect_with_will, expect_will};
 use test_support::eventually;
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, Hello};
+use test_support::gateways::{AGREED, found, members};
+use test_support::mqtt::Hello;
 
 const NAMES: [&str; 2] = ["gw1", "gw2"];
-
-/// How long a site may take to agree on something.
-const AGREED: Duration = Duration::from_secs(60);
 
 /// Messages in the log of both gateways, and as many in the spool of the second one.
 const SHARED: usize = 20;
@@ -38,9 +35,7 @@ pub fn write(folder: &Path) {
     let network = format!("127.{}.{}", fastrand::u8(1..), fastrand::u8(..));
     save_notes(folder, &json!({ "network": network }));
     let [first, second] = start(folder);
-    let invitation = first.ask(&["site", "invite", "--name", NAMES[0]]);
-    let token = invitation.split_whitespace().last().unwrap();
-    second.ask(&["site", "join", token, "--name", NAMES[1]]);
+    found([&first, &second]);
     assert_eq!(leader_of_both(&first), 0);
     // The second gateway has started again to join, and has other ports now.
     second.stop();
@@ -50,10 +45,9 @@ pub fn write(folder: &Path) {
     let _connected = [0, 1].map(|at| connect_with_will(&both[at], NAMES[at]));
     let (leader, follower) = (both.remove(leader), both.remove(0));
 
-    let mut reader = Client::connect(follower.mqtt(), &Hello::v3("reader").persistent());
-    reader.subscribe(&[("plant/#", 1)]);
+    let reader = follower.subscriber(&Hello::v3("reader").persistent(), "plant/#", 1);
     reader.disconnect();
-    let mut device = Client::connect(follower.mqtt(), &Hello::v3("press"));
+    let mut device = follower.connect(&Hello::v3("press"));
     for number in 0..SHARED {
         device.publish_acked("plant/count", number.to_string().as_bytes());
     }
@@ -76,14 +70,11 @@ pub fn check(folder: &Path) {
     let at = leader_of_both(&both[0]);
     let (leader, follower) = (both.remove(at), both.remove(0));
 
-    let mut reader = Client::connect(leader.mqtt(), &Hello::v3("reader").persistent());
+    let mut reader = leader.connect(&Hello::v3("reader").persistent());
     let got = (0..2 * SHARED).map(|_| String::from_utf8(reader.receive().1).unwrap());
     assert_eq!(got.collect::<Vec<_>>(), numbers(2 * SHARED));
     reader.subscribe(&[("state/press", 1)]);
-    assert_eq!(
-        reader.receive(),
-        ("state/press".into(), "spooled".into(), true)
-    );
+    reader.expect_message("state/press", b"spooled", true);
 
     follower.kill9();
     expect_will(&leader, NAMES[1 - at], AGREED);
@@ -107,9 +98,7 @@ fn has_messages(gateway: &Gateway, count: usize) {
 /// Waits until both gateways vote, and gives the place of the leader in [`NAMES`].
 pub fn leader_of_both(gateway: &Gateway) -> usize {
     eventually("both vote and one leads", AGREED, || {
-        let said = gateway.run(&["site", "status", "--json"]).stdout;
-        let status: Value = serde_json::from_slice(&said).ok()?;
-        let members = status["members"].as_array()?;
+        let members = members(gateway);
         let voters = members.iter().filter(|member| member["votes"] == true);
         let leader = members.iter().find(|member| member["leads"] == true)?;
         let at = NAMES.iter().position(|name| leader["name"] == *name);

@@ -5,7 +5,6 @@ use firmware_client::{Event, Level};
 
 use super::*;
 use test_support::gateway::Setup;
-use test_support::scratch;
 use test_support::sensor::{KEY_HEX, Sensor};
 
 pub(super) const DEVICE_DOOR: [&str; 2] = ["--device", "127.0.0.1:0"];
@@ -18,10 +17,9 @@ pub(super) fn sends(
     messages: &[(&str, &str)],
 ) -> Vec<bool> {
     let allow = allow.join(" --allow ");
-    run(
-        gateway,
-        &format!("device add {name} --key {KEY_HEX} --allow {allow}"),
-    );
+    gateway.command(&format!(
+        "device add {name} --key {KEY_HEX} --allow {allow}"
+    ));
     let mut sensor = Sensor::new(name);
     let mut is_taken = Vec::new();
     for (topic, key) in messages {
@@ -38,8 +36,7 @@ pub(super) fn sends(
 
 #[test]
 fn a_device_does_not_write_the_topics_of_the_gateway() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).args(&DEVICE_DOOR).start();
+    let gateway = Setup::fresh().args(&DEVICE_DOOR).start();
     let messages = [("a", ""), ("$SYS/broker/uptime", ""), ("_users", "")];
     assert_eq!(
         sends(&gateway, "press-7", &["#"], &messages),
@@ -49,15 +46,14 @@ fn a_device_does_not_write_the_topics_of_the_gateway() {
 
 #[test]
 fn the_key_of_a_device_does_not_replace_the_message_of_a_foreign_topic() {
-    let dir = scratch();
-    let gateway = Setup::on(dir.path()).args(&DEVICE_DOOR).start();
+    let gateway = Setup::fresh().args(&DEVICE_DOOR).start();
     let messages = [
         ("dev/a", "plant/1/recipe"),
         ("dev/a", "dev/b"),
         ("dev/a", ""),
     ];
     assert_eq!(sends(&gateway, "first", &["dev/#"], &messages), [true; 3]);
-    run(&gateway, "topic set mqtt cleanup.policy=compact");
+    gateway.command("topic set mqtt cleanup.policy=compact");
     assert_eq!(
         sends(&gateway, "second", &["dev/#"], &messages),
         [false, true, true]

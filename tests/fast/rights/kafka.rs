@@ -4,19 +4,13 @@ use super::*;
 use test_support::gateway::Setup;
 use test_support::mqtt::{frame, split_frame, string, with_length};
 use test_support::raw_kafka::topics::batch;
-use test_support::scratch;
 
 const NO_RECIPES: &str = "--publish # --subscribe # --deny plant/+/recipe/#";
 const RECIPE: &str = "plant/1/recipe/x";
 
-fn everybody(gateway: &Gateway) -> raw_kafka::Client {
-    raw_kafka::Client::connect(gateway.kafka_address())
-}
-
 #[test]
 fn a_plus_at_the_first_level_allows_no_kafka_resource_but_denies_it() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let two = User::add(&gateway, "two", "--publish +/+");
     assert!(!manages(&mut two.kafka(&gateway, "c"), "mqtt"));
     assert!(publishes(&mut two.mqtt(&gateway, "c"), "a/b"));
@@ -30,18 +24,14 @@ fn a_plus_at_the_first_level_allows_no_kafka_resource_but_denies_it() {
     let all = User::add(&gateway, "all", "--publish # --subscribe #");
     let mut client = all.kafka(&gateway, "c");
     assert!(manages(&mut client, "mqtt") && fetch(&mut client, "mqtt").is_some());
-    everybody(&gateway).create("orders", 1, &[]);
-    run(
-        &gateway,
-        "user set all --deny +/cluster --deny +/topic/orders",
-    );
+    gateway.kafka().create("orders", 1, &[]);
+    gateway.command("user set all --deny +/cluster --deny +/topic/orders");
     assert!(!manages(&mut client, "orders") && fetch(&mut client, "orders").is_none());
 }
 
 #[test]
 fn a_star_or_a_slash_in_a_name_is_only_a_letter() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let own = User::add(
         &gateway,
         "own",
@@ -57,8 +47,7 @@ fn a_star_or_a_slash_in_a_name_is_only_a_letter() {
 
 #[test]
 fn a_fetch_that_waits_gets_nothing_once_the_right_is_gone() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let changes = [
         "remove a",
         "set b --lock",
@@ -66,14 +55,12 @@ fn a_fetch_that_waits_gets_nothing_once_the_right_is_gone() {
         "set d --deny $kafka/topic/d",
     ];
     for (name, change) in ["a", "b", "c", "d"].into_iter().zip(changes) {
-        everybody(&gateway).create(name, 1, &[]);
+        gateway.kafka().create(name, 1, &[]);
         let mut client = User::add(&gateway, name, "--subscribe #").kafka(&gateway, "c");
         client.send(12, &fetching(name, 0).with_max_wait_ms(60_000));
         assert!(client.is_waiting());
-        run(&gateway, &format!("user {change}"));
-        everybody(&gateway)
-            .produce(name, &batch(&["later"]))
-            .unwrap();
+        gateway.command(&format!("user {change}"));
+        gateway.kafka().produce(name, &batch(&["later"])).unwrap();
         let answer = client.receive::<FetchRequest>(12);
         let found = &answer.responses[0].partitions[0];
         assert_eq!(
@@ -86,54 +73,29 @@ fn a_fetch_that_waits_gets_nothing_once_the_right_is_gone() {
 
 #[test]
 fn no_header_lets_a_record_have_the_key_of_a_denied_topic() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let mut client = User::add(&gateway, "anna", NO_RECIPES).kafka(&gateway, "c");
-    let mut narrow = User::add(
-        &gateway,
-        "bert",
-        "--publish own/# --publish $kafka/topic/mqtt",
-    )
-    .kafka(&gateway, "c");
-    assert!(produces(
-        &mut narrow,
-        "mqtt",
-        naming("any text", &[Some("own/a")])
-    ));
-    assert!(!produces(
-        &mut client,
-        "mqtt",
-        naming(RECIPE, &[Some("own/a")])
-    ));
-    run(&gateway, "topic set mqtt cleanup.policy=compact");
+    let rights = "--publish own/# --publish $kafka/topic/mqtt";
+    let mut narrow = User::add(&gateway, "bert", rights).kafka(&gateway, "c");
+    let writes = |client: &mut raw_kafka::Client, key: &str, headers: &[Option<&str>]| {
+        produces(client, "mqtt", naming(key, headers))
+    };
+    assert!(writes(&mut narrow, "any text", &[Some("own/a")]));
+    assert!(!writes(&mut client, RECIPE, &[Some("own/a")]));
+    gateway.command("topic set mqtt cleanup.policy=compact");
     for header in [Some(""), None, Some("own/a"), Some("$x"), Some("a/#")] {
-        assert!(
-            !produces(&mut client, "mqtt", naming(RECIPE, &[header])),
-            "{header:?}"
-        );
-        assert!(
-            !produces(&mut narrow, "mqtt", naming("other/a", &[header])),
-            "{header:?}"
-        );
+        assert!(!writes(&mut client, RECIPE, &[header]), "{header:?}");
+        assert!(!writes(&mut narrow, "other/a", &[header]), "{header:?}");
     }
-    assert!(!produces(
-        &mut client,
-        "mqtt",
-        naming("a", &[Some("a"), Some(RECIPE)])
-    ));
-    assert!(produces(&mut client, "mqtt", naming("plant/1/temp", &[])));
-    assert!(produces(
-        &mut narrow,
-        "mqtt",
-        naming("own/a", &[Some("own/b")])
-    ));
+    assert!(!writes(&mut client, "a", &[Some("a"), Some(RECIPE)]));
+    assert!(writes(&mut client, "plant/1/temp", &[]));
+    assert!(writes(&mut narrow, "own/a", &[Some("own/b")]));
 }
 
 #[test]
 fn a_key_that_says_only_a_part_of_a_denied_topic_is_refused() {
-    let dir = scratch();
     let route = "[[route]]\nfilter = \"plant/+/recipe/#\"\ntopic = \"recipes\"\nkey = \"{1}\"";
-    let gateway = Setup::on(dir.path()).config(route).start();
+    let gateway = Setup::fresh().config(route).start();
     let anna = User::add(&gateway, "anna", "--publish # --deny plant/1/recipe/#");
     let mut client = anna.kafka(&gateway, "c");
     assert!(!produces(&mut client, "recipes", naming("1", &[])));
@@ -142,8 +104,7 @@ fn a_key_that_says_only_a_part_of_a_denied_topic_is_refused() {
 
 #[test]
 fn a_topic_with_denied_messages_cannot_be_changed_or_deleted() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let anna = User::add(
         &gateway,
         "anna",
@@ -151,7 +112,7 @@ fn a_topic_with_denied_messages_cannot_be_changed_or_deleted() {
     );
     let mut client = anna.kafka(&gateway, "c");
     client.create("orders", 1, &[]);
-    everybody(&gateway).create("payments", 1, &[]);
+    gateway.kafka().create("payments", 1, &[]);
     assert_eq!(
         ["orders", "payments", "mqtt"].map(|topic| manages(&mut client, topic)),
         [true, false, false]
@@ -160,9 +121,8 @@ fn a_topic_with_denied_messages_cannot_be_changed_or_deleted() {
 
 #[test]
 fn a_consumer_does_not_get_records_whose_mqtt_topic_is_denied() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    let mut writer = everybody(&gateway);
+    let gateway = Gateway::fresh();
+    let mut writer = gateway.kafka();
     writer.create("orders", 1, &[]);
     let (open, secret) = (
         naming("open", &[Some("a")]),
@@ -188,8 +148,7 @@ fn a_consumer_does_not_get_records_whose_mqtt_topic_is_denied() {
 #[test]
 fn user_properties_cannot_pose_as_our_headers_and_reach_subscribers_unchanged() {
     use std::io::{Read, Write};
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let names = [
         "mqtt.qos",
         "mqtt.topic",
@@ -200,22 +159,14 @@ fn user_properties_cannot_pose_as_our_headers_and_reach_subscribers_unchanged() 
     ];
     let properties = names.map(|name| [vec![0x26], string(name), string("0")].concat());
     let properties = with_length(&properties.concat());
-    let mut sender = Client::connect(gateway.mqtt(), &Hello::v5("dev7"));
+    let mut sender = gateway.connect(&Hello::v5("dev7"));
     sender.send(&frame(
         0x33,
         &[&string("a/b")[..], &[0, 1], &properties, b"x"].concat(),
     ));
-    sender.wait(|packet| {
-        matches!(
-            packet,
-            Packet::Puback {
-                reason: 0 | 0x10,
-                ..
-            }
-        )
-    });
+    sender.wait(Packet::is_taken);
 
-    let headers = fetch(&mut everybody(&gateway), "mqtt")
+    let headers = fetch(&mut gateway.kafka(), "mqtt")
         .unwrap()
         .remove(0)
         .headers;

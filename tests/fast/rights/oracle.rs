@@ -274,10 +274,8 @@ impl Plant {
     }
 
     fn leave_will(&self, user: &User, id: &str, topic: &str) -> Client {
-        Client::connect(
-            self.gateway.mqtt(),
-            &user.hello(id).will(topic, "will", 1, false),
-        )
+        let hello = user.hello(id).will(topic, "will", 1, false);
+        self.gateway.connect(&hello)
     }
 
     /// The topics of the wills that are sent while `leave` ends connections with this id.
@@ -317,7 +315,7 @@ impl Plant {
     /// The last step takes everything away.
     fn expect_shut_out(&mut self, id: &str, mut old: Connections, command: &str) {
         let wills = self.wills(id, |plant| {
-            run(&plant.gateway, command);
+            plant.gateway.command(command);
             assert!(!TOPICS.iter().any(|topic| publishes(&mut old.mqtt, topic)));
             drop(old.mqtt);
         });
@@ -419,10 +417,8 @@ fn random_model(random: &mut Rng, case: u64) -> Model {
 fn run_case(plant: &mut Plant, random: &mut Rng, case: u64) -> Vec<Granted> {
     let mut model = random_model(random, case);
     let (id, group) = (model.client_id, model.group_name.clone());
-    run(
-        &plant.gateway,
-        &format!("group set {group} {}", model.group.flags()),
-    );
+    let command = format!("group set {group} {}", model.group.flags());
+    plant.gateway.command(&command);
     let user = User::add(
         &plant.gateway,
         USER,
@@ -437,7 +433,7 @@ fn run_case(plant: &mut Plant, random: &mut Rng, case: u64) -> Vec<Granted> {
         } else {
             model.narrow(random)
         };
-        run(&plant.gateway, &command);
+        plant.gateway.command(&command);
         let mut granted = plant.try_mqtt(&user, id, old.mqtt, old.will);
         granted.extend(try_kafka(&mut old.kafka));
         check_that_doors_agree(&granted, &model);
@@ -460,7 +456,7 @@ fn run_case(plant: &mut Plant, random: &mut Rng, case: u64) -> Vec<Granted> {
     };
     plant.expect_shut_out(id, old, command);
     if locks {
-        run(&plant.gateway, "user remove n");
+        plant.gateway.command("user remove n");
     }
     steps
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use test_support::gateway::{Setup, command_on};
+use test_support::gateway::{Setup, certificate_lines, command_on, make_certificates};
 use test_support::scratch;
 use test_support::tunnel::Way;
 
@@ -11,7 +11,7 @@ use test_support::tunnel::Way;
 fn with_certificates(dir: &Path) -> (Gateway, std::net::SocketAddr) {
     let tls = dir.join("tls");
     if !tls.exists() {
-        assert!(command_on(dir, &["certificate"]).status.success());
+        make_certificates(dir, &["press-7"]);
         assert!(
             command_on(dir, &["certificate", "client", "press-7"])
                 .status
@@ -19,16 +19,11 @@ fn with_certificates(dir: &Path) -> (Gateway, std::net::SocketAddr) {
         );
     }
     let listener = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
-    let [cert, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|name| tls.join(name));
-    let files = format!("cert_file = {cert:?}\nkey_file = {key:?}\nclient_ca_file = {ca:?}");
+    let files = certificate_lines(dir) + &format!("client_ca_file = {:?}", tls.join("ca.crt"));
     let gateway = Setup::on(dir)
         .listeners(&[listener, listener, &files].concat())
         .start();
-    let said = gateway.said().join(" ");
-    let address = said
-        .split(' ')
-        .find_map(|word| word.strip_prefix("mqtts://"));
-    let way = Way::to(address.unwrap().parse().unwrap());
+    let way = Way::to(gateway.listener("mqtts", 0));
     (gateway, way.tls(&tls, Some("press-7")).open())
 }
 
@@ -37,28 +32,20 @@ fn a_removed_user_with_a_certificate_is_sent_away_and_stays_out() {
     let dir = scratch();
     let (gateway, tunnel) = with_certificates(dir.path());
     let add = "user add press-7 --no-password --publish dev/%u/#";
-    run(&gateway, add);
+    gateway.command(add);
     let mut client = Client::connect(tunnel, &Hello::v5("c"));
     assert!(!publishes(&mut client, "valve/7/set"));
-    run(&gateway, "user remove press-7");
+    gateway.command("user remove press-7");
     assert!(!publishes(&mut client, "dev/press-7/a"));
     client.until_closed(SOON).unwrap();
     gateway.kill9();
 
     let (gateway, tunnel) = with_certificates(dir.path());
-    let (_, answer) = Client::try_connect(tunnel, &Hello::v5("c"));
-    assert!(
-        matches!(answer, Ok(Packet::Connack { code: 0x86, .. })),
-        "{answer:?}"
-    );
-    assert!(run(&gateway, "user list").starts_with("no users yet"));
-    assert!(
-        !gateway
-            .run(&["user", "set", "press-7", "--unlock"])
-            .status
-            .success()
-    );
-    run(&gateway, add);
+    let code = Client::connack_code(tunnel, &Hello::v5("c"));
+    assert_eq!(code, 0x86);
+    assert!(gateway.command("user list").starts_with("no users yet"));
+    gateway.refusal(&["user", "set", "press-7", "--unlock"]);
+    gateway.command(add);
     assert!(publishes(
         &mut Client::connect(tunnel, &Hello::v5("c")),
         "dev/press-7/a"
@@ -68,11 +55,10 @@ fn a_removed_user_with_a_certificate_is_sent_away_and_stays_out() {
 /// Without any user, a client may give a name and count as one without.
 #[test]
 fn the_last_user_does_not_come_back_as_a_client_without_a_name() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let anna = User::add(&gateway, "anna", "--subscribe public/#");
-    run(&gateway, "user remove anna");
-    assert_eq!(connack(&gateway, &anna.hello("c")), 0x86);
+    gateway.command("user remove anna");
+    assert_eq!(Client::connack_code(gateway.mqtt(), &anna.hello("c")), 0x86);
 }
 
 #[test]
@@ -88,69 +74,59 @@ fn a_removed_user_does_not_uncover_its_namesake_in_the_password_file() {
     let config = format!("[mqtt]\npassword_file = {file:?}");
     let gateway = Setup::on(dir.path()).config(&config).start();
     let older = Hello::v5("c").login("anna", "older");
-    assert_eq!(connack(&gateway, &older), 0);
+    assert_eq!(Client::connack_code(gateway.mqtt(), &older), 0);
     User::add(&gateway, "anna", "--subscribe public/#");
-    run(&gateway, "user remove anna");
-    assert_eq!(connack(&gateway, &older), 0x86);
+    gateway.command("user remove anna");
+    assert_eq!(Client::connack_code(gateway.mqtt(), &older), 0x86);
 }
 
 #[test]
 fn the_clients_of_a_removed_group_do_not_fall_back_on_wider_rights() {
     for group in ["default", "anonymous"] {
-        let dir = scratch();
-        let gateway = Gateway::start(dir.path());
-        run(&gateway, &format!("group set {group} --publish public/#"));
-        let said = run(&gateway, &format!("group remove {group}"));
-        let mut client = Client::connect(gateway.mqtt(), &Hello::v5("c"));
+        let gateway = Gateway::fresh();
+        gateway.command(&format!("group set {group} --publish public/#"));
+        let said = gateway.command(&format!("group remove {group}"));
+        let mut client = gateway.connect(&Hello::v5("c"));
         assert!(!publishes(&mut client, "valve/7/set") && !publishes(&mut client, "public/a"));
-        run(&gateway, said.split_once("edge-broker ").unwrap().1);
+        gateway.command(said.split_once("edge-broker ").unwrap().1);
         assert!(publishes(&mut client, "valve/7/set"), "{said}");
     }
 }
 
 #[test]
 fn the_denials_of_a_removed_group_stay_until_they_are_lifted() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    run(
-        &gateway,
-        "group set guests --publish lobby/# --deny plant/+/recipe",
-    );
+    let gateway = Gateway::fresh();
+    gateway.command("group set guests --publish lobby/# --deny plant/+/recipe");
     let anna = User::add(&gateway, "anna", "--group guests --publish plant/#");
-    let said = run(&gateway, "group remove guests");
+    let said = gateway.command("group remove guests");
     let mut client = anna.mqtt(&gateway, "c");
     assert!(!publishes(&mut client, "plant/1/recipe") && !publishes(&mut client, "lobby/a"));
     for command in said.split("edge-broker ").skip(1) {
-        run(&gateway, &command.replace("&&", ""));
+        gateway.command(&command.replace("&&", ""));
     }
     assert!(publishes(&mut client, "plant/1/recipe"));
-    assert!(run(&gateway, "group list").starts_with("no groups yet"));
+    assert!(gateway.command("group list").starts_with("no groups yet"));
 }
 
 #[test]
 fn a_user_that_is_narrowed_keeps_the_denials_of_the_default_group() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
-    run(
-        &gateway,
-        "group set default --publish # --deny plant/+/recipe",
-    );
+    let gateway = Gateway::fresh();
+    gateway.command("group set default --publish # --deny plant/+/recipe");
     let anna = User::add(&gateway, "anna", "");
-    run(&gateway, "user set anna --publish plant/#");
+    gateway.command("user set anna --publish plant/#");
     let mut client = anna.mqtt(&gateway, "c");
     assert!(publishes(&mut client, "plant/1/temp") && !publishes(&mut client, "plant/1/recipe"));
 }
 
 #[test]
 fn a_change_counts_for_the_very_next_message() {
-    let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Gateway::fresh();
     let anna = User::add(&gateway, "anna", "--publish # --subscribe #");
     let mut client = anna.mqtt(&gateway, "c");
     client.subscribe(&[("in/#", 1)]);
-    let mut sender = Client::connect(gateway.mqtt(), &Hello::v5("sender"));
+    let mut sender = gateway.connect(&Hello::v5("sender"));
     for denied in ["a", "b", "c"] {
-        run(&gateway, &format!("user set anna --deny +/{denied}"));
+        gateway.command(&format!("user set anna --deny +/{denied}"));
         assert!(!publishes(&mut client, &format!("out/{denied}")));
         sender.publish_acked(&format!("in/{denied}"), b"x");
         sender.publish_acked("in/other", b"x");

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use super::device::{Device, Order, Profile};
 use super::site::{far_apart, flush, retained, settings, wait_until_ready};
 use crate::plant::{Plant, name};
-use test_support::eventually;
 use test_support::gateways::{AGREED, sees_lead};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::mqtt::{Client, Hello};
+use test_support::{eventually, wait_until};
 
 /// With this `will_after_s`, the leader sends no wills during a test.
 const NEVER_S: u32 = 600;
@@ -208,11 +208,11 @@ fn sensors(plant: &mut Plant, place: u8) -> [Device; 2] {
 
 /// Waits until a gateway retains the will of each device.
 fn wait_for_wills(plant: &Plant, place: u8, sensors: &[Device]) {
-    eventually("the wills are sent", AGREED, || {
+    wait_until("the wills are sent", AGREED, || {
         sleep(Duration::from_millis(300));
         let status = retained(plant, place, "status/+", sensors.len());
         let offline = status.values().filter(|one| one.starts_with("offline"));
-        (offline.count() == sensors.len()).then_some(())
+        offline.count() == sensors.len()
     });
 }
 
@@ -298,9 +298,9 @@ fn will_of_a_device_that_was_closed(hello: Hello, then: fn(&mut Plant, u8)) {
     sleep(SPOOLED);
     let _newer = connect(b, &hello.will("status", "offline", 1, true));
     plant.rejoin(b);
-    eventually("B closes the connection", AGREED, || {
+    wait_until("B closes the connection", AGREED, || {
         let is_closed = |line: &String| line.contains("client sensor closed");
-        plant.said(b).iter().any(is_closed).then_some(())
+        plant.said(b).iter().any(is_closed)
     });
     sleep(SPOOLED);
     flush(&mut plant);

@@ -12,10 +12,10 @@ use std::time::Duration;
 use super::connection::Connector;
 use super::history::History;
 use crate::plant::Plant;
-use test_support::eventually;
 use test_support::gateways::AGREED;
 use test_support::lan::CLIENTS;
 use test_support::notebook::Notebook;
+use test_support::wait_until;
 
 /// The way a device chooses its gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -220,7 +220,7 @@ impl Device {
 
     pub fn wait_until(&self, what: &str, is_so: impl Fn(&State) -> bool) {
         let what = format!("{} {what}", self.profile.name);
-        eventually(&what, AGREED, || is_so(&self.state()).then_some(()));
+        wait_until(&what, AGREED, || is_so(&self.state()));
     }
 
     /// Its last connections and the packets of one message, for the text of a failure.

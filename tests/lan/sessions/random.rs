@@ -83,17 +83,17 @@ fn run_long(count: u8) {
     // The wills that a start had put off have been sent by now, and may have hit the living.
     let findings = fleet.settle();
     fleet.insist(&findings);
-    proved("lan-long", &format!("{time_s} s, {}", summary(&fleet)));
+    proved!("{time_s} s, {}", summary(&fleet));
 }
 
 #[test]
 fn clients_of_a_pair_see_no_fault() {
-    proved("lan", &summary(&run(2, SHORT)));
+    proved!("{}", summary(&run(2, SHORT)));
 }
 
 #[test]
 fn clients_of_three_gateways_see_no_fault() {
-    proved("lan", &summary(&run(3, SHORT)));
+    proved!("{}", summary(&run(3, SHORT)));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::relay::Relay;
 use test_support::gateways::{AGREED, all_may_fail};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::mqtt::{Client, Hello, Packet, SOON, subscribe};
-use test_support::{eventually, scratch_root};
+use test_support::{eventually, scratch_root, wait_until};
 
 /// The delay of each packet between gateways that are far apart.
 const DELAY: Duration = Duration::from_millis(20);
@@ -55,12 +55,12 @@ pub fn flush(plant: &mut Plant) {
     devices.iter().for_each(Device::wait_until_idle);
     for sender in &devices {
         let marker = &sender.profile.name;
-        eventually(&format!("all gateways deliver {marker}"), AGREED, || {
+        wait_until(&format!("all gateways deliver {marker}"), AGREED, || {
             // It is repeated, because a reader that had to reconnect has missed it.
             sender.publish("flush", marker);
             std::thread::sleep(Duration::from_millis(100));
             let has_it = |reader: &Device| reader.state().received().contains(marker);
-            devices.iter().all(has_it).then_some(())
+            devices.iter().all(has_it)
         });
     }
 }

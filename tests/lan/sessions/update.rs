@@ -71,13 +71,12 @@ fn update(count: u8, is_leader_first: bool) {
     let findings = fleet.settle();
     fleet.insist(&findings);
     let first = if is_leader_first { "first" } else { "last" };
-    let text = format!(
+    proved!(
         "{count} gateways of {RELEASED} are updated, the leader {first}: {}, 0 lost, 0 sessions \
          gone, {} repeats at QoS 2 while the release ran",
         fleet.so_far(),
         repeats.len()
     );
-    proved("lan-long", &text);
 }
 
 #[test]

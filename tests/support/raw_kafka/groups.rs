@@ -129,6 +129,14 @@ impl Member {
 }
 
 impl Transactor {
+    pub fn of(name: &str, given: &InitProducerIdResponse) -> Transactor {
+        Transactor {
+            name: text(name),
+            id: given.producer_id,
+            epoch: given.producer_epoch,
+        }
+    }
+
     pub fn adding(&self, topic: &str) -> AddPartitionsToTxnRequest {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(text(topic))
@@ -209,11 +217,7 @@ impl Client {
     pub fn transactor(&mut self, name: &str) -> Transactor {
         let given = self.ask(4, &initing(Some(name)));
         assert_eq!(given.error_code, 0, "{given:?}");
-        Transactor {
-            name: text(name),
-            id: given.producer_id,
-            epoch: given.producer_epoch,
-        }
+        Transactor::of(name, &given)
     }
 
     /// Adds partition 0 of the topic to the producer's transaction.

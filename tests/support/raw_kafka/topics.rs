@@ -1,23 +1,16 @@
 //! Requests about topics and records. All are about partition 0, unless they name another.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use kafka_wire::protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_wire::protocol::*;
 use kafka_wire::{BatchBuilder, Bytes, Compression, Record, RecordBatch};
 
 use super::{Client, text};
-
-pub fn now_ms() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as i64
-}
+use crate::clock::wall_ms;
 
 /// A record of this moment whose key is `k`.
 pub fn record(value: impl Into<Bytes>) -> Record {
     Record {
-        timestamp_ms: now_ms(),
+        timestamp_ms: wall_ms(),
         key: Some("k".into()),
         value: Some(value.into()),
         headers: Vec::new(),
@@ -42,6 +35,12 @@ pub fn batches(fetched: &PartitionData) -> Vec<RecordBatch> {
     std::iter::from_fn(|| RecordBatch::split_first(&mut bytes).unwrap()).collect()
 }
 
+/// The producer and the first offset of each aborted transaction.
+pub fn aborted(fetched: &PartitionData) -> Vec<(i64, i64)> {
+    let all = fetched.aborted_transactions.iter().flatten();
+    all.map(|one| (one.producer_id, one.first_offset)).collect()
+}
+
 pub fn new_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreatableTopic {
     let config = |(name, value): &(&str, &str)| {
         CreatableTopicConfig::default()
@@ -59,6 +58,23 @@ pub fn creating(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     CreateTopicsRequest::default()
         .with_topics(topics)
         .with_timeout_ms(10_000)
+}
+
+pub fn deleting(topic: &str) -> DeleteTopicsRequest {
+    DeleteTopicsRequest::default()
+        .with_topic_names(vec![text(topic)])
+        .with_timeout_ms(9000)
+}
+
+/// Up to an offset; -1 is the end.
+pub fn deleting_records(topic: &str, offset: i64) -> DeleteRecordsRequest {
+    let partition = DeleteRecordsPartition::default().with_offset(offset);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(text(topic))
+        .with_partitions(vec![partition]);
+    DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(9000)
 }
 
 pub fn metadata_of(topic: &str) -> MetadataRequest {
