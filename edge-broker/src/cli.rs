@@ -112,7 +112,6 @@ pub struct Common {
 /// Flags of `serve`. They win over the configuration file.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ServeArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Configuration file [default: $EDGE_BROKER_CONFIG, else /etc/edge-broker/edge-broker.toml,
@@ -146,7 +145,6 @@ pub struct ServeArgs {
 /// Flags of `check-config`.
 #[derive(Debug, Clone, Args)]
 pub struct CheckConfigArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// File to check [default: the one that serve would read]
@@ -161,7 +159,6 @@ pub struct CheckConfigArgs {
 pub enum TopicCommand {
     /// List the topics with their sizes, and whether they are forwarded to central.
     List {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Include the gateway's internal topics, such as _retained
@@ -171,7 +168,6 @@ pub enum TopicCommand {
     /// Create a topic.
     #[command(after_help = examples::TOPIC_CREATE)]
     Create {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name, as in Kafka: letters, digits, '.', '_' and '-', at most 249
@@ -186,7 +182,6 @@ pub enum TopicCommand {
     /// Show the offsets, the forwarding progress and the settings of a topic.
     #[command(after_help = examples::TOPIC_DESCRIBE)]
     Describe {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the topic
@@ -195,7 +190,6 @@ pub enum TopicCommand {
     /// Change settings of a topic.
     #[command(after_help = examples::TOPIC_SET)]
     Set {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the topic
@@ -207,7 +201,6 @@ pub enum TopicCommand {
     /// Delete a topic and all messages in it; on a terminal it asks first.
     #[command(after_help = examples::TOPIC_DELETE)]
     Delete {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the topic
@@ -221,7 +214,6 @@ pub enum TopicCommand {
 /// Flags of `tail`.
 #[derive(Debug, Clone, Args)]
 pub struct TailArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Name of the topic; may be left out with --mqtt
@@ -266,7 +258,6 @@ pub struct TailArgs {
 /// Flags of `publish`.
 #[derive(Debug, Clone, Args)]
 pub struct PublishArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// An MQTT topic if it contains a '/', otherwise the name of a topic
@@ -294,7 +285,6 @@ pub struct PublishArgs {
 /// Flags of `status`.
 #[derive(Debug, Clone, Args)]
 pub struct StatusArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Show it again every two seconds, until Ctrl-C
@@ -308,7 +298,6 @@ pub enum DeviceCommand {
     /// Register a device and print the key for its firmware. The key is shown only once.
     #[command(after_help = examples::DEVICE_ADD)]
     Add {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the device: letters, digits, '.', '_' and '-', at most 32
@@ -325,13 +314,11 @@ pub enum DeviceCommand {
     },
     /// List the devices that may connect.
     List {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
     /// Print every frame exchanged with a device, including damaged ones.
     Watch {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the device; or a serial port such as /dev/ttyAMA0
@@ -339,7 +326,6 @@ pub enum DeviceCommand {
     },
     /// Disconnect a device and invalidate its key.
     Revoke {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the device
@@ -379,7 +365,6 @@ pub enum ImportCommand {
 /// Flags of `import mosquitto-db`.
 #[derive(Debug, Clone, Args)]
 pub struct TakeOverArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// The database that Mosquitto wrote when it stopped
@@ -396,7 +381,6 @@ pub enum CentralCommand {
     /// Retry forwarding a topic that was parked because central rejected it.
     #[command(after_help = examples::CENTRAL_RETRY)]
     Retry {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the topic on this gateway
@@ -404,7 +388,6 @@ pub enum CentralCommand {
     },
     /// Show the dead letters: individual messages that central rejected permanently.
     Letters {
-        /// Options of every command.
         #[command(flatten)]
         common: Common,
         /// Mark them as seen, which clears the alarm letters.unseen
@@ -417,7 +400,6 @@ pub enum CentralCommand {
 #[derive(Debug, Clone, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct CertificateArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Folder of the files [default: tls in the data folder]
@@ -437,7 +419,6 @@ pub enum CertificateCommand {
     /// Create a client certificate for the user NAME.
     #[command(after_help = examples::CERTIFICATE_CLIENT)]
     Client {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Folder of the files [default: tls in the data folder]

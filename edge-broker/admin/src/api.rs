@@ -1,12 +1,11 @@
 //! Questions of commands over the socket, and their answers: plain data, JSON on the wire.
 //!
-//! `POST /topics/create` with a [`CreateTopic`] answers with a [`TopicInfo`], and so on; a refusal
-//! is a [`Refusal`] with a status of 400 or more.
+//! `POST /topics/create` with a [`TopicSpec`] answers with a [`TopicInfo`], and so on; a refusal
+//! is a [`host::failure::Refusal`] with a status of 400 or more.
 
 use std::collections::BTreeMap;
 
 use door::rights::Rules;
-pub use host::failure::Refusal;
 pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
 use serde::{Deserialize, Serialize};
 
@@ -27,11 +26,11 @@ pub const BODY_BYTES_MAX: usize = 4 << 20;
 pub mod path {
     /// `()` → `Vec<TopicInfo>`.
     pub const TOPICS: &str = "/topics/list";
-    /// [`super::CreateTopic`] → [`super::TopicInfo`].
+    /// [`super::TopicSpec`] → [`super::TopicInfo`].
     pub const CREATE: &str = "/topics/create";
     /// [`super::Named`] → [`super::TopicInfo`].
     pub const DESCRIBE: &str = "/topics/describe";
-    /// [`super::SetTopic`] → [`super::TopicInfo`].
+    /// [`super::TopicSpec`] → [`super::TopicInfo`].
     pub const SET: &str = "/topics/set";
     /// [`super::Named`] → [`super::Named`].
     pub const DELETE: &str = "/topics/delete";
@@ -47,9 +46,9 @@ pub mod path {
     pub const ADD_DEVICE: &str = "/devices/add";
     /// `()` → `Vec<DeviceInfo>`.
     pub const DEVICES: &str = "/devices/list";
-    /// [`super::DeviceNamed`] → [`super::DeviceNamed`].
+    /// [`super::ByName`] → [`super::ByName`].
     pub const REVOKE: &str = "/devices/revoke";
-    /// [`super::DeviceNamed`] → lines of text.
+    /// [`super::ByName`] → lines of text.
     pub const WATCH: &str = "/devices/watch";
     /// [`super::AddUser`] → [`super::UserInfo`].
     pub const ADD_USER: &str = "/users/add";
@@ -59,13 +58,13 @@ pub mod path {
     pub const SET_USER: &str = "/users/set";
     /// [`super::NewPassword`] → [`super::UserInfo`].
     pub const PASSWORD: &str = "/users/password";
-    /// [`super::UserNamed`] → [`super::UserNamed`].
+    /// [`super::ByName`] → [`super::ByName`].
     pub const REMOVE_USER: &str = "/users/remove";
     /// `()` → `Vec<GroupInfo>`.
     pub const GROUPS: &str = "/groups/list";
     /// [`super::SetGroup`] → [`super::GroupInfo`].
     pub const SET_GROUP: &str = "/groups/set";
-    /// [`super::UserNamed`] → [`super::GroupInfo`], as it was.
+    /// [`super::ByName`] → [`super::GroupInfo`], as it was.
     pub const REMOVE_GROUP: &str = "/groups/remove";
     /// [`super::AskList`] → [`super::List`] of [`super::Client`].
     pub const CLIENTS: &str = "/clients/list";
@@ -100,12 +99,12 @@ pub struct Named {
     pub topic: String,
 }
 
-/// A topic to be made.
+/// A topic to be created, or the changes to one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CreateTopic {
+pub struct TopicSpec {
     /// Name.
     pub topic: String,
-    /// None = the default.
+    /// None = the default for a new topic, and no change for one that exists.
     pub partitions: Option<u32>,
     /// By their names.
     pub settings: BTreeMap<String, String>,
@@ -120,13 +119,6 @@ pub struct AddDevice {
     pub allow: Vec<String>,
     /// Its key in hexadecimal digits; none = a new one.
     pub key: Option<String>,
-}
-
-/// A device by its name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeviceNamed {
-    /// Its name.
-    pub name: String,
 }
 
 /// A device that may connect.
@@ -205,9 +197,9 @@ pub struct NewPassword {
     pub password: Password,
 }
 
-/// A user or a group by its name.
+/// A user, a group or a device by its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserNamed {
+pub struct ByName {
     /// Its name.
     pub name: String,
 }
@@ -295,17 +287,6 @@ pub struct AboutLetters {
     pub seen: bool,
 }
 
-/// Settings to be changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetTopic {
-    /// Name.
-    pub topic: String,
-    /// More partitions than now.
-    pub partitions: Option<u32>,
-    /// By their names.
-    pub settings: BTreeMap<String, String>,
-}
-
 /// A topic as it is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct TopicInfo {
@@ -315,20 +296,12 @@ pub struct TopicInfo {
     pub id: String,
     /// Settings by their names.
     pub settings: BTreeMap<String, String>,
-    /// Figures, as in `status`.
-    #[serde(flatten)]
-    pub figures: TopicFigures,
-}
-
-/// Figures of a topic.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct TopicFigures {
     /// Bytes of its batches.
     pub stored_bytes: u64,
     /// Records it holds.
     pub records: u64,
     /// Marks by partition.
-    pub partitions: Vec<super::report::Partition>,
+    pub partitions: Vec<crate::report::Partition>,
 }
 
 /// A message to be stored.

@@ -141,11 +141,6 @@ impl App {
         *lock(&self.rejected) = alarm;
     }
 
-    /// Faults of the files of `[central]`, as they were when last looked at.
-    fn file_problems(&self) -> Vec<FileProblem> {
-        lock(&self.files).problems.clone()
-    }
-
     async fn look_at_files(&self, now_ms: u64) {
         if lock(&self.files).next_ms > now_ms {
             return;
@@ -192,7 +187,8 @@ async fn collect(app: &App) -> Report {
     app.parts.status(&snapshot, &mut report);
     report.alarms.extend(alarms::of_clock(&report));
     report.alarms.extend(alarms::of_letters(&report));
-    alarms::add_files(&mut report.alarms, &app.file_problems(), report.time_ms);
+    let problems = lock(&app.files).problems.clone();
+    alarms::add_files(&mut report.alarms, &problems, report.time_ms);
     report.alarms.extend(lock(&app.rejected).clone());
     let known = lock(&app.alarms);
     for alarm in &mut report.alarms {

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes, BytesMut};
-use host::failure::{Exit, Failure};
+use host::failure::{Exit, Failure, Refusal};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -14,7 +14,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_hyper::rt::FuturesIo;
 
-use super::api::Refusal;
 use super::socket;
 
 /// An answer that is read at once may not be larger.
@@ -40,18 +39,12 @@ impl Gateway {
         path: &str,
         question: &Q,
     ) -> Result<A, Failure> {
-        smol::block_on(async {
-            let answer = self.send(Method::POST, path, question).await?;
-            parse(&whole(answer).await?)
-        })
+        smol::block_on(async { parse(self.send(Method::POST, path, question).await?).await })
     }
 
     /// Reads a read-only path.
     pub fn get<A: DeserializeOwned>(&self, path: &str) -> Result<A, Failure> {
-        smol::block_on(async {
-            let answer = self.send(Method::GET, path, &()).await?;
-            parse(&whole(answer).await?)
-        })
+        smol::block_on(async { parse(self.send(Method::GET, path, &()).await?).await })
     }
 
     /// Asks for a stream of lines.
@@ -127,9 +120,7 @@ impl Lines {
             }
         }
     }
-}
 
-impl Lines {
     /// Whether the next line needs no waiting.
     pub fn more_is_here(&self) -> bool {
         self.buffer.contains(&b'\n')
@@ -138,34 +129,26 @@ impl Lines {
 
 async fn whole(answer: Response<Incoming>) -> Result<Bytes, Failure> {
     let body = http_body_util::Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
-    match body.collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(_) => Err(went_away()),
-    }
+    Ok(body.collect().await.map_err(|_| went_away())?.to_bytes())
 }
 
-fn parse<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, Failure> {
-    serde_json::from_slice(bytes).map_err(|error| {
-        Failure::new(
-            Exit::SOFTWARE,
-            format!("the gateway's answer is not understood: {error}"),
-        )
-        .fix("command and gateway should be of one version: edge-broker --version")
+async fn parse<A: DeserializeOwned>(answer: Response<Incoming>) -> Result<A, Failure> {
+    serde_json::from_slice(&whole(answer).await?).map_err(|error| {
+        let text = format!("the gateway's answer is not understood: {error}");
+        Failure::new(Exit::SOFTWARE, text)
+            .fix("command and gateway should be of one version: edge-broker --version")
     })
 }
 
 async fn refusal(answer: Response<Incoming>) -> Failure {
     let status = answer.status();
-    let refusal: Option<Refusal> = match whole(answer).await {
-        Ok(bytes) => serde_json::from_slice(&bytes).ok(),
-        Err(_) => None,
-    };
-    match refusal {
-        Some(refusal) => Failure {
+    let bytes = whole(answer).await.unwrap_or_default();
+    match serde_json::from_slice::<Refusal>(&bytes) {
+        Ok(refusal) => Failure {
             fixes: refusal.fix,
-            ..Failure::new(Exit::REFUSED, refusal.error)
+            ..Failure::refused(refusal.error)
         },
-        None => Failure::new(Exit::REFUSED, format!("the gateway refused: {status}")),
+        Err(_) => Failure::refused(format!("the gateway refused: {status}")),
     }
 }
 

@@ -7,7 +7,6 @@ pub mod devices;
 pub mod import;
 pub mod users;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,27 +18,24 @@ use edge_site::{
     TopicError, check_topic_name, is_internal,
 };
 use host::nearest::nearest;
-use hyper::StatusCode;
 
 use super::App;
 use super::api::{
-    AboutLetters, AskLetters, CreateTopic, Named, Publish, Published, Retried, SetTopic,
-    TopicFigures, TopicInfo,
+    AboutLetters, AskLetters, Named, Publish, Published, Retried, TopicInfo, TopicSpec,
 };
 use super::app::dead_letters;
 use super::record::Blob;
 use crate::http::Refused;
 use crate::parts;
+use crate::report::Partition;
 
 /// All topics, internal ones too.
 pub async fn topics(app: &App) -> Vec<TopicInfo> {
     let status = app.site.status().await;
     let info = |topic: &edge_site::TopicStatus| TopicInfo {
-        figures: TopicFigures {
-            stored_bytes: topic.bytes_stored,
-            records: topic.records,
-            partitions: parts::partitions(&topic.partitions),
-        },
+        stored_bytes: topic.bytes_stored,
+        records: topic.records,
+        partitions: parts::partitions(&topic.partitions),
         ..described(&topic.topic)
     };
     status.topics.iter().map(info).collect()
@@ -55,14 +51,14 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
 }
 
 /// Makes a topic.
-pub async fn create(app: &App, wanted: CreateTopic) -> Result<TopicInfo, Refused> {
+pub async fn create(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) {
         let text = format!(
             "this name is kept for the gateway's own topics: {}",
             wanted.topic
         );
         let other = wanted.topic.trim_start_matches('_');
-        let refused = Refused::new(StatusCode::BAD_REQUEST, text);
+        let refused = Refused::bad_request(text);
         return Err(match other {
             "" => refused.fix("choose a name that begins with a letter or a digit"),
             other => refused.fix(format!("edge-broker topic create {other}")),
@@ -77,7 +73,7 @@ pub async fn create(app: &App, wanted: CreateTopic) -> Result<TopicInfo, Refused
 }
 
 /// Changes settings of a topic, but none that the configuration decides at the next start.
-pub async fn set(app: &App, wanted: SetTopic) -> Result<TopicInfo, Refused> {
+pub async fn set(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     if is_internal(&wanted.topic) && !may_be_set(&wanted) {
         return Err(own_topic(&wanted.topic));
     }
@@ -99,7 +95,7 @@ pub async fn set(app: &App, wanted: SetTopic) -> Result<TopicInfo, Refused> {
 }
 
 /// How long dead letters stay is people's business, all else of such a topic the gateway's.
-fn may_be_set(wanted: &SetTopic) -> bool {
+fn may_be_set(wanted: &TopicSpec) -> bool {
     let mut names = wanted.settings.keys();
     wanted.topic == "_dead_letter"
         && wanted.partitions.is_none()
@@ -110,13 +106,9 @@ fn may_be_set(wanted: &SetTopic) -> bool {
 pub async fn letters(app: &App, asked: AskLetters) -> Result<AboutLetters, Refused> {
     let site = app.site.status().await;
     let letters = dead_letters::unseen(app, &site).await.unwrap_or_default();
-    let topic = site
-        .topics
-        .iter()
-        .find(|t| *t.topic.name == *edge_site::LETTERS);
-    if let Some((tp, end)) = topic.and_then(dead_letters::end_of).filter(|_| asked.seen) {
+    if let Some((_, tp, end)) = dead_letters::topic(&site).filter(|_| asked.seen) {
         let noted = app.site.note_seen(tp, end).await;
-        noted.map_err(|error| Refused::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        noted.map_err(Refused::unavailable)?;
     }
     Ok(AboutLetters {
         letters,
@@ -126,7 +118,7 @@ pub async fn letters(app: &App, asked: AskLetters) -> Result<AboutLetters, Refus
 
 fn own_topic(name: &str) -> Refused {
     let text = format!("only the gateway itself may write, change or delete this topic: {name}");
-    let refused = Refused::new(StatusCode::CONFLICT, text);
+    let refused = Refused::conflict(text);
     match name {
         "_retained" => refused
             .fix("clear one retained message: edge-broker publish --mqtt --retain TOPIC \"\""),
@@ -142,7 +134,7 @@ fn decided_by_route(app: &App, topic: &str, setting: &str, said: &RouteSetting) 
     let RouteSetting { key, filter, value } = said;
     let text = format!("{setting} of {topic} is decided by the configuration: {key} = {value}");
     let place = format!("the route with filter {filter:?} in {}", app.facts.config);
-    Refused::new(StatusCode::CONFLICT, text)
+    Refused::conflict(text)
         .fix(format!(
             "change it there, then restart the gateway: {place}"
         ))
@@ -175,7 +167,7 @@ pub async fn retry(app: &App, named: Named) -> Result<Retried, Refused> {
         return Err(unknown_topic(app, &named.topic));
     }
     let text = format!("topic is not forwarded: {}", named.topic);
-    Err(Refused::new(StatusCode::CONFLICT, text)
+    Err(Refused::conflict(text)
         .fix(format!(
             "edge-broker topic set {} edge.forward=true",
             named.topic
@@ -215,7 +207,7 @@ async fn publish_mqtt(
 ) -> Result<Stored, Refused> {
     if message.key.is_some() || message.partition.is_some() {
         let text = "the route of an MQTT topic chooses key and partition";
-        return Err(Refused::new(StatusCode::BAD_REQUEST, text)
+        return Err(Refused::bad_request(text)
             .fix("leave --key and --partition out, or name a topic of the log"));
     }
     let published = app
@@ -223,10 +215,9 @@ async fn publish_mqtt(
         .publish(&message.topic, value, user, message.retain)
         .await;
     let published = published.map_err(|error| match error {
-        TopicError::InvalidName(name) => Refused::new(
-            StatusCode::BAD_REQUEST,
-            format!("not a topic that a message can have (no + # or NUL, not empty): {name:?}"),
-        )
+        TopicError::InvalidName(name) => Refused::bad_request(format!(
+            "not a topic that a message can have (no + # or NUL, not empty): {name:?}"
+        ))
         .fix("with mqtt.refuse_control_characters, it may have no control character either"),
         other => refuse_topic(app, other),
     })?;
@@ -251,7 +242,7 @@ async fn publish_record(
             "topic {} is compacted, so a message needs a key",
             topic.name
         );
-        return Err(Refused::new(StatusCode::BAD_REQUEST, text).fix("add --key KEY"));
+        return Err(Refused::bad_request(text).fix("add --key KEY"));
     }
     let partition = partition(topic, message.partition, key.as_deref())?;
     let header = |(key, value)| Header {
@@ -266,12 +257,8 @@ async fn publish_record(
     };
     let items = vec![(topic.partition(partition), record)];
     let request = AppendRequest::records(items, AckLevel::Disk);
-    let ticket = app
-        .site
-        .append(request)
-        .await
-        .map_err(|refused| refuse_append(&refused))?;
-    let appended = ticket.await.map_err(|refused| refuse_append(&refused))?;
+    let stored = async { app.site.append(request).await?.await };
+    let appended = stored.await.map_err(|refused| refuse_append(&refused))?;
     Ok((topic.clone(), partition, appended))
 }
 
@@ -282,26 +269,23 @@ fn no_topic_to_publish(app: &App, name: &str) -> Refused {
         Ok(()) => unknown_topic(app, name)
             .fix(format!("edge-broker topic create {name}"))
             .fix(OR_MQTT),
-        Err(error) if name.is_empty() => Refused::new(StatusCode::BAD_REQUEST, error.to_string()),
-        Err(error) => Refused::new(StatusCode::BAD_REQUEST, error.to_string()).fix(OR_MQTT),
+        Err(error) if name.is_empty() => Refused::bad_request(error),
+        Err(error) => Refused::bad_request(error).fix(OR_MQTT),
     }
 }
 
 fn blob(blob: &Blob) -> Result<Bytes, Refused> {
-    let refuse = || Refused::new(StatusCode::BAD_REQUEST, "hex must be pairs of digits");
+    let refuse = || Refused::bad_request("hex must be pairs of digits");
     blob.bytes().map(Bytes::from).ok_or_else(refuse)
 }
 
 fn partition(topic: &Topic, asked: Option<u32>, key: Option<&[u8]>) -> Result<u32, Refused> {
     match (asked, key) {
-        (Some(number), _) if number >= topic.partitions => Err(Refused::new(
-            StatusCode::NOT_FOUND,
-            format!(
-                "{} has partitions 0 to {}, not: {number}",
-                topic.name,
-                topic.partitions - 1
-            ),
-        )),
+        (Some(number), _) if number >= topic.partitions => {
+            let (name, last) = (&topic.name, topic.partitions - 1);
+            let text = format!("{name} has partitions 0 to {last}, not: {number}");
+            Err(Refused::not_found(text))
+        }
         (Some(number), _) => Ok(number),
         (None, Some(key)) => Ok(kafka_wire::partition_for_key(key, topic.partitions)),
         (None, None) => Ok(fastrand::u32(..topic.partitions)),
@@ -310,7 +294,7 @@ fn partition(topic: &Topic, asked: Option<u32>, key: Option<&[u8]>) -> Result<u3
 
 /// No such topic, and the nearest one there is.
 pub fn unknown_topic(app: &App, name: &str) -> Refused {
-    let refused = Refused::new(StatusCode::NOT_FOUND, format!("no such topic: {name}"));
+    let refused = Refused::not_found(format!("no such topic: {name}"));
     let topics = app.site.topics();
     let known = topics
         .iter()
@@ -328,52 +312,41 @@ pub fn refuse_topic(app: &App, error: TopicError) -> Refused {
         TopicError::Unknown(name) => unknown_topic(app, &name),
         TopicError::Exists(name) => {
             let text = format!("topic exists already: {name}");
-            Refused::new(StatusCode::CONFLICT, text)
+            Refused::conflict(text)
                 .fix(format!("change it: edge-broker topic set {name} KEY=VALUE"))
         }
         TopicError::Refused(refused) => refuse_append(&refused),
         TopicError::InvalidSetting { ref name, .. } => {
-            let refused = Refused::new(StatusCode::BAD_REQUEST, error.to_string());
+            let refused = Refused::bad_request(&error);
             match nearest(name, TopicConfig::default().to_map().into_keys()) {
                 Some(near) if near != name => refused.fix(format!("did you mean {near}?")),
                 _ => refused,
             }
         }
-        other => Refused::new(StatusCode::BAD_REQUEST, other.to_string()),
+        other => Refused::bad_request(other),
     }
 }
 
 /// 503 if it may succeed later, 400 if it never will.
 pub fn refuse_append(refused: &Appending) -> Refused {
-    let status = match refused.is_retriable() {
-        true => StatusCode::SERVICE_UNAVAILABLE,
-        false => StatusCode::BAD_REQUEST,
-    };
-    Refused::new(status, refused.to_string())
-}
-
-fn described(topic: &Topic) -> TopicInfo {
-    let partitions = (0..topic.partitions)
-        .map(|partition| super::report::Partition {
-            partition,
-            ..Default::default()
-        })
-        .collect();
-    TopicInfo {
-        name: topic.name.to_string(),
-        id: topic.id.to_string(),
-        settings: settings(topic),
-        figures: TopicFigures {
-            partitions,
-            ..TopicFigures::default()
-        },
+    match refused.is_retriable() {
+        true => Refused::unavailable(refused),
+        false => Refused::bad_request(refused),
     }
 }
 
-/// Settings by the names that `topic set` takes.
-fn settings(topic: &Topic) -> BTreeMap<String, String> {
+fn described(topic: &Topic) -> TopicInfo {
+    let empty = |partition| Partition {
+        partition,
+        ..Partition::default()
+    };
     let settings = topic.config.to_map().into_iter();
-    settings
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+    let settings = settings.map(|(name, value)| (name.to_owned(), value));
+    TopicInfo {
+        name: topic.name.to_string(),
+        id: topic.id.to_string(),
+        settings: settings.collect(),
+        partitions: (0..topic.partitions).map(empty).collect(),
+        ..TopicInfo::default()
+    }
 }

@@ -4,19 +4,21 @@
 //! protocol; what a request means is `service`'s business.
 
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::failure::{Failure, Refusal};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use smol::io::{AsyncRead, AsyncWrite};
 use smol::lock::Semaphore;
+use smol::stream::{Stream, StreamExt};
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 /// The content of an answer; it may be a stream.
@@ -28,14 +30,25 @@ pub struct Refused(pub StatusCode, pub Refusal);
 
 impl Refused {
     /// Without advice.
-    pub fn new(status: StatusCode, error: impl Into<String>) -> Refused {
-        Refused(
-            status,
-            Refusal {
-                error: error.into(),
-                fix: Vec::new(),
-            },
-        )
+    pub fn new(status: StatusCode, error: impl Display) -> Refused {
+        let (error, fix) = (error.to_string(), Vec::new());
+        Refused(status, Refusal { error, fix })
+    }
+
+    pub fn bad_request(error: impl Display) -> Refused {
+        Refused::new(StatusCode::BAD_REQUEST, error)
+    }
+
+    pub fn not_found(error: impl Display) -> Refused {
+        Refused::new(StatusCode::NOT_FOUND, error)
+    }
+
+    pub fn conflict(error: impl Display) -> Refused {
+        Refused::new(StatusCode::CONFLICT, error)
+    }
+
+    pub fn unavailable(error: impl Display) -> Refused {
+        Refused::new(StatusCode::SERVICE_UNAVAILABLE, error)
     }
 
     /// Adds one way out.
@@ -65,21 +78,26 @@ pub fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).boxed_unsync()
 }
 
-/// Room for the sockets of one door.
-pub fn room() -> Arc<Semaphore> {
+/// An answer that is sent while it is made.
+pub fn streamed<T: Into<Bytes>>(chunks: impl Stream<Item = T> + Send + 'static) -> Body {
+    StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk.into())))).boxed_unsync()
+}
+
+/// The permits for the connections of one door.
+pub fn permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(CONNECTIONS_MAX))
 }
 
 /// Serves one connection in a task of its own until it closes.
 ///
 /// Its waker has to stay registered until it is ready, as that of a [`door::Stream`] does.
-pub fn serve<S, F, Answer>(stream: S, room: &Arc<Semaphore>, handle: F)
+pub fn serve<S, F, Answer>(stream: S, permits: &Arc<Semaphore>, handle: F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Fn(Request<Incoming>) -> Answer + Clone + Send + 'static,
     Answer: Future<Output = Response<Body>> + Send + 'static,
 {
-    let Some(place) = room.try_acquire_arc() else {
+    let Some(permit) = permits.try_acquire_arc() else {
         return;
     };
     smol::spawn(async move {
@@ -96,7 +114,7 @@ where
         if let Err(error) = served {
             log::debug!("admin: {error}");
         }
-        drop(place);
+        drop(permit);
     })
     .detach();
 }

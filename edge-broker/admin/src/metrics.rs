@@ -5,8 +5,6 @@
 use std::sync::atomic::AtomicU64;
 
 use alarm_codes::AlarmCode;
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::Frame;
 use kafka_door::Metrics;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -15,178 +13,19 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use smol::stream::{self, StreamExt};
 
-use super::report::{Member, Report};
-use crate::http::{Body, full};
+use super::report::{Member, Report, Topic};
+use crate::http::{Body, full, streamed};
 
 /// With less text than this about the Kafka door, the answer is sent whole, with its length.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 type Labels = Vec<(&'static str, String)>;
-type Table = Family<Labels, Gauge<f64, AtomicU64>>;
 
-/// Name, help, and where in the report it is; a figure that is not known is left out.
-type Figure<T, Of = Report> = (&'static str, &'static str, fn(&Of) -> Option<T>);
+/// The name and help text of a metric, and its value for one gateway, if that is known.
+type OfMember = (&'static str, &'static str, fn(&Member) -> Option<f64>);
 
-const GAUGES: &[Figure<f64>] = &[
-    ("up_seconds", "Seconds since the gateway started", |r| {
-        count(r.up_s)
-    }),
-    ("devices_connected", "MQTT clients connected", |r| {
-        count(r.devices.connected)
-    }),
-    ("mqtt_sessions", "Sessions kept for MQTT clients", |r| {
-        count(r.devices.sessions)
-    }),
-    (
-        "mqtt_sessions_away",
-        "Those of them whose client is not connected",
-        |r| count(r.devices.sessions_away),
-    ),
-    (
-        "device_door_connected",
-        "Devices with firmware-client connected",
-        |r| count(r.device_door.connected),
-    ),
-    (
-        "ack_p50_seconds",
-        "Time from PUBLISH to PUBACK, median",
-        |r| seconds(r.devices.ack_us_p50),
-    ),
-    (
-        "ack_p99_seconds",
-        "Time from PUBLISH to PUBACK, 99th percentile",
-        |r| seconds(r.devices.ack_us_p99),
-    ),
-    ("sync_p50_seconds", "One fdatasync, median", |r| {
-        seconds(r.log.sync_us_p50)
-    }),
-    ("sync_p99_seconds", "One fdatasync, 99th percentile", |r| {
-        seconds(r.log.sync_us_p99)
-    }),
-    ("log_bytes", "Bytes that the log takes on disk", |r| {
-        count(r.log.bytes_used)
-    }),
-    ("log_bytes_max", "Most bytes that the log may take", |r| {
-        count(r.log.bytes_max)
-    }),
-    (
-        "log_end_index",
-        "Number of the newest entry of the log",
-        |r| count(r.log.end),
-    ),
-    (
-        "log_committed_index",
-        "Number of the newest entry that readers see",
-        |r| count(r.log.committed),
-    ),
-    ("queue_bytes", "Bytes received and not yet on disk", |r| {
-        count(r.log.queue_bytes)
-    }),
-    ("disk_free_bytes", "Free bytes of the disk", |r| {
-        count(r.disk.free_bytes)
-    }),
-    (
-        "disk_write_budget_left_bytes",
-        "Bytes that the wear budget allows at once; below 0 writes wait",
-        |r| r.disk.wear_left_bytes.map(|bytes| bytes as f64),
-    ),
-    ("memory_resident_bytes", "Memory of the process", |r| {
-        r.memory.resident_bytes.and_then(count)
-    }),
-    (
-        "memory_buffers_bytes",
-        "Bytes in all buffers; memory.bytes_max is the limit",
-        |r| count(r.memory.buffers_bytes),
-    ),
-    ("central_reachable", "1 while central answers", |r| {
-        r.forward
-            .as_ref()
-            .and_then(|forward| count(forward.reachable.into()))
-    }),
-    (
-        "central_waiting_records",
-        "Messages that central does not have yet",
-        |r| {
-            r.forward
-                .as_ref()
-                .and_then(|forward| count(forward.waiting))
-        },
-    ),
-    (
-        "central_letters_unseen",
-        "Records that central refused and nobody has seen",
-        |r| count(r.letters.as_ref().map_or(0, |letters| letters.unseen)),
-    ),
-    (
-        "central_oldest_seconds",
-        "Age of the oldest message that central does not have yet",
-        |r| r.forward.as_ref()?.oldest_age_ms.map(|ms| ms as f64 / 1e3),
-    ),
-];
-
-const COUNTERS: &[Figure<u64>] = &[
-    ("mqtt_publishes", "Messages received from devices", |r| {
-        Some(r.devices.received)
-    }),
-    (
-        "mqtt_publishes_refused",
-        "Messages of devices that were refused",
-        |r| Some(r.devices.refused),
-    ),
-    (
-        "device_door_messages",
-        "Messages received from devices with firmware-client",
-        |r| Some(r.device_door.received),
-    ),
-    (
-        "device_door_refused",
-        "Messages of such devices that were refused for ever",
-        |r| Some(r.device_door.refused),
-    ),
-    (
-        "device_door_damaged_frames",
-        "Frames of such devices that were damaged on the line",
-        |r| Some(r.device_door.damaged),
-    ),
-    (
-        "commits",
-        "Writes to the log, each with one fdatasync",
-        |r| Some(r.log.commits),
-    ),
-    ("records", "Messages written to the log", |r| {
-        Some(r.log.records)
-    }),
-    (
-        "mqtt_client_id_conflicts",
-        "Connections closed because two devices have one client id",
-        |r| Some(r.devices.id_conflicts),
-    ),
-    ("disk_written_bytes", "Bytes written to the disk", |r| {
-        Some(r.disk.written_bytes)
-    }),
-    ("payload_bytes", "Bytes of payload in them", |r| {
-        Some(r.disk.payload_bytes)
-    }),
-    (
-        "central_records",
-        "Messages that central has acknowledged",
-        |r| Some(r.forward.as_ref()?.forwarded),
-    ),
-    (
-        "central_dead_letters",
-        "Messages that central refused, kept in _dead_letter",
-        |r| Some(r.forward.as_ref()?.dead_lettered),
-    ),
-    ("link_sent_bytes", "Bytes sent to central", |r| {
-        Some(r.link.as_ref()?.sent_bytes)
-    }),
-    ("link_received_bytes", "Bytes received from central", |r| {
-        Some(r.link.as_ref()?.received_bytes)
-    }),
-];
-
-/// Of each gateway of the site, as this one sees it.
-const MEMBERS: &[Figure<f64, Member>] = &[
+/// The metrics of each gateway of the site, as this one sees it.
+const MEMBERS: &[OfMember] = &[
     ("site_leads", "1 for the gateway that leads", |one| {
         count(one.leads.into())
     }),
@@ -211,10 +50,6 @@ fn count(count: u64) -> Option<f64> {
     Some(count as f64)
 }
 
-fn seconds(us: Option<u64>) -> Option<f64> {
-    us.map(|us| us as f64 / 1e6)
-}
-
 /// The body of an answer: the metrics of the Kafka door, then those of the report. A long one is
 /// made while it is sent.
 pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
@@ -228,108 +63,188 @@ pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
     let pages = stream::unfold(kafka, |mut kafka| async {
         Some((kafka.next_page().await?, kafka))
     });
-    let texts = stream::once(first).chain(pages).chain(stream::once(last));
-    StreamBody::new(texts.map(|text| Ok(Frame::data(text.into())))).boxed_unsync()
+    streamed(stream::once(first).chain(pages).chain(stream::once(last)))
 }
 
 /// The metrics of the report, and the line that ends an answer.
 fn text(report: &Report) -> String {
     let mut all = Registry::default();
-    let registry = all.sub_registry_with_prefix("edge");
-    for (name, help, figure) in GAUGES {
-        if let Some(value) = figure(report) {
-            registry.register(*name, *help, ConstGauge::new(value));
-        }
-    }
-    for (name, help, figure) in COUNTERS {
-        if let Some(value) = figure(report) {
-            registry.register(*name, *help, ConstCounter::new(value));
-        }
-    }
-    alarms(registry, report);
-    members(registry, report);
-    limits(registry, report);
-    topics(registry, report);
-    ledger(registry, report);
+    let mut page = Page(all.sub_registry_with_prefix("edge"));
+    page.door_gauges(report);
+    page.log_gauges(report);
+    page.central_gauges(report);
+    page.local_counters(report);
+    page.central_counters(report);
+    page.site_tables(report);
+    page.message_tables(report);
     let mut text = String::new();
     // Writing to a String cannot fail.
     let _ = encode(&mut text, &all);
     text
 }
 
-fn alarms(registry: &mut Registry, report: &Report) {
-    let table = Table::default();
-    for code in AlarmCode::ALL.iter().map(|code| code.as_str()) {
-        let raised = report
-            .alarms
-            .iter()
-            .filter(|alarm| alarm.code == code)
-            .count();
-        table
-            .get_or_create(&vec![("code", code.to_owned())])
-            .set(raised as f64);
-    }
-    registry.register("alarm", "1 or more while an alarm is raised", table);
-}
+/// The metrics in the order in which they are added. One whose value is not known is left out.
+struct Page<'r>(&'r mut Registry);
 
-fn members(registry: &mut Registry, report: &Report) {
-    for (name, help, figure) in MEMBERS {
-        let table = Table::default();
-        for member in &report.members {
-            if let Some(value) = figure(member) {
-                let labels = vec![("gateway", member.name.clone())];
-                table.get_or_create(&labels).set(value);
-            }
+impl Page<'_> {
+    fn door_gauges(&mut self, report: &Report) {
+        let (mqtt, devices) = (&report.devices, &report.device_door);
+        let help = "Seconds since the gateway started";
+        self.gauge("up_seconds", help, report.up_s);
+        let help = "MQTT clients connected";
+        self.gauge("devices_connected", help, mqtt.connected);
+        let help = "Sessions kept for MQTT clients";
+        self.gauge("mqtt_sessions", help, mqtt.sessions);
+        let help = "Those of them whose client is not connected";
+        self.gauge("mqtt_sessions_away", help, mqtt.sessions_away);
+        let help = "Devices with firmware-client connected";
+        self.gauge("device_door_connected", help, devices.connected);
+        let help = "Time from PUBLISH to PUBACK, median";
+        self.seconds("ack_p50_seconds", help, mqtt.ack_us_p50);
+        let help = "Time from PUBLISH to PUBACK, 99th percentile";
+        self.seconds("ack_p99_seconds", help, mqtt.ack_us_p99);
+    }
+
+    fn log_gauges(&mut self, report: &Report) {
+        let (log, disk, memory) = (&report.log, &report.disk, &report.memory);
+        self.seconds("sync_p50_seconds", "One fdatasync, median", log.sync_us_p50);
+        let help = "One fdatasync, 99th percentile";
+        self.seconds("sync_p99_seconds", help, log.sync_us_p99);
+        let help = "Bytes that the log takes on disk";
+        self.gauge("log_bytes", help, log.bytes_used);
+        let help = "Most bytes that the log may take";
+        self.gauge("log_bytes_max", help, log.bytes_max);
+        let help = "Number of the newest entry of the log";
+        self.gauge("log_end_index", help, log.end);
+        let help = "Number of the newest entry that readers see";
+        self.gauge("log_committed_index", help, log.committed);
+        let help = "Bytes received and not yet on disk";
+        self.gauge("queue_bytes", help, log.queue_bytes);
+        self.gauge("disk_free_bytes", "Free bytes of the disk", disk.free_bytes);
+        let help = "Bytes that the wear budget allows at once; below 0 writes wait";
+        let left = disk.wear_left_bytes.map(|bytes| bytes as f64);
+        self.float("disk_write_budget_left_bytes", help, left);
+        let help = "Memory of the process";
+        self.gauge("memory_resident_bytes", help, memory.resident_bytes);
+        let help = "Bytes in all buffers; memory.bytes_max is the limit";
+        self.gauge("memory_buffers_bytes", help, memory.buffers_bytes);
+    }
+
+    fn central_gauges(&mut self, report: &Report) {
+        if let Some(forward) = &report.forward {
+            let reachable = u64::from(forward.reachable);
+            self.gauge("central_reachable", "1 while central answers", reachable);
+            let help = "Messages that central does not have yet";
+            self.gauge("central_waiting_records", help, forward.waiting);
         }
-        registry.register(*name, *help, table);
+        let help = "Records that central refused and nobody has seen";
+        let unseen = report.letters.as_ref().map_or(0, |letters| letters.unseen);
+        self.gauge("central_letters_unseen", help, unseen);
+        let help = "Age of the oldest message that central does not have yet";
+        let age_ms = report.forward.as_ref().and_then(|it| it.oldest_age_ms);
+        let age_s = age_ms.map(|ms| ms as f64 / 1e3);
+        self.float("central_oldest_seconds", help, age_s);
     }
-}
 
-fn limits(registry: &mut Registry, report: &Report) {
-    let table = Table::default();
-    for limit in &report.devices.limits {
-        let labels = vec![("key", limit.key.clone())];
-        table.get_or_create(&labels).set(limit.count as f64);
+    fn local_counters(&mut self, report: &Report) {
+        let (mqtt, devices, disk) = (&report.devices, &report.device_door, &report.disk);
+        let help = "Messages received from devices";
+        self.counter("mqtt_publishes", help, mqtt.received);
+        let help = "Messages of devices that were refused";
+        self.counter("mqtt_publishes_refused", help, mqtt.refused);
+        let help = "Messages received from devices with firmware-client";
+        self.counter("device_door_messages", help, devices.received);
+        let help = "Messages of such devices that were refused for ever";
+        self.counter("device_door_refused", help, devices.refused);
+        let help = "Frames of such devices that were damaged on the line";
+        self.counter("device_door_damaged_frames", help, devices.damaged);
+        let help = "Writes to the log, each with one fdatasync";
+        self.counter("commits", help, report.log.commits);
+        self.counter("records", "Messages written to the log", report.log.records);
+        let help = "Connections closed because two devices have one client id";
+        self.counter("mqtt_client_id_conflicts", help, mqtt.id_conflicts);
+        let help = "Bytes written to the disk";
+        self.counter("disk_written_bytes", help, disk.written_bytes);
+        let help = "Bytes of payload in them";
+        self.counter("payload_bytes", help, disk.payload_bytes);
     }
-    let help = "Refusals to MQTT clients since the start, by the setting that decided";
-    registry.register("mqtt_limit_refusals", help, table);
-}
 
-fn topics(registry: &mut Registry, report: &Report) {
-    let (waiting, stored) = (Table::default(), Table::default());
-    for topic in &report.topics {
-        let labels = vec![("topic", topic.name.clone())];
-        stored.get_or_create(&labels).set(topic.stored_bytes as f64);
-        if let Some(count) = topic.waiting {
-            waiting.get_or_create(&labels).set(count as f64);
+    fn central_counters(&mut self, report: &Report) {
+        if let Some(forward) = &report.forward {
+            let help = "Messages that central has acknowledged";
+            self.counter("central_records", help, forward.forwarded);
+            let help = "Messages that central refused, kept in _dead_letter";
+            self.counter("central_dead_letters", help, forward.dead_lettered);
+        }
+        if let Some(link) = &report.link {
+            self.counter("link_sent_bytes", "Bytes sent to central", link.sent_bytes);
+            let help = "Bytes received from central";
+            self.counter("link_received_bytes", help, link.received_bytes);
         }
     }
-    registry.register(
-        "topic_stored_bytes",
-        "Bytes that a topic takes on disk",
-        stored,
-    );
-    registry.register(
-        "topic_waiting_records",
-        "Messages of a topic that central does not have yet",
-        waiting,
-    );
+
+    fn site_tables(&mut self, report: &Report) {
+        let raised = AlarmCode::ALL.iter().map(|code| {
+            let alarms = report.alarms.iter().filter(|alarm| alarm.code == *code);
+            (label("code", code.as_str()), alarms.count() as f64)
+        });
+        self.table("alarm", "1 or more while an alarm is raised", raised);
+        for (name, help, value) in MEMBERS {
+            let row = |one: &Member| Some((label("gateway", &one.name), value(one)?));
+            self.table(name, help, report.members.iter().filter_map(row));
+        }
+    }
+
+    fn message_tables(&mut self, report: &Report) {
+        let help = "Refusals to MQTT clients since the start, by the setting that decided";
+        let limits = report.devices.limits.iter();
+        let limits = limits.map(|one| (label("key", &one.key), one.count as f64));
+        self.table("mqtt_limit_refusals", help, limits);
+        let help = "Bytes that a topic takes on disk";
+        let stored = |one: &Topic| (label("topic", &one.name), one.stored_bytes as f64);
+        self.table("topic_stored_bytes", help, report.topics.iter().map(stored));
+        let help = "Messages of a topic that central does not have yet";
+        let waiting = |one: &Topic| Some((label("topic", &one.name), one.waiting? as f64));
+        let waiting = report.topics.iter().filter_map(waiting);
+        self.table("topic_waiting_records", help, waiting);
+        let help = "Messages lost or dropped before they were delivered, by cause";
+        let entries = report.ledger.entries.iter().map(|one| {
+            let labels = [label("cause", &one.cause), label("topic", &one.topic)];
+            (labels.concat(), one.count as f64)
+        });
+        self.table("ledger_records", help, entries);
+    }
+
+    fn float(&mut self, name: &str, help: &str, value: Option<f64>) {
+        if let Some(value) = value {
+            self.0.register(name, help, ConstGauge::new(value));
+        }
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: impl Into<Option<u64>>) {
+        self.float(name, help, value.into().and_then(count));
+    }
+
+    fn seconds(&mut self, name: &str, help: &str, us: Option<u64>) {
+        self.float(name, help, us.map(|us| us as f64 / 1e6));
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) {
+        self.0.register(name, help, ConstCounter::new(value));
+    }
+
+    /// A gauge with one line for each set of labels. Rows with the same labels are added up.
+    fn table(&mut self, name: &str, help: &str, rows: impl Iterator<Item = (Labels, f64)>) {
+        let table = Family::<Labels, Gauge<f64, AtomicU64>>::default();
+        for (labels, value) in rows {
+            table.get_or_create(&labels).inc_by(value);
+        }
+        self.0.register(name, help, table);
+    }
 }
 
-fn ledger(registry: &mut Registry, report: &Report) {
-    let table = Table::default();
-    for entry in &report.ledger.entries {
-        let labels = vec![
-            ("cause", entry.cause.clone()),
-            ("topic", entry.topic.clone()),
-        ];
-        table.get_or_create(&labels).inc_by(entry.count as f64);
-    }
-    registry.register(
-        "ledger_records",
-        "Messages lost or dropped before they were delivered, by cause",
-        table,
-    );
+fn label(name: &'static str, value: &str) -> Labels {
+    vec![(name, value.to_owned())]
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The gateway's report about itself: the shape of `/status` and of `status --json`.
 //!
-//! Plain data; a figure that is not known is left out, never invented. Filled by `gather`, shown by
+//! Plain data; a figure that is not known is left out, never invented. Filled by `parts`, shown by
 //! the `status` command, kept stable by a test of the whole shape.
 
 use cloud_sync::LinkStatus;
@@ -384,6 +384,12 @@ impl Alarm {
             fix: fix.into(),
             ..Alarm::default()
         }
+    }
+
+    /// The same alarm about one topic, gateway or listener.
+    pub(crate) fn about(mut self, name: &str) -> Alarm {
+        self.about = name.to_owned();
+        self
     }
 
     /// The message with the number of tries, from the second on.

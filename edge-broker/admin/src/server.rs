@@ -51,11 +51,9 @@ impl Admin {
         let path = socket.as_ref().map(|s| s.path().display().to_string());
         let http = listeners.iter().map(|(address, _)| address.to_string());
         let doors = Doors {
-            mqtt: Vec::new(),
-            device: Vec::new(),
-            kafka: Vec::new(),
             http: http.collect(),
             socket: path.unwrap_or_default(),
+            ..Doors::default()
         };
         let gate = Arc::new(StartupGate::new(doors.clone()));
         let mut tasks = Vec::new();
@@ -117,10 +115,10 @@ async fn sample_for_ever(app: Arc<App>) {
 
 /// Serves each connection to one door.
 fn answering<Peer>(gate: Arc<StartupGate>, door: Door) -> impl FnMut(Stream, Peer) {
-    let room = http::room();
+    let permits = http::permits();
     move |stream, _| {
         let gate = gate.clone();
-        http::serve(stream, &room, move |request| {
+        http::serve(stream, &permits, move |request| {
             service::handle(gate.clone(), door, request)
         });
     }

@@ -55,7 +55,7 @@ impl Socket {
     pub fn listener(&self) -> Result<Async<UnixListener>, Failure> {
         let listener = self.listening.try_clone().map(UnixListener::from);
         let listener = listener.and_then(Async::new);
-        listener.map_err(|error| Failure::new(Exit::IO, format!("admin socket: {error}")))
+        listener.map_err(|error| Failure::io(format!("admin socket: {error}")))
     }
 
     /// Takes it away: nobody answers there any more.
@@ -123,7 +123,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
     };
     if setting != "auto" && !takes_no_files(&error) {
         let text = format!("admin socket cannot be made: {}: {error}", path.display());
-        return Err(Failure::new(Exit::IO, text)
+        return Err(Failure::io(text)
             .fix("name a path of at most 107 bytes in a folder of yours: admin.socket"));
     }
     let outside = RuntimeFile::own(data, "sock");
@@ -158,7 +158,7 @@ fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
         path.display()
     );
     Err(match setting {
-        "auto" => Failure::new(Exit::IO, text).fix(format!("move it away: {}", path.display())),
+        "auto" => Failure::io(text).fix(format!("move it away: {}", path.display())),
         _ => Failure::new(Exit::CONFIG, text)
             .fix("name a path that is free: admin.socket, or \"auto\" for one in the data folder"),
     })

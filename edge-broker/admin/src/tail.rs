@@ -11,7 +11,7 @@
 //! holds its partition up.
 
 mod damage;
-pub mod filter;
+mod filter;
 mod newest;
 
 use std::collections::BTreeSet;
@@ -86,7 +86,7 @@ struct Cursor {
 }
 
 /// One `tail` under way.
-pub struct Tail {
+pub(crate) struct Tail {
     site: Site,
     query: Query,
     filter: Option<Filter>,
@@ -102,7 +102,7 @@ pub struct Tail {
 
 /// Why a tail cannot begin.
 #[derive(Debug)]
-pub enum TailError {
+pub(crate) enum TailError {
     /// No such topic.
     UnknownTopic(String),
     /// No such partition.

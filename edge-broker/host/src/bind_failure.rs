@@ -1,6 +1,4 @@
-//! Why a door cannot listen, and how to get out of it.
-//!
-//! Called by `serve` for the MQTT door and by the admin doors.
+//! Explains why a door cannot listen, and names the remedy.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;

@@ -56,6 +56,21 @@ impl Failure {
         }
     }
 
+    /// Something cannot be read or written.
+    pub fn io(message: impl fmt::Display) -> Failure {
+        Failure::new(Exit::IO, message.to_string())
+    }
+
+    /// The gateway does not do what a command asks for.
+    pub fn refused(message: impl fmt::Display) -> Failure {
+        Failure::new(Exit::REFUSED, message.to_string())
+    }
+
+    /// The command line is wrong.
+    pub fn usage(message: impl fmt::Display) -> Failure {
+        Failure::new(Exit::USAGE, message.to_string())
+    }
+
     /// Adds one way out.
     pub fn fix(mut self, line: impl Into<String>) -> Failure {
         self.fixes.push(line.into());

@@ -84,12 +84,8 @@ impl Levels {
     }
 
     fn most(&self) -> LevelFilter {
-        self.modules
-            .iter()
-            .map(|(_, level)| *level)
-            .max()
-            .unwrap_or(self.default)
-            .max(self.default)
+        let levels = self.modules.iter().map(|(_, level)| *level);
+        levels.fold(self.default, Ord::max)
     }
 }
 
@@ -237,7 +233,7 @@ impl Logger {
             return Some(0);
         };
         // A logger that panicked elsewhere still logs.
-        let mut repeats = lock(&repeats);
+        let mut repeats = lock(repeats);
         match repeats.meet(record.target(), message, self.started.elapsed()) {
             Verdict::Say { left_out } => Some(left_out),
             Verdict::LeaveOut => None,

@@ -38,10 +38,13 @@ pub fn first_folder_in(variable: &str) -> Option<PathBuf> {
 
 /// Resident memory of this process.
 pub fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    bytes_in(Path::new("/proc/self/status"), "VmRSS:")
+}
+
+/// The size in a line of a file in /proc, such as `VmRSS:  1234 kB`.
+fn bytes_in(file: &Path, key: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
     Some(kib << 10)
 }
@@ -110,7 +113,7 @@ pub fn raise_file_limit() -> Option<u64> {
 
 /// The program that listens on a port: `mosquitto (pid 712)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Owner {
+pub(crate) struct Owner {
     /// Name of the process.
     pub name: String,
     /// Its id.
@@ -118,7 +121,7 @@ pub struct Owner {
 }
 
 /// The process that listens where `address` wants to; none where /proc does not tell.
-pub fn port_owner(address: SocketAddr) -> Option<Owner> {
+pub(crate) fn port_owner(address: SocketAddr) -> Option<Owner> {
     let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .filter_map(|table| fs::read_to_string(table).ok())
@@ -165,7 +168,7 @@ pub fn processes(name: &str) -> Vec<Process> {
 }
 
 /// Whether systemd started it: its control group then ends in `.service`.
-pub fn is_service(owner: &Owner) -> bool {
+pub(crate) fn is_service(owner: &Owner) -> bool {
     let group = fs::read_to_string(format!("/proc/{}/cgroup", owner.pid)).unwrap_or_default();
     group.lines().any(|line| line.ends_with(".service"))
 }
@@ -239,22 +242,11 @@ mod tests {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt\n\
              0: 0100007F:075B 0100007F:9999 01 00000000:00000000 00:00000000 00000000 0 0 11 1 0\n\
              1: 0100007F:075B 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 22 1 0\n";
-        assert_eq!(
-            listening_inode(table, "127.0.0.1:1883".parse().unwrap()),
-            Some(22)
-        );
-        assert_eq!(
-            listening_inode(table, "0.0.0.0:1883".parse().unwrap()),
-            Some(22)
-        );
-        assert_eq!(
-            listening_inode(table, "127.0.0.1:1884".parse().unwrap()),
-            None
-        );
-        assert_eq!(
-            listening_inode(table, "10.0.0.1:1883".parse().unwrap()),
-            None
-        );
+        let inode = |address: &str| listening_inode(table, address.parse().unwrap());
+        assert_eq!(inode("127.0.0.1:1883"), Some(22));
+        assert_eq!(inode("0.0.0.0:1883"), Some(22));
+        assert_eq!(inode("127.0.0.1:1884"), None);
+        assert_eq!(inode("10.0.0.1:1883"), None);
     }
 
     /// With chrony and a date of yesterday from fake-hwclock the clock counted as right at once.

@@ -43,7 +43,7 @@ pub const STOP: [i32; 9] = [
 /// They would end a program that does not know them.
 const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
 
-/// A wish that somebody has of the gateway.
+/// The meaning of a signal to the gateway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
     /// End in order.

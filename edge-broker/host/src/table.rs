@@ -1,8 +1,10 @@
-//! Text for people: tables whose columns stand below each other, and broken lines. Pure.
+//! Text for people: tables with aligned columns, wrapped lines, and plurals. Pure.
 
 use std::fmt;
 
 use door::escape;
+
+use crate::units::show_count;
 
 /// Letters of a text in a table.
 const CELL_LETTERS_MAX: usize = 48;
@@ -10,63 +12,60 @@ const CELL_LETTERS_MAX: usize = 48;
 /// Between two columns.
 const GAP: &str = "   ";
 
-/// Side on which a column is flush.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Align {
-    /// Names.
-    Left,
-    /// Figures.
-    Right,
+/// A table with one row for each item. It is built column by column, and each cell is escaped.
+pub struct Table<'a, T> {
+    items: &'a [T],
+    /// The heading and the cells of each column, padded to the same width.
+    columns: Vec<Vec<String>>,
 }
 
-/// A head and rows.
-#[derive(Debug, Clone)]
-pub struct Table {
-    aligns: Vec<Align>,
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    /// A table with these columns.
-    pub fn new(columns: &[(&str, Align)]) -> Table {
-        let head = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-        Table {
-            aligns: columns.iter().map(|(_, align)| *align).collect(),
-            rows: vec![head],
-        }
+impl<'a, T> Table<'a, T> {
+    /// A table of these items, without columns yet.
+    pub fn of(items: &'a [T]) -> Self {
+        let columns = Vec::new();
+        Table { items, columns }
     }
 
-    /// Adds a row; it has as many cells as there are columns. Each cell is escaped.
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        assert_eq!(N, self.aligns.len(), "a row has one cell per column");
-        let cells = cells.map(|cell| escape(&cell).into_owned());
-        self.rows.push(cells.into());
+    /// Adds a column that is aligned to the left, as for names.
+    pub fn left<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(heading, cell, |text, width| format!("{text:<width$}"))
+    }
+
+    /// Adds a column that is aligned to the right, as for numbers.
+    pub fn right<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(heading, cell, |text, width| format!("{text:>width$}"))
+    }
+
+    fn column<C: fmt::Display>(
+        mut self,
+        heading: &str,
+        cell: impl Fn(&'a T) -> C,
+        pad: fn(&str, usize) -> String,
+    ) -> Self {
+        let escaped = |item| escape(&cell(item).to_string()).into_owned();
+        let mut texts = vec![heading.to_owned()];
+        texts.extend(self.items.iter().map(escaped));
+        let width = texts.iter().map(|text| text.chars().count()).max();
+        let padded = texts.iter().map(|text| pad(text, width.unwrap_or(0)));
+        self.columns.push(padded.collect());
+        self
     }
 }
 
-impl fmt::Display for Table {
+impl<T> fmt::Display for Table<'_, T> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = |column: usize| {
-            self.rows
-                .iter()
-                .map(|row| row[column].chars().count())
-                .max()
-                .unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.aligns.len()).map(width).collect();
-        for row in &self.rows {
-            let cells =
-                row.iter().zip(&widths).zip(&self.aligns).map(
-                    |((cell, width), align)| match align {
-                        Align::Left => format!("{cell:<width$}"),
-                        Align::Right => format!("{cell:>width$}"),
-                    },
-                );
-            let line = cells.collect::<Vec<_>>().join(GAP);
-            writeln!(out, "{}", line.trim_end())?;
+        for row in 0..=self.items.len() {
+            let cells: Vec<&str> = self.columns.iter().map(|column| &*column[row]).collect();
+            writeln!(out, "{}", cells.join(GAP).trim_end())?;
         }
         Ok(())
     }
+}
+
+/// A number with its noun: `1 message`, `1 200 messages`.
+pub fn counted(count: u64, noun: &str) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{plural}", show_count(count))
 }
 
 /// Breaks a text between words so that no line is longer than `width`. Each word is escaped.
@@ -95,7 +94,7 @@ pub fn cell(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Align, Table, wrap};
+    use super::{Table, wrap};
 
     #[test]
     fn lines_break_between_words() {
@@ -106,9 +105,9 @@ mod tests {
 
     #[test]
     fn columns_stand_below_each_other_whatever_the_letters() {
-        let mut table = Table::new(&[("NAME", Align::Left), ("IN/s", Align::Right)]);
-        table.row(["größe".into(), "7".into()]);
-        table.row(["a".into(), "12 345".into()]);
+        let table = Table::of(&[("größe", "7"), ("a", "12 345")])
+            .left("NAME", |row| row.0)
+            .right("IN/s", |row| row.1);
         assert_eq!(
             table.to_string(),
             "NAME      IN/s\ngröße        7\na       12 345\n"
@@ -117,9 +116,7 @@ mod tests {
 
     #[test]
     fn an_empty_table_is_its_head() {
-        assert_eq!(
-            Table::new(&[("A", Align::Left), ("B", Align::Left)]).to_string(),
-            "A   B\n"
-        );
+        let table = Table::<u8>::of(&[]).left("A", |a| a).left("B", |b| b);
+        assert_eq!(table.to_string(), "A   B\n");
     }
 }

@@ -21,7 +21,6 @@ pub struct Length {
 /// Flags of `clients`.
 #[derive(Debug, Clone, Args)]
 pub struct ClientsArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Client ids; * matches any text, e.g. 'press-*'
@@ -30,7 +29,6 @@ pub struct ClientsArgs {
     /// Sort by id, newest (connection), in or out (most messages), or held (most bytes)
     #[arg(long, value_name = "COLUMN", default_value_t)]
     pub sort: ClientOrder,
-    /// How much of the list is shown.
     #[command(flatten)]
     pub length: Length,
 }
@@ -38,13 +36,11 @@ pub struct ClientsArgs {
 /// Flags of `sessions`.
 #[derive(Debug, Clone, Args)]
 pub struct SessionsArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Client ids; * matches any text, e.g. 'press-*'
     #[arg(default_value = "*")]
     pub pattern: String,
-    /// How much of the list is shown.
     #[command(flatten)]
     pub length: Length,
 }
@@ -52,7 +48,6 @@ pub struct SessionsArgs {
 /// Flags of `subscriptions`.
 #[derive(Debug, Clone, Args)]
 pub struct SubscriptionsArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Filters or client ids; * matches any text, e.g. 'plant/*'
@@ -61,7 +56,6 @@ pub struct SubscriptionsArgs {
     /// Only the subscriptions that match this MQTT topic
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
-    /// How much of the list is shown.
     #[command(flatten)]
     pub length: Length,
 }
@@ -69,7 +63,6 @@ pub struct SubscriptionsArgs {
 /// Flags of `retained`.
 #[derive(Debug, Clone, Args)]
 pub struct RetainedArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// MQTT filter, e.g. 'plant/+/state' [default: all]
@@ -80,7 +73,6 @@ pub struct RetainedArgs {
     /// Do not ask for confirmation
     #[arg(long, requires = "clear")]
     pub yes: bool,
-    /// How much of the list is shown.
     #[command(flatten)]
     pub length: Length,
 }
@@ -88,7 +80,6 @@ pub struct RetainedArgs {
 /// Flags of `kick`.
 #[derive(Debug, Clone, Args)]
 pub struct KickArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Client id; with a *, which matches any text, the command asks for confirmation

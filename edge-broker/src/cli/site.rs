@@ -10,7 +10,6 @@ pub enum SiteCommand {
     /// Create an invitation, and print the command with which another gateway joins.
     #[command(after_help = examples::SITE_INVITE)]
     Invite {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of this gateway, if it is the first one [default: the name of this machine]
@@ -23,14 +22,12 @@ pub enum SiteCommand {
     /// Show the leader, the lag of each gateway, and what an acknowledgement currently means.
     #[command(after_help = examples::SITE_STATUS)]
     Status {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
     /// Remove a gateway from the site.
     #[command(after_help = examples::SITE_REMOVE)]
     Remove {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Its name in site status
@@ -39,7 +36,6 @@ pub enum SiteCommand {
     /// Make this gateway the leader while the other one of a pair is off.
     #[command(after_help = examples::SITE_PROMOTE)]
     Promote {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Confirm that you have checked that the other gateway is off
@@ -51,7 +47,6 @@ pub enum SiteCommand {
 /// Flags of `site join`.
 #[derive(Debug, Clone, Args)]
 pub struct JoinArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// The token that site invite printed; - asks for it, or reads it from standard input
@@ -70,7 +65,6 @@ pub struct JoinArgs {
 /// Flags of `referee`.
 #[derive(Debug, Clone, Args)]
 pub struct RefereeArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// UDP address to listen on

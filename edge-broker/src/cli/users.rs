@@ -13,7 +13,6 @@ pub enum UserCommand {
     Add(AddUserArgs),
     /// List the users and their rights.
     List {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
@@ -23,7 +22,6 @@ pub enum UserCommand {
     /// Give a user a new password, and print it once.
     #[command(after_help = examples::USER_PASSWORD)]
     Password {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the user
@@ -35,7 +33,6 @@ pub enum UserCommand {
     },
     /// Remove a user and disconnect its clients.
     Remove {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the user
@@ -46,7 +43,6 @@ pub enum UserCommand {
 /// Flags of `user add`.
 #[derive(Debug, Clone, Args)]
 pub struct AddUserArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Name that the client logs in with
@@ -66,7 +62,6 @@ pub struct AddUserArgs {
 /// Flags of `user set`.
 #[derive(Debug, Clone, Args)]
 pub struct SetUserArgs {
-    /// Flags of every command.
     #[command(flatten)]
     pub common: Common,
     /// Name of the user
@@ -88,7 +83,6 @@ pub enum GroupCommand {
     /// Create a group, or change its rules.
     #[command(after_help = examples::GROUP_SET)]
     Set {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the group
@@ -103,13 +97,11 @@ pub enum GroupCommand {
     },
     /// List all groups, their rules and their users.
     List {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
     },
     /// Remove a group. Its users lose the rights that it gave them.
     Remove {
-        /// Flags of every command.
         #[command(flatten)]
         common: Common,
         /// Name of the group

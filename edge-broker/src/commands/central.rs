@@ -6,7 +6,6 @@ use admin::api::{AboutLetters, AskLetters, Named, Retried, path};
 use host::failure::Failure;
 use host::units::{show_count, show_time};
 
-use super::{print, print_json};
 use crate::cli::{CentralCommand, Common};
 
 /// Does what was asked for.
@@ -19,16 +18,9 @@ pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
 
 /// Tries a parked topic again now.
 fn retry(common: &Common, topic: &str) -> Result<ExitCode, Failure> {
-    let done: Retried = common.gateway()?.ask(
-        path::RETRY,
-        &Named {
-            topic: topic.to_owned(),
-        },
-    )?;
-    if common.json {
-        return print_json(&done);
-    }
-    print(&tried(&done))
+    let topic = topic.to_owned();
+    let done: Retried = common.gateway()?.ask(path::RETRY, &Named { topic })?;
+    common.answer(&done, tried)
 }
 
 fn tried(done: &Retried) -> String {
@@ -42,10 +34,7 @@ fn tried(done: &Retried) -> String {
 /// Tells what lies in `_dead_letter`, and notes that it was seen.
 fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
     let about: AboutLetters = common.gateway()?.ask(path::LETTERS, &AskLetters { seen })?;
-    if common.json {
-        return print_json(&about);
-    }
-    print(&told(&about))
+    common.answer(&about, told)
 }
 
 /// The next steps.

@@ -13,13 +13,12 @@ mod folder;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use host::machine;
 use serde::Serialize;
 
 use self::authority::Authority;
 use self::folder::Folder;
-use super::{print, print_json};
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
 
 const NAME_LETTERS_MAX: usize = 64;
@@ -65,13 +64,12 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     }
     let is_renewed = folder.path("server.crt").exists();
     let made = authority.certify_server(&folder, names)?;
-    if args.common.json {
-        return print_json(&made);
-    }
-    print(&match is_renewed {
-        true => told_renewed(&made),
-        false => told_server(&made),
-    })
+    let told = if is_renewed {
+        told_renewed
+    } else {
+        told_server
+    };
+    args.common.answer(&made, told)
 }
 
 fn client(common: &Common, out: Option<&Path>, name: &str) -> Result<ExitCode, Failure> {
@@ -79,16 +77,13 @@ fn client(common: &Common, out: Option<&Path>, name: &str) -> Result<ExitCode, F
     let taken = ["ca", "server"].contains(&name) || name.starts_with('.');
     if name.is_empty() || name.len() > NAME_LETTERS_MAX || !name.chars().all(is_letter) || taken {
         let text = format!("no client can have this name: {name:?}");
-        return Err(Failure::new(Exit::USAGE, text)
+        return Err(Failure::usage(text)
             .fix("use letters, digits, '.', '_' and '-', at most 64; ca and server are taken"));
     }
     let folder = Folder::open(common, out)?;
     let authority = Authority::open_or_make(&folder)?;
     let made = authority.certify_client(&folder, name)?;
-    match common.json {
-        true => print_json(&made),
-        false => print(&told_client(&made)),
-    }
+    common.answer(&made, told_client)
 }
 
 fn told_renewed(made: &Made) -> String {

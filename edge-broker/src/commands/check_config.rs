@@ -1,11 +1,10 @@
 //! `check-config [FILE] [--effective]`: what is wrong with a configuration, or what it comes to.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use host::failure::{Exit, Failure};
 
-use super::{print, print_json};
+use super::{print, print_json, tell};
 use crate::cli::{CheckConfigArgs, ServeArgs};
 use crate::config::{Config, Problem, Source};
 
@@ -34,8 +33,7 @@ fn accepted(args: &CheckConfigArgs, config: &Config) -> Result<ExitCode, Failure
         (false, true) => print_json(&answer(&config.source, &[], &warnings(config))),
         (false, false) => {
             for warning in warnings(config) {
-                // A closed stderr leaves nobody to tell.
-                let _ = writeln!(std::io::stderr(), "warning: {warning}");
+                tell(&format!("warning: {warning}\n"));
             }
             print(&format!("ok: {}\n", config.source))
         }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use admin::api::{AskList, Client, Kick, Kicked, List, Session, SessionState, Subscription, path};
 use admin::client::Gateway;
 use host::failure::Failure;
-use host::table::{Align, Table, cell};
+use host::table::{Table, cell, counted};
 use host::units::{show_age, show_bytes, show_count};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -56,7 +56,7 @@ pub fn show<T: Serialize + DeserializeOwned>(
     path: &str,
     asked: &AskList,
     none: &str,
-    table: impl Fn(&[T]) -> Table,
+    table: impl Fn(&[T]) -> Table<'_, T>,
 ) -> Result<ExitCode, Failure> {
     let list: List<T> = common.gateway()?.ask(path, asked)?;
     if common.json {
@@ -76,107 +76,66 @@ pub fn show<T: Serialize + DeserializeOwned>(
     print(&format!("{}{end}", table(&list.items)))
 }
 
-fn shown_clients(clients: &[Client]) -> Table {
-    let mut table = Table::new(&[
-        ("CLIENT", Align::Left),
-        ("ADDRESS", Align::Left),
-        ("MQTT", Align::Left),
-        ("CONNECTED", Align::Right),
-        ("KEEP-ALIVE", Align::Right),
-        ("FILTERS", Align::Right),
-        ("IN", Align::Right),
-        ("OUT", Align::Right),
-        ("UNDER WAY", Align::Right),
-        ("HELD", Align::Right),
-    ]);
-    for client in clients {
-        let user = client.user.as_deref();
-        let user = user.map_or(String::new(), |user| format!(" ({})", cell(user)));
-        let keep_alive = (client.keep_alive_s > 0).then(|| format!("{} s", client.keep_alive_s));
-        table.row([
-            cell(&client.client) + &user,
-            client.address.clone(),
-            client.mqtt_version.clone(),
-            show_age(client.connected_ms),
-            keep_alive.unwrap_or_else(|| "-".to_owned()),
-            show_count(client.subscriptions),
-            show_count(client.messages_in),
-            show_count(client.messages_out),
-            show_count(client.under_way),
-            show_bytes(client.held_bytes),
-        ]);
-    }
-    table
+fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
+    Table::of(clients)
+        .left("CLIENT", |one| match &one.user {
+            Some(user) => format!("{} ({})", cell(&one.client), cell(user)),
+            None => cell(&one.client),
+        })
+        .left("ADDRESS", |one| &one.address)
+        .left("MQTT", |one| &one.mqtt_version)
+        .right("CONNECTED", |one| show_age(one.connected_ms))
+        .right("KEEP-ALIVE", |one| match one.keep_alive_s {
+            0 => "-".to_owned(),
+            seconds => format!("{seconds} s"),
+        })
+        .right("FILTERS", |one| show_count(one.subscriptions))
+        .right("IN", |one| show_count(one.messages_in))
+        .right("OUT", |one| show_count(one.messages_out))
+        .right("UNDER WAY", |one| show_count(one.under_way))
+        .right("HELD", |one| show_bytes(one.held_bytes))
 }
 
-fn shown_sessions(sessions: &[Session]) -> Table {
-    let mut table = Table::new(&[
-        ("CLIENT", Align::Left),
-        ("WAITING", Align::Right),
-        ("FILTERS", Align::Right),
-        ("STATE", Align::Left),
-        ("ENDS IN", Align::Left),
-    ]);
-    for session in sessions {
-        let (state, ends) = state(&session.state);
-        let more = if session.more_may_wait { "+" } else { "" };
-        table.row([
-            cell(&session.client),
-            format!("{}{more}", show_count(session.waiting)),
-            show_count(session.subscriptions),
-            state,
-            ends,
-        ]);
-    }
-    table
+fn shown_sessions(sessions: &[Session]) -> Table<'_, Session> {
+    Table::of(sessions)
+        .left("CLIENT", |one| cell(&one.client))
+        .right("WAITING", |one| {
+            let more = if one.more_may_wait { "+" } else { "" };
+            format!("{}{more}", show_count(one.waiting))
+        })
+        .right("FILTERS", |one| show_count(one.subscriptions))
+        .left("STATE", |one| state(&one.state))
+        .left("ENDS IN", |one| match one.state {
+            SessionState::Away { ends_in_ms, .. } => ends_in_ms.map_or("never".into(), show_age),
+            _ => String::new(),
+        })
 }
 
-/// A session's state, and the time that it has left if its client stays away.
-fn state(state: &SessionState) -> (String, String) {
+fn state(state: &SessionState) -> String {
     match state {
-        SessionState::Connected => ("connected".to_owned(), String::new()),
-        SessionState::Away {
-            away_ms,
-            ends_in_ms,
-        } => {
-            let ends = ends_in_ms.map_or_else(|| "never".to_owned(), show_age);
-            (format!("away for {}", show_age(*away_ms)), ends)
-        }
+        SessionState::Connected => "connected".to_owned(),
+        SessionState::Away { away_ms, .. } => format!("away for {}", show_age(*away_ms)),
         SessionState::Shared {
             sessions,
             connected,
-        } => {
-            let shared = format!("shared by {sessions}, {connected} connected");
-            (shared, String::new())
-        }
+        } => format!("shared by {sessions}, {connected} connected"),
     }
 }
 
-fn shown_subscriptions(subscriptions: &[Subscription]) -> Table {
-    let mut table = Table::new(&[
-        ("FILTER", Align::Left),
-        ("CLIENT", Align::Left),
-        ("QOS", Align::Right),
-        ("OPTIONS", Align::Left),
-    ]);
-    for subscription in subscriptions {
-        let id = subscription.subscription_id;
-        let options = [
-            subscription.no_local.then(|| "no-local".to_owned()),
-            subscription
-                .retain_as_published
-                .then(|| "retain-as-published".to_owned()),
-            id.map(|id| format!("id={id}")),
-        ];
-        let options: Vec<String> = options.into_iter().flatten().collect();
-        table.row([
-            cell(&subscription.filter),
-            cell(&subscription.client),
-            subscription.qos.to_string(),
-            options.join(" "),
-        ]);
-    }
-    table
+fn shown_subscriptions(subscriptions: &[Subscription]) -> Table<'_, Subscription> {
+    Table::of(subscriptions)
+        .left("FILTER", |one| cell(&one.filter))
+        .left("CLIENT", |one| cell(&one.client))
+        .right("QOS", |one| one.qos)
+        .left("OPTIONS", |one| {
+            let id = one.subscription_id.map(|id| format!("id={id}"));
+            let options = [
+                one.no_local.then_some("no-local"),
+                one.retain_as_published.then_some("retain-as-published"),
+                id.as_deref(),
+            ];
+            Vec::from_iter(options.into_iter().flatten()).join(" ")
+        })
 }
 
 /// Sends clients away. A pattern may stand for more of them than somebody thinks.
@@ -189,7 +148,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     };
     if args.client.contains('*') && !args.yes {
         let concerned: Kicked = gateway.ask(path::KICK, &order)?;
-        if !confirm(&format!("send away {}?", counted(&concerned, args.forget)))? {
+        if !confirm(&format!("send away {}?", told(&concerned, args.forget)))? {
             return print("nothing was done\n");
         }
     } else if args.forget && !args.yes && has_terminal() && !may_forget(&gateway, &args.client)? {
@@ -197,10 +156,8 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     }
     order.only_count = false;
     let kicked: Kicked = gateway.ask(path::KICK, &order)?;
-    match args.common.json {
-        true => print_json(&kicked),
-        false => print(&format!("sent away: {}\n", counted(&kicked, args.forget))),
-    }
+    let text = |kicked: &Kicked| format!("sent away: {}\n", told(kicked, args.forget));
+    args.common.answer(&kicked, text)
 }
 
 /// Asks before a session ends for which messages wait.
@@ -230,14 +187,10 @@ fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
 }
 
 /// `1 client, and 3 sessions end`
-fn counted(kicked: &Kicked, forget: bool) -> String {
-    let count = |count: u64, what: &str| match count {
-        1 => format!("1 {what}"),
-        count => format!("{} {what}s", show_count(count)),
-    };
-    let clients = count(kicked.clients, "client");
+fn told(kicked: &Kicked, forget: bool) -> String {
+    let clients = counted(kicked.clients, "client");
     match forget {
-        true => format!("{clients}, and end {}", count(kicked.sessions, "session")),
+        true => format!("{clients}, and end {}", counted(kicked.sessions, "session")),
         false => clients,
     }
 }
@@ -263,11 +216,12 @@ mod tests {
             sessions: 3,
             connected: 2,
         };
-        let table = shown_sessions(&[
+        let sessions = [
             session("hmi", away(Some(60_000)), false),
             session("old", away(None), true),
             session("$share/w/jobs/#", shared, false),
-        ]);
+        ];
+        let table = shown_sessions(&sessions);
         let picture = "\
 CLIENT            WAITING   FILTERS   STATE                      ENDS IN
 hmi                 1 310         2   away for 3 h 12 min        1 min

@@ -2,7 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 
 /// Whether a command that scripts call without `--yes` has somebody to ask.
 pub fn has_terminal() -> bool {
@@ -13,9 +13,9 @@ pub fn has_terminal() -> bool {
 pub fn confirm(question: &str) -> Result<bool, Failure> {
     if !has_terminal() {
         let text = format!("nobody is there to answer: {question}");
-        return Err(Failure::new(Exit::USAGE, text).fix("if you are sure, add --yes"));
+        return Err(Failure::usage(text).fix("if you are sure, add --yes"));
     }
-    let cannot = |error| Failure::new(Exit::IO, format!("cannot ask: {error}"));
+    let cannot = |error| Failure::io(format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();
     write!(terminal, "{} [y/N] ", door::escape(question)).map_err(cannot)?;
     terminal.flush().map_err(cannot)?;

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use admin::api::{AddDevice, DeviceInfo, DeviceNamed, path};
+use admin::api::{AddDevice, ByName, DeviceInfo, path};
 use host::failure::Failure;
-use host::table::{Align, Table};
+use host::table::Table;
 use host::units::show_time;
 
 use super::confirm::{confirm, has_terminal};
-use super::{print, print_json};
+use super::print;
 use crate::cli::{Common, DeviceCommand, KeyFormat};
 
 /// One of the four.
@@ -27,10 +27,7 @@ pub fn run(command: &DeviceCommand) -> Result<ExitCode, Failure> {
         }
         DeviceCommand::List { common } => {
             let devices: Vec<DeviceInfo> = common.gateway()?.ask(path::DEVICES, &())?;
-            match common.json {
-                true => print_json(&devices),
-                false => print(&list(&devices)),
-            }
+            common.answer(&devices, |devices| list(devices))
         }
         DeviceCommand::Watch { common, name } => watch(common, name),
         DeviceCommand::Revoke { common, name, yes } => revoke(common, name, *yes),
@@ -43,12 +40,9 @@ fn revoke(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
     if !yes && has_terminal() && !confirm(&question)? {
         return print("nothing was done\n");
     }
-    let named = DeviceNamed { name: name.into() };
-    let done: DeviceNamed = gateway.ask(path::REVOKE, &named)?;
-    match common.json {
-        true => print_json(&done),
-        false => print(&format!("revoked {}\n", done.name)),
-    }
+    let named = ByName { name: name.into() };
+    let done: ByName = gateway.ask(path::REVOKE, &named)?;
+    common.answer(&done, |done| format!("revoked {}\n", done.name))
 }
 
 fn add(
@@ -57,19 +51,16 @@ fn add(
     format: Option<KeyFormat>,
 ) -> Result<ExitCode, Failure> {
     let added: DeviceInfo = common.gateway()?.ask(path::ADD_DEVICE, wanted)?;
-    match format {
-        _ if common.json => print_json(&added),
-        Some(format) => print(&format!("{}\n", key_as(format, &added))),
-        None => print(&told(&added)),
-    }
+    common.answer(&added, |added| match format {
+        Some(format) => format!("{}\n", key_as(format, added)),
+        None => told(added),
+    })
 }
 
 /// Prints frames until Ctrl-C.
 fn watch(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     let gateway = common.gateway()?;
-    let named = DeviceNamed {
-        name: name.to_owned(),
-    };
+    let named = ByName { name: name.into() };
     smol::block_on(async {
         let mut lines = gateway.lines(path::WATCH, &named).await?;
         while let Some(line) = lines.next().await? {
@@ -126,16 +117,11 @@ fn list(devices: &[DeviceInfo]) -> String {
     if devices.is_empty() {
         return "no devices yet: edge-broker device add NAME\n".to_owned();
     }
-    let mut table = Table::new(&[
-        ("DEVICE", Align::Left),
-        ("ADDED", Align::Left),
-        ("MAY USE", Align::Left),
-    ]);
-    for device in devices {
-        let added = show_time(device.added_ms);
-        table.row([device.name.clone(), added, device.allow.join(" ")]);
-    }
-    table.to_string()
+    Table::of(devices)
+        .left("DEVICE", |one| &one.name)
+        .left("ADDED", |one| show_time(one.added_ms))
+        .left("MAY USE", |one| one.allow.join(" "))
+        .to_string()
 }
 
 #[cfg(test)]

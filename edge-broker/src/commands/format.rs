@@ -3,23 +3,17 @@
 use admin::record::{Blob, Line};
 
 /// One piece of a format.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 enum Piece {
     Text(String),
-    Topic,
-    Partition,
-    Offset,
-    Key,
-    Payload,
-    PayloadLength,
-    KeyLength,
-    Timestamp,
-    Headers,
-    MqttTopic,
+    Field(Field),
 }
 
+/// Takes one part out of a record.
+type Field = fn(&Line) -> Vec<u8>;
+
 /// A format that was read: `%t %p %o %k %s\n`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Format(Vec<Piece>);
 
 impl Format {
@@ -31,11 +25,11 @@ impl Format {
         while let Some(letter) = letters.next() {
             match letter {
                 '\\' => plain.push(escaped(letters.next())?),
-                '%' => match piece(letters.next())? {
-                    None => plain.push('%'),
-                    Some(piece) => {
+                '%' => match letters.next() {
+                    Some('%') => plain.push('%'),
+                    letter => {
                         pieces.push(Piece::Text(std::mem::take(&mut plain)));
-                        pieces.push(piece);
+                        pieces.push(Piece::Field(field(letter)?));
                     }
                 },
                 _ => plain.push(letter),
@@ -47,40 +41,21 @@ impl Format {
 
     /// One record, as the bytes it is made of: a payload that is no UTF-8 goes out as it is.
     pub fn write(&self, line: &Line, out: &mut Vec<u8>) {
-        self.0.iter().for_each(|piece| piece.write(line, out));
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
+                Piece::Field(field) => out.extend(field(line)),
+            }
+        }
     }
 
     /// One record for a terminal: only the format itself can begin a line or move the cursor.
     pub fn escaped(&self, line: &Line) -> String {
-        let shown = |piece: &Piece| {
-            if let Piece::Text(text) = piece {
-                return text.clone();
-            }
-            let mut bytes = Vec::new();
-            piece.write(line, &mut bytes);
-            door::escape(&String::from_utf8_lossy(&bytes)).into_owned()
+        let shown = |piece: &Piece| match piece {
+            Piece::Text(text) => text.clone(),
+            Piece::Field(field) => door::escape(&String::from_utf8_lossy(&field(line))).into(),
         };
         self.0.iter().map(shown).collect()
-    }
-}
-
-impl Piece {
-    fn write(&self, line: &Line, out: &mut Vec<u8>) {
-        match self {
-            Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
-            Piece::Topic => out.extend_from_slice(line.topic.as_bytes()),
-            Piece::Partition => out.extend_from_slice(line.partition.to_string().as_bytes()),
-            Piece::Offset => out.extend_from_slice(line.offset.to_string().as_bytes()),
-            Piece::Key => out.extend(bytes(line.key.as_ref())),
-            Piece::Payload => out.extend(bytes(line.value.as_ref())),
-            Piece::PayloadLength => out.extend_from_slice(length(line.value.as_ref()).as_bytes()),
-            Piece::KeyLength => out.extend_from_slice(length(line.key.as_ref()).as_bytes()),
-            Piece::Timestamp => out.extend_from_slice(line.timestamp_ms.to_string().as_bytes()),
-            Piece::Headers => out.extend_from_slice(headers(line).as_bytes()),
-            Piece::MqttTopic => {
-                out.extend_from_slice(line.header("mqtt.topic").unwrap_or("").as_bytes());
-            }
-        }
     }
 }
 
@@ -98,26 +73,25 @@ fn escaped(letter: Option<char>) -> Result<char, String> {
     }
 }
 
-fn piece(letter: Option<char>) -> Result<Option<Piece>, String> {
-    Ok(Some(match letter {
-        Some('t') => Piece::Topic,
-        Some('p') => Piece::Partition,
-        Some('o') => Piece::Offset,
-        Some('k') => Piece::Key,
-        Some('K') => Piece::KeyLength,
-        Some('s') => Piece::Payload,
-        Some('S') => Piece::PayloadLength,
-        Some('T') => Piece::Timestamp,
-        Some('h') => Piece::Headers,
-        Some('m') => Piece::MqttTopic,
-        Some('%') => return Ok(None),
+fn field(letter: Option<char>) -> Result<Field, String> {
+    Ok(match letter {
+        Some('t') => |line| line.topic.clone().into(),
+        Some('p') => |line| line.partition.to_string().into(),
+        Some('o') => |line| line.offset.to_string().into(),
+        Some('k') => |line| bytes(line.key.as_ref()),
+        Some('K') => |line| length(line.key.as_ref()).into(),
+        Some('s') => |line| bytes(line.value.as_ref()),
+        Some('S') => |line| length(line.value.as_ref()).into(),
+        Some('T') => |line| line.timestamp_ms.to_string().into(),
+        Some('h') => |line| headers(line).into(),
+        Some('m') => |line| line.header("mqtt.topic").unwrap_or("").into(),
         other => {
             let shown = shown(other);
             return Err(format!(
                 "after % in a format: t p o k K s S T h m or %: {shown}"
             ));
         }
-    }))
+    })
 }
 
 fn shown(letter: Option<char>) -> String {

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
-use admin::api::{Change, GroupInfo, SetGroup, UserNamed, path};
+use admin::api::{ByName, Change, GroupInfo, SetGroup, path};
 use door::accounts::{ANONYMOUS, DEFAULT};
 use host::failure::Failure;
-use host::table::{Align, Table};
+use host::table::Table;
 
-use super::user::{answer, rules};
+use super::user::rules;
 use crate::cli::{GroupCommand, given};
 
 /// One of the three.
@@ -26,18 +26,18 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             let name = name.clone();
             let wanted = SetGroup { name, change };
             let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &wanted)?;
-            answer(common, &group, |group| list(std::slice::from_ref(group)))
+            common.answer(&group, |group| list(std::slice::from_ref(group)))
         }
         GroupCommand::List { common } => {
             let groups: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
-            answer(common, &groups, |groups| list(groups))
+            common.answer(&groups, |groups| list(groups))
         }
         GroupCommand::Remove { common, name } => {
-            let named = UserNamed { name: name.clone() };
+            let named = ByName { name: name.clone() };
             let group: GroupInfo = common.gateway()?.ask(path::REMOVE_GROUP, &named)?;
             let left: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
             let stays = left.iter().any(|one| one.name == *name);
-            answer(common, &group, |group| removed(group, stays))
+            common.answer(&group, |group| removed(group, stays))
         }
     }
 }
@@ -66,18 +66,13 @@ fn list(groups: &[GroupInfo]) -> String {
     if groups.is_empty() {
         return "no groups yet: edge-broker group set NAME --publish FILTER\n".to_owned();
     }
-    let mut table = Table::new(&[
-        ("GROUP", Align::Left),
-        ("MEMBERS", Align::Left),
-        ("RIGHTS", Align::Left),
-    ]);
-    for group in groups {
-        let members = match group.name.as_str() {
+    Table::of(groups)
+        .left("GROUP", |one| &one.name)
+        .left("MEMBERS", |one| match one.name.as_str() {
             DEFAULT => "clients without rules of their own".to_owned(),
             ANONYMOUS => "clients without a user name".to_owned(),
-            _ => [&group.users[..], &group.client_ids].concat().join(" "),
-        };
-        table.row([group.name.clone(), members, rules(&group.rules)]);
-    }
-    table.to_string()
+            _ => [&one.users[..], &one.client_ids].concat().join(" "),
+        })
+        .left("RIGHTS", |one| rules(&one.rules))
+        .to_string()
 }

@@ -8,11 +8,10 @@ use admin::api::path;
 use admin::report::{Ledger, LedgerEntry, Report};
 use alarm_codes::AlarmCode;
 use host::failure::Failure;
-use host::table::{Align, Table, cell};
+use host::table::{Table, cell};
 use host::units::{show_count, show_time};
 use serde::Serialize;
 
-use super::{print, print_json};
 use crate::cli::Common;
 
 /// The ledger as `status --json` has it, and whether it makes the gateway degraded now.
@@ -31,10 +30,7 @@ pub fn run(common: &Common) -> Result<ExitCode, Failure> {
         degraded: alarms.any(|alarm| alarm.code == AlarmCode::MessagesDropped),
         ledger: report.ledger,
     };
-    match common.json {
-        true => print_json(&answer),
-        false => print(&shown(&answer)),
-    }
+    common.answer(&answer, shown)
 }
 
 fn shown(answer: &Answer) -> String {
@@ -53,27 +49,17 @@ fn shown(answer: &Answer) -> String {
     text
 }
 
-fn table(entries: &[LedgerEntry]) -> Table {
-    let mut table = Table::new(&[
-        ("MESSAGES", Align::Right),
-        ("CAUSE", Align::Left),
-        ("TOPIC", Align::Left),
-        ("CHOSEN", Align::Left),
-        ("FIRST", Align::Left),
-        ("LAST", Align::Left),
-    ]);
-    for entry in entries {
-        let topic = Some(&*entry.topic).filter(|topic| !topic.is_empty());
-        table.row([
-            show_count(entry.count),
-            entry.cause.clone(),
-            cell(topic.unwrap_or("-")),
-            if entry.chosen { "yes" } else { "no" }.to_owned(),
-            show_time(entry.first_ms),
-            show_time(entry.last_ms),
-        ]);
-    }
-    table
+fn table(entries: &[LedgerEntry]) -> Table<'_, LedgerEntry> {
+    Table::of(entries)
+        .right("MESSAGES", |one| show_count(one.count))
+        .left("CAUSE", |one| &one.cause)
+        .left("TOPIC", |one| match one.topic.as_str() {
+            "" => "-".to_owned(),
+            topic => cell(topic),
+        })
+        .left("CHOSEN", |one| if one.chosen { "yes" } else { "no" })
+        .left("FIRST", |one| show_time(one.first_ms))
+        .left("LAST", |one| show_time(one.last_ms))
 }
 
 /// The way to avoid drops of a cause, by its name.

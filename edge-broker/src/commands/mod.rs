@@ -2,28 +2,27 @@
 //!
 //! Each reads its flags, asks over the admin socket, prints. `serve` and `demo` are elsewhere.
 
-mod central;
-mod certificate;
-mod check_config;
-mod clients;
+pub mod central;
+pub mod certificate;
+pub mod check_config;
+pub mod clients;
 mod confirm;
-mod device;
+pub mod device;
 mod format;
-mod group;
-mod import;
-mod ledger;
-mod publish;
-mod referee;
-mod retained;
-mod site;
-mod status;
-mod tail;
+pub mod group;
+pub mod import;
+pub mod ledger;
+pub mod publish;
+pub mod referee;
+pub mod retained;
+pub mod site;
+pub mod status;
+pub mod tail;
 mod take_over;
-mod topic;
-mod user;
+pub mod topic;
+pub mod user;
 
-use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -34,35 +33,34 @@ use serde::Serialize;
 
 use crate::cli::{Common, ServeArgs};
 use crate::config::Config;
-pub use central::run as central;
-pub use certificate::run as certificate;
-pub use check_config::run as check_config;
-pub use clients::{clients, kick, sessions, subscriptions};
-pub use device::run as device;
-pub use group::run as group;
-pub use import::run as import;
-pub use ledger::run as ledger;
-pub use publish::run as publish;
-pub use referee::run as referee;
-pub use retained::run as retained;
-pub use site::run as site;
-pub use status::run as status;
-pub use tail::run as tail;
-pub use topic::run as topic;
-pub use user::run as user;
 
 /// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
 ///
 /// Everything but line feeds is escaped here. Text that a client or a file supplied goes through
 /// [`door::escape`] or a table first, so that it cannot begin a line of its own.
 fn print(text: &str) -> Result<ExitCode, Failure> {
-    let text = escape_as(text, Syntax::Page);
-    let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    match write_out(&escape_as(text, Syntax::Page)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
-        Err(error) => Err(Failure::new(Exit::IO, format!("cannot write: {error}"))),
+        Err(error) => ended(&error),
     }
+}
+
+fn write_out(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes()).and_then(|()| out.flush())
+}
+
+/// The end of a command that cannot write its output. A reader that went away is a good end.
+fn ended(error: &io::Error) -> Result<ExitCode, Failure> {
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
+        _ => Err(Failure::io(format!("cannot write: {error}"))),
+    }
+}
+
+/// Prints to stderr. If that is closed, nobody is left to tell.
+fn tell(text: &str) {
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Prints an answer as JSON on one line.
@@ -70,18 +68,6 @@ fn print_json<T: Serialize>(answer: &T) -> Result<ExitCode, Failure> {
     let text = serde_json::to_string(answer)
         .map_err(|error| Failure::new(Exit::SOFTWARE, error.to_string()))?;
     print(&format!("{}\n", escape_as(&text, Syntax::Json)))
-}
-
-/// `KEY=VALUE` arguments.
-fn settings(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let pair = |text: &String| {
-        let (key, value) = text.split_once('=').ok_or_else(|| {
-            Failure::new(Exit::USAGE, format!("a setting is KEY=VALUE: {text}"))
-                .fix("e.g. retention.ms=86400000")
-        })?;
-        Ok((key.trim().to_owned(), value.trim().to_owned()))
-    };
-    arguments.iter().map(pair).collect()
 }
 
 impl Common {
@@ -96,5 +82,17 @@ impl Common {
     /// The gateway that the command is about.
     fn gateway(&self) -> Result<Gateway, Failure> {
         Ok(Gateway::at(self.data_folder()?))
+    }
+
+    /// Prints an answer: as JSON with `--json`, and else as the text for people.
+    fn answer<T: Serialize>(
+        &self,
+        answer: &T,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<ExitCode, Failure> {
+        match self.json {
+            true => print_json(answer),
+            false => print(&text(answer)),
+        }
     }
 }

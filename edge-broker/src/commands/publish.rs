@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use admin::api::{Publish, Published, path};
 use admin::record::Blob;
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use host::units::show_duration;
 
-use super::{print, print_json};
 use crate::cli::PublishArgs;
 
 /// Largest payload read from standard input.
@@ -21,7 +20,7 @@ pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
     let mqtt = args.mqtt || args.topic.contains('/');
     if args.retain && !mqtt {
         let text = format!("--retain is for MQTT topics: {}", args.topic);
-        return Err(Failure::new(Exit::USAGE, text).fix("add --mqtt"));
+        return Err(Failure::usage(text).fix("add --mqtt"));
     }
     let message = Publish {
         topic: args.topic.clone(),
@@ -39,34 +38,22 @@ pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     let begun = Instant::now();
     let published: Published = gateway.ask(path::PUBLISH, &message)?;
-    if args.common.json {
-        return print_json(&published);
-    }
-    print(&shown(&published, begun.elapsed()))
+    let text = |published: &Published| shown(published, begun.elapsed());
+    args.common.answer(&published, text)
 }
 
 /// `acked disk mqtt[0]@18212 in 3.1 ms`
 fn shown(published: &Published, took: Duration) -> String {
-    let Published {
-        level,
-        topic,
-        partition,
-        ..
-    } = published;
-    let offset = published
-        .offset
-        .map(|offset| format!("@{offset}"))
-        .unwrap_or_default();
-    format!(
-        "acked {level} {topic}[{partition}]{offset} in {}\n",
-        show_duration(took)
-    )
+    let (level, topic, partition) = (&published.level, &published.topic, published.partition);
+    let offset = published.offset.map(|offset| format!("@{offset}"));
+    let (offset, took) = (offset.unwrap_or_default(), show_duration(took));
+    format!("acked {level} {topic}[{partition}]{offset} in {took}\n")
 }
 
 fn header(text: &str) -> Result<(String, Blob), Failure> {
     let (name, value) = text
         .split_once('=')
-        .ok_or_else(|| Failure::new(Exit::USAGE, format!("a header is NAME=VALUE: {text}")))?;
+        .ok_or_else(|| Failure::usage(format!("a header is NAME=VALUE: {text}")))?;
     Ok((name.to_owned(), Blob::Text(value.to_owned())))
 }
 
@@ -78,10 +65,10 @@ fn payload(argument: &str) -> Result<Blob, Failure> {
     let mut input = std::io::stdin().take(PAYLOAD_BYTES_MAX + 1);
     input
         .read_to_end(&mut bytes)
-        .map_err(|error| Failure::new(Exit::IO, format!("standard input: {error}")))?;
+        .map_err(|error| Failure::io(format!("standard input: {error}")))?;
     if bytes.len() as u64 > PAYLOAD_BYTES_MAX {
         let text = format!("a payload is at most 1 MiB: over {PAYLOAD_BYTES_MAX} bytes");
-        return Err(Failure::new(Exit::USAGE, text));
+        return Err(Failure::usage(text));
     }
     Ok(Blob::compact(&bytes))
 }

@@ -1,6 +1,5 @@
 //! `referee`: says which of two gateways goes on alone. A process of its own, on a third machine.
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
@@ -13,7 +12,7 @@ use peers::Identity;
 use peers::referee::Referee;
 use serde::Serialize;
 
-use super::print_json;
+use super::{print_json, tell};
 use crate::cli::RefereeArgs;
 use crate::config::data_dir_by_default;
 
@@ -58,13 +57,11 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
 
 fn say(facts: &Facts, folder: &Path) {
     let (port, folder) = (facts.listen.port(), folder.display());
-    let text = format!(
+    tell(&format!(
         "referee   UDP {}   data {folder}   key {}\non both gateways: site.referee = \
          \"HOST:{port}\", by the name or address of this machine\n",
         facts.listen, facts.key
-    );
-    // A closed stderr leaves nobody to tell.
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    ));
 }
 
 fn listen(text: &str) -> Result<SocketAddr, Failure> {
@@ -73,6 +70,6 @@ fn listen(text: &str) -> Result<SocketAddr, Failure> {
         found.into_iter().next().ok_or("no such address".into())
     });
     found.map_err(|what| {
-        Failure::new(Exit::USAGE, format!("--listen {text}: {what}")).fix("e.g. --listen :4883")
+        Failure::usage(format!("--listen {text}: {what}")).fix("e.g. --listen :4883")
     })
 }

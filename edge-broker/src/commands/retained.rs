@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use admin::api::{AskList, ClearRetained, Cleared, List, RetainedMessage, path};
 use admin::record::Blob;
 use host::failure::Failure;
-use host::table::{Align, Table, cell};
+use host::table::{Table, cell};
 use host::units::{show_age, show_bytes, show_count};
 
 use super::clients::show;
 use super::confirm::confirm;
-use super::{print, print_json};
+use super::print;
 use crate::cli::RetainedArgs;
 
 /// Shows retained messages, or clears them.
@@ -20,14 +20,13 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
         count_max: args.length.count.into(),
         ..AskList::default()
     };
-    match args.clear {
-        true => clear(args, asked),
-        false => {
-            let table = |found: &[RetainedMessage]| shown(found, door::wall_ms());
-            let none = "no message is retained";
-            show(&args.common, path::RETAINED, &asked, none, table)
-        }
+    if args.clear {
+        return clear(args, asked);
     }
+    let none = "no message is retained";
+    show(&args.common, path::RETAINED, &asked, none, |found| {
+        shown(found, door::wall_ms())
+    })
 }
 
 fn clear(args: &RetainedArgs, mut asked: AskList) -> Result<ExitCode, Failure> {
@@ -45,37 +44,23 @@ fn clear(args: &RetainedArgs, mut asked: AskList) -> Result<ExitCode, Failure> {
         filter: asked.pattern,
     };
     let done: Cleared = gateway.ask(path::CLEAR_RETAINED, &order)?;
-    match args.common.json {
-        true => print_json(&done),
-        false => print(&format!(
-            "cleared {} retained messages\n",
-            show_count(done.cleared)
-        )),
-    }
+    let text = |done: &Cleared| format!("cleared {} retained messages\n", show_count(done.cleared));
+    args.common.answer(&done, text)
 }
 
-fn shown(messages: &[RetainedMessage], now_ms: i64) -> Table {
-    let mut table = Table::new(&[
-        ("MQTT TOPIC", Align::Left),
-        ("SIZE", Align::Right),
-        ("AGE", Align::Right),
-        ("PAYLOAD", Align::Left),
-    ]);
-    for message in messages {
-        let age = |stored_ms: i64| show_age((now_ms - stored_ms).max(0) as u64);
-        let payload = match &message.payload_begins {
+fn shown(messages: &[RetainedMessage], now_ms: i64) -> Table<'_, RetainedMessage> {
+    let age = |stored_ms: i64| show_age((now_ms - stored_ms).max(0) as u64);
+    Table::of(messages)
+        .left("MQTT TOPIC", |one| cell(&one.topic))
+        .right("SIZE", |one| {
+            one.payload_bytes.map(show_bytes).unwrap_or_default()
+        })
+        .right("AGE", |one| one.stored_ms.map(age).unwrap_or_default())
+        .left("PAYLOAD", |one| match &one.payload_begins {
             Some(Blob::Text(text)) => cell(text),
             Some(Blob::Hex { hex }) => cell(&format!("0x{hex}")),
             None => "(cannot be read now)".to_owned(),
-        };
-        table.row([
-            cell(&message.topic),
-            message.payload_bytes.map(show_bytes).unwrap_or_default(),
-            message.stored_ms.map(age).unwrap_or_default(),
-            payload,
-        ]);
-    }
-    table
+        })
 }
 
 #[cfg(test)]
@@ -90,15 +75,12 @@ mod tests {
             payload_bytes: payload.as_ref().map(|_| 2_000),
             payload_begins: payload,
         };
-        let table = shown(
-            &[
-                message("a", Some(Blob::Text(format!("a\n{}", "b".repeat(198))))),
-                message("b", Some(Blob::new(b"\xff\x00"))),
-                message("c", None),
-            ],
-            60_000,
-        );
-        let text = table.to_string();
+        let messages = [
+            message("a", Some(Blob::Text(format!("a\n{}", "b".repeat(198))))),
+            message("b", Some(Blob::new(b"\xff\x00"))),
+            message("c", None),
+        ];
+        let text = shown(&messages, 60_000).to_string();
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("a            2.0 kB   1 min   a\\nbbb"));
         assert!(lines[1].ends_with("bb…") && lines[1].chars().count() < 100);

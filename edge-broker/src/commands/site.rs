@@ -1,6 +1,6 @@
 //! `site invite|join|status|remove|promote`.
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{BufRead, IsTerminal};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,10 @@ use admin::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite, path
 use admin::client::Gateway;
 use admin::report::{Member, Report};
 use host::failure::{Exit, Failure};
-use host::table::{Align, Table, wrap};
+use host::table::{Table, wrap};
 use host::units::{show_age, show_bytes, show_bytes_of, show_count};
 
-use super::{print, print_json};
+use super::{print_json, tell};
 use crate::cli::{Common, JoinArgs, SiteCommand};
 
 /// A gateway that has restarted follows the site within seconds; a slow card takes longer.
@@ -28,25 +28,16 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
         SiteCommand::Join(args) => join(args),
         SiteCommand::Status { common } => {
             let report: Report = common.gateway()?.get(path::STATUS)?;
-            match common.json {
-                true => print_json(&Site::of(&report)),
-                false => print(&shown(&report)),
-            }
+            common.answer(&Site::of(&report), |_| shown(&report))
         }
         SiteCommand::Remove { common, name } => {
             let wanted = RemoveFromSite { name: name.clone() };
             let done: RemoveFromSite = common.gateway()?.ask(path::REMOVE_GATEWAY, &wanted)?;
-            match common.json {
-                true => print_json(&done),
-                false => print(&format!("{} is out of the site\n", done.name)),
-            }
+            common.answer(&done, |done| format!("{} is out of the site\n", done.name))
         }
         SiteCommand::Promote { common, .. } => {
             common.gateway()?.ask::<_, ()>(path::PROMOTE, &())?;
-            match common.json {
-                true => print_json(&()),
-                false => print("this gateway leads the site now\n"),
-            }
+            common.answer(&(), |()| "this gateway leads the site now\n".to_owned())
         }
     }
 }
@@ -55,17 +46,15 @@ fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
     let invited: Invited = common
         .gateway()?
         .ask(path::INVITE, &InviteToSite { name })?;
-    if common.json {
-        return print_json(&invited);
-    }
-    print(&format!(
+    let text = format!(
         "site {}   {}\n\nOn the gateway that shall join, within {} minutes:\n\n  \
          edge-broker site join {}\n",
         invited.site,
         invited.gateways.join(", "),
         invited.valid_s / 60,
         invited.token
-    ))
+    );
+    common.answer(&invited, |_| text)
 }
 
 /// Joins, and waits until the gateway is back as a member.
@@ -77,17 +66,14 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
         replaces: args.replaces.clone(),
         forget: args.forget,
     };
-    let json = args.common.json;
-    if !smol::block_on(follow(&gateway, &order, json))? {
+    let common = &args.common;
+    if !smol::block_on(follow(&gateway, &order, common.json))? {
         let text = "the gateway went away while it copied the log";
         return Err(Failure::new(Exit::NO_GATEWAY, text)
             .fix("it goes on with its next start; see edge-broker site status"));
     }
     let report = brought(&gateway, member_again(&gateway)?)?;
-    match json {
-        true => print_json(&Site::of(&report)),
-        false => print(&member_of(&report)),
-    }
+    common.answer(&Site::of(&report), |_| member_of(&report))
 }
 
 /// Shows each step. Returns whether the gateway restarts, as it ends the connection then.
@@ -117,11 +103,11 @@ fn token(given: &str) -> Result<String, Failure> {
     }
     let input = std::io::stdin();
     if input.is_terminal() {
-        let _ = write!(std::io::stderr(), "token: ");
+        tell("token: ");
     }
     let mut line = String::new();
     let read = input.lock().read_line(&mut line);
-    read.map_err(|error| Failure::new(Exit::IO, format!("no token can be read: {error}")))?;
+    read.map_err(|error| Failure::io(format!("no token can be read: {error}")))?;
     Ok(line)
 }
 
@@ -146,15 +132,12 @@ impl Screen {
         if self.json {
             return print_json(step).map(drop);
         }
-        let text = match step {
-            JoinStep::Copied { bytes, bytes_total } => match self.copied(*bytes, *bytes_total) {
-                Some(text) => text,
-                None => return Ok(()),
-            },
-            step => format!("{}\n", door::escape_as(&told(step), door::Syntax::Page)),
-        };
-        // A closed stderr leaves nobody to tell.
-        let _ = write!(std::io::stderr(), "{text}");
+        match step {
+            JoinStep::Copied { bytes, bytes_total } => {
+                tell(&self.copied(*bytes, *bytes_total).unwrap_or_default());
+            }
+            step => tell(&door::escape_as(&(told(step) + "\n"), door::Syntax::Page)),
+        }
         Ok(())
     }
 
@@ -203,7 +186,7 @@ fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
         }
         if Instant::now() > until {
             let text = "the log is copied, and the gateway does not follow the site yet";
-            return Err(Failure::new(Exit::REFUSED, text).fix("edge-broker site status"));
+            return Err(Failure::refused(text).fix("edge-broker site status"));
         }
         std::thread::sleep(LOOK);
     }
@@ -216,8 +199,7 @@ fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
         if told.elapsed().as_secs() >= 5 {
             told = Instant::now();
             let left = show_count(report.before_left);
-            // A closed stderr leaves nobody to tell.
-            let _ = writeln!(std::io::stderr(), "{left} messages of before are left");
+            tell(&format!("{left} messages of before are left\n"));
         }
         std::thread::sleep(LOOK);
         report = gateway.get(path::STATUS)?;
@@ -323,26 +305,18 @@ fn show_copied(bytes: u64, total: u64) -> String {
     }
 }
 
-fn table(members: &[Member]) -> Table {
-    let mut table = Table::new(&[
-        ("GATEWAY", Align::Left),
-        ("STATE", Align::Left),
-        ("BEHIND", Align::Right),
-        ("HEARD", Align::Left),
-        ("ADDRESSES", Align::Left),
-    ]);
-    for one in members {
-        let heard = match one.silent_ms {
+fn table(members: &[Member]) -> Table<'_, Member> {
+    Table::of(members)
+        .left("GATEWAY", |one| &one.name)
+        .left("STATE", state)
+        .right("BEHIND", behind)
+        .left("HEARD", |one| match one.silent_ms {
             _ if one.is_self => "this one".to_owned(),
             None => "never".to_owned(),
             Some(0..AWAY_MS) => "now".to_owned(),
             Some(ms) => format!("{} ago", show_age(ms)),
-        };
-        let state = state(one);
-        let addresses = one.addresses.join(" ");
-        table.row([one.name.clone(), state, behind(one), heard, addresses]);
-    }
-    table
+        })
+        .left("ADDRESSES", |one| one.addresses.join(" "))
 }
 
 /// A gateway that was not heard for so long is away.

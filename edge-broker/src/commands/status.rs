@@ -3,7 +3,6 @@
 //! Shows a report; a figure that is not in it is not shown. Exit code = the verdict's degree.
 
 use std::fmt::Write as _;
-use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,13 +12,13 @@ use admin::report::{Alarm, Degree, Member, Report, Topic};
 use door::{Syntax, escape_as};
 use edge_site::{LostOffsets, is_internal};
 use host::failure::{Exit, Failure};
-use host::table::{Align, Table, wrap};
+use host::table::{Table, wrap};
 use host::units::{
     short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
 };
 
 use super::site::acknowledged;
-use super::{print, print_json};
+use super::{ended, write_out};
 use crate::cli::StatusArgs;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,11 +39,7 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
         return watch(&gateway, args.common.json);
     }
     let report: Report = gateway.get(path::STATUS)?;
-    if args.common.json {
-        print_json(&report)?;
-    } else {
-        print(&shown(&report))?;
-    }
+    args.common.answer(&report, shown)?;
     Ok(ExitCode::from(code(report.verdict.degree)))
 }
 
@@ -69,11 +64,8 @@ fn watch(gateway: &Gateway, json: bool) -> Result<ExitCode, Failure> {
             Some(lines) => format!("{CLEAR}{}", cut(&text, lines)),
             None => text,
         };
-        let mut out = std::io::stdout().lock();
-        match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-            Err(error) => return Err(Failure::new(Exit::IO, format!("cannot write: {error}"))),
+        if let Err(error) = write_out(&text) {
+            return ended(&error);
         }
         std::thread::sleep(WATCH_INTERVAL);
     }
@@ -248,18 +240,10 @@ fn log(report: &Report) -> String {
             show_count(log.committed)
         ),
     };
-    let oldest = log
-        .oldest_age_ms
-        .map(|ms| format!("   oldest {}", show_age(ms)));
-    let sync = log
-        .sync_us_p50
-        .map(|us| format!("   fdatasync {}", micros(us)));
-    format!(
-        "{marks}   {}{}{}",
-        show_bytes_of(log.bytes_used, log.bytes_max),
-        oldest.unwrap_or_default(),
-        sync.unwrap_or_default()
-    )
+    let used = show_bytes_of(log.bytes_used, log.bytes_max);
+    let oldest = if_known("   oldest ", log.oldest_age_ms, show_age);
+    let sync = if_known("   fdatasync ", log.sync_us_p50, micros);
+    format!("{marks}   {used}{oldest}{sync}")
 }
 
 /// Of a site of several gateways: who leads, and where a message is when it is acknowledged.
@@ -283,18 +267,15 @@ const HERE_MS: u64 = 2000;
 
 fn forward(report: &Report) -> Option<String> {
     let forward = report.forward.as_ref()?;
-    let oldest = forward
-        .oldest_age_ms
-        .map(|ms| format!("   oldest {}", show_age(ms)));
+    let oldest = if_known("   oldest ", forward.oldest_age_ms, show_age);
     let dead = match forward.dead_lettered {
         0 => String::new(),
         count => format!("   {} in _dead_letter", show_count(count)),
     };
     Some(format!(
-        "{} since start   behind {}{}   {} msg/s   {}{dead}",
+        "{} since start   behind {}{oldest}   {} msg/s   {}{dead}",
         show_count(forward.forwarded),
         show_count(forward.waiting),
-        oldest.unwrap_or_default(),
         per_s(forward.out_per_s),
         forward.guarantee
     ))
@@ -329,14 +310,11 @@ fn link(report: &Report) -> Option<String> {
     let projected = link
         .month_projected_bytes
         .map(|bytes| format!(", {} projected", show_bytes(bytes)));
-    let budget = link
-        .month_bytes_max
-        .map(|bytes| format!(" of {}", show_bytes(bytes)));
+    let budget = if_known(" of ", link.month_bytes_max, show_bytes);
     Some(format!(
-        "{} this month{}{}   (since start: sent {}, received {})",
+        "{} this month{}{budget}   (since start: sent {}, received {})",
         show_bytes(link.month_bytes),
         projected.unwrap_or_default(),
-        budget.unwrap_or_default(),
         show_bytes(link.sent_bytes),
         show_bytes(link.received_bytes)
     ))
@@ -350,29 +328,17 @@ fn memory(report: &Report) -> Option<String> {
 }
 
 fn topics(topics: &[&Topic]) -> String {
-    let mut table = Table::new(&[
-        ("TOPIC", Align::Left),
-        ("IN/s", Align::Right),
-        ("STORED", Align::Right),
-        ("WAITING", Align::Right),
-        ("CENTRAL", Align::Left),
-        ("STATE", Align::Left),
-    ]);
-    for topic in topics {
-        let state = match (topic.state.as_str(), topic.parked_ms) {
+    Table::of(topics)
+        .left("TOPIC", |one| &one.name)
+        .right("IN/s", |one| per_s(one.in_per_s))
+        .right("STORED", |one| show_bytes(one.stored_bytes))
+        .right("WAITING", |one| one.waiting.map_or("-".into(), show_count))
+        .left("CENTRAL", |one| one.central_topic.as_deref().unwrap_or("-"))
+        .left("STATE", |one| match (one.state.as_str(), one.parked_ms) {
             ("parked", Some(ms)) => format!("PARKED {}", show_age(ms)),
             (state, _) => state.to_owned(),
-        };
-        table.row([
-            topic.name.clone(),
-            per_s(topic.in_per_s),
-            show_bytes(topic.stored_bytes),
-            topic.waiting.map_or_else(|| "-".into(), show_count),
-            topic.central_topic.clone().unwrap_or_else(|| "-".into()),
-            state,
-        ]);
-    }
-    table.to_string()
+        })
+        .to_string()
 }
 
 /// Name, since when, what; below it what to do. `names` is the width of the first column.
@@ -457,6 +423,11 @@ fn lost_offsets(text: &mut String, lost: &[LostOffsets]) {
 
 /// Lost ranges shown.
 const LOST_SHOWN: usize = 12;
+
+/// A value behind its label, or nothing if it is not known.
+fn if_known(label: &str, value: Option<u64>, show: fn(u64) -> String) -> String {
+    value.map_or(String::new(), |value| format!("{label}{}", show(value)))
+}
 
 fn per_s(rate: f64) -> String {
     match rate {

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 
 use admin::api::path;
 use admin::record::{Blob, Line, Streamed, hex};
-use admin::tail::filter::Filter;
 use admin::tail::{Query, Start};
 use door::{Syntax, escape, escape_as};
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use host::units::{DURATION_FORM, parse_duration_ms, show_time};
 use rustix::event::{PollFd, PollFlags, poll};
 
+use super::ended;
 use super::format::Format;
 use crate::cli::TailArgs;
 
@@ -55,11 +55,10 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
         match out.flush() {
             Err(error) => ended(&error),
             Ok(()) if complete => Ok(ExitCode::SUCCESS),
-            Ok(()) => Err(Failure::new(
-                Exit::IO,
-                "some messages could not be read: see the lines above",
-            )
-            .fix("to see which messages were lost: edge-broker status")),
+            Ok(()) => Err(
+                Failure::io("some messages could not be read: see the lines above")
+                    .fix("to see which messages were lost: edge-broker status"),
+            ),
         }
     })
 }
@@ -78,8 +77,7 @@ fn end_with_reader() {
 
 fn query(args: &TailArgs) -> Result<Query, Failure> {
     if let Some(filter) = &args.mqtt {
-        let parsed = Filter::parse(filter).map(drop);
-        parsed.map_err(|what| Failure::new(Exit::USAGE, format!("--mqtt: {what}")))?;
+        door::check_filter(filter).map_err(|what| Failure::usage(format!("--mqtt: {what}")))?;
     }
     Ok(Query {
         topic: args.topic.clone(),
@@ -97,12 +95,8 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
         return Ok(Start::Beginning);
     }
     if let Some(since) = &args.since {
-        let ms = parse_duration_ms(since).ok_or_else(|| {
-            Failure::new(
-                Exit::USAGE,
-                format!("--since takes {DURATION_FORM}: {since}"),
-            )
-        })?;
+        let ms = parse_duration_ms(since)
+            .ok_or_else(|| Failure::usage(format!("--since takes {DURATION_FORM}: {since}")))?;
         return Ok(Start::Timestamp(door::wall_ms() - ms as i64));
     }
     Ok(match (args.offset, args.count) {
@@ -123,7 +117,7 @@ fn style(args: &TailArgs) -> Result<Style, Failure> {
                 true => Style::EscapedFormat,
                 false => Style::Format,
             })
-            .map_err(|what| Failure::new(Exit::USAGE, what)),
+            .map_err(Failure::usage),
         None => Ok(Style::Line),
     }
 }
@@ -189,19 +183,12 @@ fn shown_bytes(bytes: &Blob) -> String {
     }
 }
 
-/// A reader that went away (`| head`) is a good end.
-fn ended(error: &std::io::Error) -> Result<ExitCode, Failure> {
-    match error.kind() {
-        std::io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
-        _ => Err(Failure::new(Exit::IO, format!("cannot write: {error}"))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
     use clap::Parser;
+    use host::failure::Exit;
 
     use super::*;
     use crate::cli::{Cli, Command};

@@ -15,7 +15,6 @@ use host::failure::{Exit, Failure};
 use host::machine;
 use serde::Serialize;
 
-use super::{print, print_json};
 use crate::cli::TakeOverArgs;
 use crate::import::{self, Kind, Stored, Summary, Waiting};
 
@@ -31,7 +30,7 @@ pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     let bytes = std::fs::read(file).map_err(|error| cannot_read(file, &error))?;
     let database = import::read_database(&bytes).map_err(|unreadable| {
         let text = format!("{unreadable}: {}", file.display());
-        Failure::new(Exit::IO, text).fix(unreadable.remedy())
+        Failure::io(text).fix(unreadable.remedy())
     })?;
     if !args.anyway {
         check_is_newest(file, database.is_final)?;
@@ -40,15 +39,12 @@ pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     let mut summary = Summary::default();
     let stored = import::stored(&database, door::wall_ms() / 1000, &mut summary);
     take_over(&gateway, stored, &mut summary)?;
-    match args.common.json {
-        true => print_json(&summary),
-        false => print(&summary.text()),
-    }
+    args.common.answer(&summary, Summary::text)
 }
 
 fn cannot_read(file: &Path, error: &std::io::Error) -> Failure {
     let text = format!("cannot read {}: {error}", file.display());
-    let failure = Failure::new(Exit::IO, text);
+    let failure = Failure::io(text);
     match error.kind() {
         ErrorKind::PermissionDenied => {
             failure.fix("it belongs to another user: sudo edge-broker import mosquitto-db")

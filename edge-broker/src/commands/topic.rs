@@ -1,17 +1,17 @@
 //! `topic list|create|describe|set|delete`.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use admin::api::{CreateTopic, Named, SetTopic, TopicInfo, path};
+use admin::api::{Named, TopicInfo, TopicSpec, path};
 use admin::report::Report;
 use edge_site::is_internal;
 use host::failure::Failure;
-use host::table::{Align, Table};
+use host::table::{Table, counted};
 use host::units::{show_bytes, show_count};
-use serde::Serialize;
 
 use super::confirm::{confirm, has_terminal};
-use super::{print, print_json, settings};
+use super::print;
 use crate::cli::{Common, TopicCommand};
 
 /// One of the five.
@@ -22,37 +22,28 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             common,
             name,
             partitions,
-            settings: arguments,
+            settings,
         } => {
-            let (as_setting, settings) = partitions_apart(settings(arguments)?)?;
-            let wanted = CreateTopic {
-                topic: name.clone(),
-                partitions: partitions.or(as_setting),
-                settings,
-            };
+            let mut wanted = spec(name, settings)?;
+            wanted.partitions = partitions.or(wanted.partitions);
             let made: TopicInfo = common.gateway()?.ask(path::CREATE, &wanted)?;
-            answer(common, &made, created)
+            common.answer(&made, created)
         }
         TopicCommand::Describe { common, name } => {
             let named = Named {
                 topic: name.clone(),
             };
             let topic: TopicInfo = common.gateway()?.ask(path::DESCRIBE, &named)?;
-            answer(common, &topic, describe)
+            common.answer(&topic, describe)
         }
         TopicCommand::Set {
             common,
             name,
-            settings: arguments,
+            settings,
         } => {
-            let (partitions, settings) = partitions_apart(settings(arguments)?)?;
-            let wanted = SetTopic {
-                topic: name.clone(),
-                partitions,
-                settings,
-            };
+            let wanted = spec(name, settings)?;
             let topic: TopicInfo = common.gateway()?.ask(path::SET, &wanted)?;
-            answer(common, &topic, changed)
+            common.answer(&topic, changed)
         }
         TopicCommand::Delete { common, name, yes } => run_delete(common, name, *yes),
     }
@@ -71,17 +62,14 @@ fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failur
         }
     }
     let done: Named = gateway.ask(path::DELETE, &named)?;
-    answer(common, &done, |done| format!("deleted {}\n", done.topic))
+    common.answer(&done, |done| format!("deleted {}\n", done.topic))
 }
 
 /// `delete mqtt and its 120 messages? Central lacks 101 of them.`
 fn deletion_question(topic: &TopicInfo, has_central: bool) -> String {
-    let records = topic.figures.records;
-    let messages = match records {
-        1 => "1 message".to_owned(),
-        count => format!("{} messages", show_count(count)),
-    };
-    let partitions = topic.figures.partitions.iter();
+    let records = topic.records;
+    let messages = counted(records, "message");
+    let partitions = topic.partitions.iter();
     let lacking = partitions.filter_map(|one| Some(one.end - one.forwarded?.max(one.start)));
     // Offsets may have gaps, so their difference can exceed the number of records.
     let lacking = lacking
@@ -100,36 +88,29 @@ fn run_list(common: &Common, all: bool) -> Result<ExitCode, Failure> {
     let topics: Vec<TopicInfo> = common.gateway()?.ask(path::TOPICS, &())?;
     let shown = |topic: &TopicInfo| all || !is_internal(&topic.name);
     let topics: Vec<TopicInfo> = topics.into_iter().filter(shown).collect();
-    answer(common, &topics, |topics| list(topics))
+    common.answer(&topics, |topics| list(topics))
 }
 
-/// JSON for programs, else the text for people.
-fn answer<T: Serialize>(
-    common: &Common,
-    answer: &T,
-    text: impl Fn(&T) -> String,
-) -> Result<ExitCode, Failure> {
-    if common.json {
-        print_json(answer)
-    } else {
-        print(&text(answer))
+/// Reads `KEY=VALUE` arguments. `partitions=4` is a setting for people, and a number of its own for
+/// the gateway.
+fn spec(name: &str, arguments: &[String]) -> Result<TopicSpec, Failure> {
+    let mut settings = BTreeMap::new();
+    for text in arguments {
+        let (key, value) = text.split_once('=').ok_or_else(|| {
+            Failure::usage(format!("a setting is KEY=VALUE: {text}"))
+                .fix("e.g. retention.ms=86400000")
+        })?;
+        settings.insert(key.trim().to_owned(), value.trim().to_owned());
     }
-}
-
-/// `partitions=4` is a setting for people, a number of its own for the gateway.
-fn partitions_apart(
-    mut settings: std::collections::BTreeMap<String, String>,
-) -> Result<(Option<u32>, std::collections::BTreeMap<String, String>), Failure> {
-    let Some(text) = settings.remove("partitions") else {
-        return Ok((None, settings));
-    };
-    let number = text.parse().map_err(|_| {
-        Failure::new(
-            host::failure::Exit::USAGE,
-            format!("partitions is a number: {text}"),
-        )
-    })?;
-    Ok((Some(number), settings))
+    let partitions = settings.remove("partitions").map(|text| {
+        text.parse()
+            .map_err(|_| Failure::usage(format!("partitions is a number: {text}")))
+    });
+    Ok(TopicSpec {
+        topic: name.to_owned(),
+        partitions: partitions.transpose()?,
+        settings,
+    })
 }
 
 fn list(topics: &[TopicInfo]) -> String {
@@ -138,39 +119,22 @@ fn list(topics: &[TopicInfo]) -> String {
                 create NAME\n"
             .into();
     }
-    let mut table = Table::new(&[
-        ("TOPIC", Align::Left),
-        ("PARTITIONS", Align::Right),
-        ("RECORDS", Align::Right),
-        ("STORED", Align::Right),
-        ("FORWARD", Align::Left),
-        ("PRIORITY", Align::Left),
-    ]);
-    for topic in topics {
-        table.row(list_row(topic));
-    }
-    table.to_string()
-}
-
-fn list_row(topic: &TopicInfo) -> [String; 6] {
-    let setting = |name: &str| topic.settings.get(name).cloned().unwrap_or_default();
-    let forward = if setting("edge.forward") == "true" {
-        "yes"
-    } else {
-        "no"
-    };
-    [
-        topic.name.clone(),
-        topic.figures.partitions.len().to_string(),
-        show_count(topic.figures.records),
-        show_bytes(topic.figures.stored_bytes),
-        forward.to_owned(),
-        setting("edge.priority"),
-    ]
+    let setting = |topic: &TopicInfo, name| topic.settings.get(name).cloned().unwrap_or_default();
+    Table::of(topics)
+        .left("TOPIC", |one| &one.name)
+        .right("PARTITIONS", |one| one.partitions.len())
+        .right("RECORDS", |one| show_count(one.records))
+        .right("STORED", |one| show_bytes(one.stored_bytes))
+        .left("FORWARD", |one| match &*setting(one, "edge.forward") {
+            "true" => "yes",
+            _ => "no",
+        })
+        .left("PRIORITY", |one| setting(one, "edge.priority"))
+        .to_string()
 }
 
 fn created(topic: &TopicInfo) -> String {
-    let partitions = match topic.figures.partitions.len() {
+    let partitions = match topic.partitions.len() {
         1 => "1 partition".into(),
         count => format!("{count} partitions"),
     };
@@ -178,35 +142,25 @@ fn created(topic: &TopicInfo) -> String {
 }
 
 fn changed(topic: &TopicInfo) -> String {
-    let partitions = topic.figures.partitions.len();
+    let partitions = topic.partitions.len();
     format!("partitions={partitions}\n{}", settings_of(topic))
 }
 
 fn describe(topic: &TopicInfo) -> String {
-    let mut table = Table::new(&[
-        ("PARTITION", Align::Right),
-        ("START", Align::Right),
-        ("FORWARDED", Align::Right),
-        ("COMMITTED", Align::Right),
-        ("END", Align::Right),
-    ]);
-    for marks in &topic.figures.partitions {
-        table.row([
-            marks.partition.to_string(),
-            marks.start.to_string(),
-            marks
-                .forwarded
-                .map_or_else(|| "-".into(), |offset| offset.to_string()),
-            marks.committed_end.to_string(),
-            marks.end.to_string(),
-        ]);
-    }
+    let table = Table::of(&topic.partitions)
+        .right("PARTITION", |one| one.partition)
+        .right("START", |one| one.start)
+        .right("FORWARDED", |one| {
+            one.forwarded.map_or("-".into(), |at| at.to_string())
+        })
+        .right("COMMITTED", |one| one.committed_end)
+        .right("END", |one| one.end);
     format!(
         "{}   id {}   {} records, {}\n\n{table}\n{}",
         topic.name,
         topic.id,
-        show_count(topic.figures.records),
-        show_bytes(topic.figures.stored_bytes),
+        show_count(topic.records),
+        show_bytes(topic.stored_bytes),
         settings_of(topic)
     )
 }
@@ -222,7 +176,6 @@ fn settings_of(topic: &TopicInfo) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin::api::TopicFigures;
     use admin::report::Partition;
 
     fn topic() -> TopicInfo {
@@ -237,11 +190,10 @@ mod tests {
             name: "mqtt".into(),
             id: "0b9f".into(),
             settings: [("edge.forward".into(), "true".into())].into(),
-            figures: TopicFigures {
-                stored_bytes: 14_000_000,
-                records: 1_000,
-                partitions: vec![marks],
-            },
+
+            stored_bytes: 14_000_000,
+            records: 1_000,
+            partitions: vec![marks],
         }
     }
 

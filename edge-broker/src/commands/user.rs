@@ -4,15 +4,13 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use admin::api::{AddUser, NewPassword, Password, SetUser, UserInfo, UserNamed, path};
+use admin::api::{AddUser, ByName, NewPassword, Password, SetUser, UserInfo, path};
 use door::accounts::DEFAULT;
 use door::rights::Rules;
-use host::failure::{Exit, Failure};
-use host::table::{Align, Table};
+use host::failure::Failure;
+use host::table::Table;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use serde::Serialize;
 
-use super::{print, print_json};
 use crate::cli::{AddUserArgs, Common, UserCommand};
 
 /// One of the five.
@@ -21,7 +19,7 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
         UserCommand::Add(args) => add(args),
         UserCommand::List { common } => {
             let users: Vec<UserInfo> = common.gateway()?.ask(path::USERS, &())?;
-            answer(common, &users, |users| list(users))
+            common.answer(&users, |users| list(users))
         }
         UserCommand::Set(args) => {
             let wanted = SetUser {
@@ -30,7 +28,8 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
                 locked: (args.lock || args.unlock).then_some(args.lock),
             };
             let user: UserInfo = args.common.gateway()?.ask(path::SET_USER, &wanted)?;
-            answer(&args.common, &user, |user| format!("{}\n", line(user)))
+            args.common
+                .answer(&user, |user| format!("{}\n", line(user)))
         }
         UserCommand::Password {
             common,
@@ -38,9 +37,9 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
             password_file,
         } => new_password(common, name, password_file.as_deref()),
         UserCommand::Remove { common, name } => {
-            let named = UserNamed { name: name.clone() };
-            let done: UserNamed = common.gateway()?.ask(path::REMOVE_USER, &named)?;
-            answer(common, &done, |done| format!("removed {}\n", done.name))
+            let named = ByName { name: name.clone() };
+            let done: ByName = common.gateway()?.ask(path::REMOVE_USER, &named)?;
+            common.answer(&done, |done| format!("removed {}\n", done.name))
         }
     }
 }
@@ -55,7 +54,7 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
         },
     };
     let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &wanted)?;
-    answer(&args.common, &added, added_to)
+    args.common.answer(&added, added_to)
 }
 
 fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitCode, Failure> {
@@ -64,25 +63,13 @@ fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitC
         password: password(file)?,
     };
     let user: UserInfo = common.gateway()?.ask(path::PASSWORD, &wanted)?;
-    answer(common, &user, added_to)
-}
-
-/// JSON for programs, else the text for people.
-pub(super) fn answer<T: Serialize>(
-    common: &Common,
-    answer: &T,
-    text: impl Fn(&T) -> String,
-) -> Result<ExitCode, Failure> {
-    match common.json {
-        true => print_json(answer),
-        false => print(&text(answer)),
-    }
+    common.answer(&user, added_to)
 }
 
 /// The password that was chosen; without a file a new one is drawn.
 fn password(file: Option<&str>) -> Result<Password, Failure> {
     let failed = |what: String| {
-        Failure::new(Exit::IO, format!("no password was read: {what}"))
+        Failure::io(format!("no password was read: {what}"))
             .fix("leave --password-file out: a new password is made and shown once")
     };
     let text = match file {
@@ -182,21 +169,17 @@ fn list(users: &[UserInfo]) -> String {
     if users.is_empty() {
         return "no users yet: edge-broker user add NAME\n".to_owned();
     }
-    let mut table = Table::new(&[
-        ("USER", Align::Left),
-        ("LOGS IN", Align::Left),
-        ("RIGHTS", Align::Left),
-    ]);
-    for user in users {
-        let logs_in = match (user.locked, user.has_password, &user.file) {
-            (true, ..) => "locked",
-            (_, false, _) => "by certificate",
-            (_, _, Some(_)) => "by password file",
-            _ => "by password",
-        };
-        table.row([user.name.clone(), logs_in.to_owned(), rights(user)]);
-    }
-    table.to_string()
+    let login = |user: &UserInfo| match (user.locked, user.has_password, &user.file) {
+        (true, ..) => "locked",
+        (_, false, _) => "by certificate",
+        (_, _, Some(_)) => "by password file",
+        _ => "by password",
+    };
+    Table::of(users)
+        .left("USER", |one| &one.name)
+        .left("LOGS IN", login)
+        .left("RIGHTS", rights)
+        .to_string()
 }
 
 fn rights(user: &UserInfo) -> String {

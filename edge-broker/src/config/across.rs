@@ -98,14 +98,9 @@ impl Config {
         );
         let doors: Vec<(String, Vec<SocketAddr>)> = listeners.chain([http, device]).collect();
         let taken = |(at, (key, addresses)): (usize, &(String, Vec<SocketAddr>))| {
-            let clash = |other: &&(String, Vec<SocketAddr>)| {
-                let pairs = other
-                    .1
-                    .iter()
-                    .flat_map(|a| addresses.iter().map(move |b| (a, b)));
-                pairs.into_iter().any(|(a, b)| exclude_each_other(a, b))
-            };
-            let (earlier, _) = doors[..at].iter().find(clash)?;
+            let clashes = |other| addresses.iter().any(|own| exclude_each_other(other, own));
+            let mut earlier = doors[..at].iter();
+            let (earlier, _) = earlier.find(|(_, others)| others.iter().any(clashes))?;
             let text = format!("{key} is the address of {earlier}: give it a port of its own");
             Some(place.problem(key, text))
         };

@@ -131,12 +131,9 @@ fn with_defaults(mut given: Table) -> Table {
 
 /// The place of a section in a table, made where it is missing.
 fn descend<'t>(root: &'t mut Table, name: &str, repeated: bool) -> Option<&'t mut Value> {
-    let (parents, last) = name
-        .rsplit_once('.')
-        .map_or((None, name), |(a, b)| (Some(a), b));
-    let table = match parents {
-        Some(parents) => descend(root, parents, false)?.as_table_mut()?,
-        None => root,
+    let (table, last) = match name.rsplit_once('.') {
+        Some((parents, last)) => (descend(root, parents, false)?.as_table_mut()?, last),
+        None => (root, name),
     };
     let empty = if repeated {
         Value::Array(Vec::new())

@@ -37,14 +37,9 @@ pub fn render(values: &Table) -> String {
 
 /// The value of a dotted name.
 pub fn lookup<'t>(values: &'t Table, name: &str) -> Option<&'t Value> {
-    let (first, rest) = name
-        .split_once('.')
-        .map_or((name, None), |(a, b)| (a, Some(b)));
-    let value = values.get(first)?;
-    match rest {
-        Some(rest) => lookup(value.as_table()?, rest),
-        None => Some(value),
-    }
+    let mut names = name.split('.');
+    let first = values.get(names.next()?)?;
+    names.try_fold(first, |value, name| value.get(name))
 }
 
 fn write_section(out: &mut String, section: &Section, table: &Table) {

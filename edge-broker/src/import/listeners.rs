@@ -41,10 +41,8 @@ impl Listener {
     /// Its settings. `is_local` says that only this machine connects.
     pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
-        match self.address(is_local) {
-            Address::Socket(path) => section.add("socket", quoted(&path), self.opened()),
-            Address::Port(address) => section.add("address", quoted(&address), self.opened()),
-        }
+        let (key, place) = self.place(is_local);
+        section.add(key, quoted(&place), self.opened());
         if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
             section.add("websocket", "true".into(), Some(line));
         }
@@ -88,20 +86,16 @@ impl Listener {
         }
     }
 
-    fn address(&self, is_local: bool) -> Address {
+    /// The key that says where it listens, and its value.
+    fn place(&self, is_local: bool) -> (&'static str, String) {
         let (port, host) = self.port_and_host();
         let host = match (host, self.line("socket_domain").map(Line::word)) {
-            (path, _) if port == "0" => return Address::Socket(path.into()),
+            (path, _) if port == "0" => return ("socket", path.into()),
             _ if is_local => "localhost".to_owned(),
             ("", Some("ipv4")) => "0.0.0.0".to_owned(),
             (host, _) if host.contains(':') && !host.starts_with('[') => format!("[{host}]"),
             (host, _) => host.to_owned(),
         };
-        Address::Port(format!("{host}:{port}"))
+        ("address", format!("{host}:{port}"))
     }
-}
-
-enum Address {
-    Port(String),
-    Socket(String),
 }

@@ -1,8 +1,7 @@
 //! The account of what came over from another broker, and of what did not.
 
 use admin::api::TakenOver;
-use host::table::cell;
-use host::units::show_count;
+use host::table::{cell, counted};
 use serde::Serialize;
 
 /// Things that can come over.
@@ -45,16 +44,12 @@ pub struct LeftOut {
 
 impl Kind {
     fn counted(self, count: u64) -> String {
-        let (one, many) = match self {
-            Kind::Retained => ("retained message", "retained messages"),
-            Kind::Session => ("session", "sessions"),
-            Kind::Waiting => ("waiting message", "waiting messages"),
+        let noun = match self {
+            Kind::Retained => "retained message",
+            Kind::Session => "session",
+            Kind::Waiting => "waiting message",
         };
-        format!(
-            "{} {}",
-            show_count(count),
-            if count == 1 { one } else { many }
-        )
+        counted(count, noun)
     }
 }
 

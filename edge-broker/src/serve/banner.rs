@@ -11,6 +11,7 @@ use alarm_codes::AlarmCode;
 use door::{Anonymous, ClientCertificate, Tls};
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenReport, SiteStatus, node_id};
+use host::table::counted;
 use host::units::{show_count, show_duration};
 use kafka_door::Kafka;
 
@@ -46,10 +47,7 @@ pub fn print_log(opened: &OpenReport, status: &SiteStatus) {
         (_, true) => "stopped cleanly last time".to_owned(),
         (last, false) => format!("recovered after a crash, up to {}", show_count(last)),
     };
-    let slices = match opened.slices {
-        1 => "1 slice".to_owned(),
-        count => format!("{} slices", show_count(count as u64)),
-    };
+    let slices = counted(opened.slices as u64, "slice");
     let time = show_duration(Duration::from_millis(opened.opened_in_ms));
     print(&format!(
         "log             opened in {time}, {slices}, {how}"

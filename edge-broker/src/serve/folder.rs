@@ -23,7 +23,7 @@ pub fn finish_joining(data: &Path) -> Result<(), Failure> {
             "the site's log cannot take its place in {}: {error}",
             data.display()
         );
-        Failure::new(Exit::IO, text).fix("check the disk; the next start goes on, nothing is lost")
+        Failure::io(text).fix("check the disk; the next start goes on, nothing is lost")
     })?;
     if joined {
         log::info!("the site's log has taken the place of this gateway's own");
@@ -39,10 +39,10 @@ pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
         .create(dir)
         .and_then(|()| dir.canonicalize());
     made.map_err(|error| {
-        Failure::new(
-            Exit::IO,
-            format!("data folder cannot be made: {}: {error}", dir.display()),
-        )
+        Failure::io(format!(
+            "data folder cannot be made: {}: {error}",
+            dir.display()
+        ))
         .fix("name another one: --data DIR, or storage.dir in the configuration")
     })
 }
@@ -104,7 +104,7 @@ fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
 fn open_failure(dir: &Path, error: &OpenError) -> Failure {
     let (code, fix) = match error {
         OpenError::Denied { what, remedy } => {
-            return Failure::new(Exit::IO, what).fix(remedy);
+            return Failure::io(what).fix(remedy);
         }
         OpenError::Locked(_) => (
             Exit::LOCKED,

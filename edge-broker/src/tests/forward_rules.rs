@@ -14,7 +14,7 @@ use crate::tests::{Central, until};
 /// A gateway with a route from `plant/+` to `plant.{1}`.
 struct House {
     site: Site,
-    forwarding: ForwardRules,
+    rules: ForwardRules,
     bridge: Bridge,
 }
 
@@ -32,19 +32,19 @@ impl House {
         let routes = Arc::new(Routes::compile(&config.site_name, &config.routes).unwrap());
         let include: Vec<String> = include.iter().map(|text| text.to_string()).collect();
         let exclude = cloud_sync::CentralConfig::default().exclude;
-        let forwarding = ForwardRules::new(&include, &exclude, &routes);
+        let rules = ForwardRules::new(&include, &exclude, &routes);
         let bridge = bridge::start(config, site.clone()).await.unwrap();
-        forwarding.clone().apply(site.clone()).await;
+        rules.clone().apply(site.clone()).await;
         House {
             site,
-            forwarding,
+            rules,
             bridge,
         }
     }
 
     /// As the Kafka door does.
     async fn create(&self, name: &str, forward: Option<bool>) {
-        let mut settings = self.forwarding.settings_for(name);
+        let mut settings = self.rules.settings_for(name);
         settings.extend(forward.map(|given| ("edge.forward".to_owned(), given.to_string())));
         self.site.create_topic(name, None, &settings).await.unwrap();
     }

@@ -18,11 +18,7 @@ pub struct Newest(Mutex<(i64, Option<String>)>);
 
 /// Letters that nobody has seen; none = there are none.
 pub async fn unseen(app: &App, site: &SiteStatus) -> Option<Letters> {
-    let topic = site.topics.iter().find(|t| *t.topic.name == *LETTERS)?;
-    if topic.waiting == 0 {
-        return None;
-    }
-    let (tp, end) = end_of(topic)?;
+    let (topic, tp, end) = topic(site).filter(|(topic, ..)| topic.waiting > 0)?;
     Some(Letters {
         unseen: topic.waiting,
         since_ms: topic.waiting_since_ms.unwrap_or_default(),
@@ -30,10 +26,11 @@ pub async fn unseen(app: &App, site: &SiteStatus) -> Option<Letters> {
     })
 }
 
-/// All letters are in one partition.
-pub fn end_of(topic: &TopicStatus) -> Option<(TopicPartition, i64)> {
-    let marks = topic.partitions.first()?;
-    Some((topic.topic.partition(0), marks.committed_end))
+/// The topic of the letters, its only partition, and the end of that partition.
+pub fn topic(site: &SiteStatus) -> Option<(&TopicStatus, TopicPartition, i64)> {
+    let status = site.topics.iter().find(|t| *t.topic.name == *LETTERS)?;
+    let end = status.partitions.first()?.committed_end;
+    Some((status, status.topic.partition(0), end))
 }
 
 /// Read once, and kept: the letter itself may go by retention.

@@ -1,7 +1,6 @@
 //! Commands about MQTT clients: who is connected, what is kept for them, and sending them away.
 
 use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
-use hyper::StatusCode;
 
 use super::refuse_topic;
 use crate::App;
@@ -11,7 +10,6 @@ use crate::api::{
 };
 use crate::http::Refused;
 use crate::record::Blob;
-use crate::tail::filter::Filter;
 
 /// Most items of one list. A client id has up to a kilobyte, a filter up to 64.
 const ITEMS_MAX: usize = 10_000;
@@ -37,22 +35,17 @@ pub async fn subscriptions(app: &App, asked: AskList) -> List<Subscription> {
 
 /// Retained messages.
 pub async fn retained(app: &App, asked: AskList) -> Result<List<RetainedMessage>, Refused> {
-    check(&asked.pattern)?;
+    door::check_filter(&asked.pattern).map_err(Refused::bad_request)?;
     let count_max = asked.count_max.min(ITEMS_MAX);
     Ok(list(app.bridge.retained(&asked.pattern, count_max).await))
 }
 
 /// Clears retained messages; their subscribers hear of it.
 pub async fn clear_retained(app: &App, asked: ClearRetained) -> Result<Cleared, Refused> {
-    check(&asked.filter)?;
+    door::check_filter(&asked.filter).map_err(Refused::bad_request)?;
     let cleared = app.bridge.clear_retained(&asked.filter).await;
     let cleared = cleared.map_err(|error| refuse_topic(app, error))?;
     Ok(Cleared { cleared })
-}
-
-fn check(filter: &str) -> Result<(), Refused> {
-    let checked = Filter::parse(filter).map(drop);
-    checked.map_err(|what| Refused::new(StatusCode::BAD_REQUEST, what))
 }
 
 /// Sends clients away, or says how many it would be.
@@ -69,10 +62,7 @@ pub async fn kick(app: &App, order: Kick) -> Result<Kicked, Refused> {
         return Ok(kicked);
     }
     let name = &order.client;
-    let refused = Refused::new(
-        StatusCode::NOT_FOUND,
-        format!("no such client is connected: {name}"),
-    );
+    let refused = Refused::not_found(format!("no such client is connected: {name}"));
     Err(match concerned.sessions {
         0 => refused
             .fix("edge-broker clients")

@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use device_door::registry::{Device, hex};
-use edge_site::ReadError;
-use hyper::StatusCode;
 
 use super::refuse_topic;
 use crate::App;
-use crate::api::{AddDevice, DeviceInfo, DeviceNamed};
+use crate::api::{AddDevice, ByName, DeviceInfo};
 use crate::http::Refused;
-use crate::tail::filter::Filter;
 
 /// Longest name, as the protocol has it.
 const NAME_BYTES_MAX: usize = 32;
@@ -18,26 +15,19 @@ const NAME_BYTES_MAX: usize = 32;
 /// Lets a device in; its key is in the answer, and never shown again.
 pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     check_name(&wanted.name)?;
-    let registry = app.devices.registry();
-    if registry
-        .get(&wanted.name)
-        .await
-        .map_err(|error| unread(&error))?
-        .is_some()
-    {
-        let text = format!("a device has this name already: {}", wanted.name);
-        return Err(Refused::new(StatusCode::CONFLICT, text).fix(format!(
-            "for a new key, first: edge-broker device revoke {}",
-            wanted.name
-        )));
+    let (name, registry) = (&wanted.name, app.devices.registry());
+    if registry.get(name).await.map_err(unread)?.is_some() {
+        let text = format!("a device has this name already: {name}");
+        let fix = format!("for a new key, first: edge-broker device revoke {name}");
+        return Err(Refused::conflict(text).fix(fix));
     }
     let device = device_of(&wanted)?;
-    let added = registry.set(&wanted.name, &device).await;
+    let added = registry.set(name, &device).await;
     added.map_err(|error| refuse_topic(app, error))?;
     Ok(DeviceInfo {
         key: Some(hex::text(&device.key)),
         addresses: app.facts.doors.device.clone(),
-        ..info(wanted.name, &Arc::new(device))
+        ..info(wanted.name, &device)
     })
 }
 
@@ -48,15 +38,14 @@ fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
         false => wanted.allow.clone(),
     };
     for filter in &allow {
-        Filter::parse(filter).map_err(|what| Refused::new(StatusCode::BAD_REQUEST, what))?;
+        door::check_filter(filter).map_err(Refused::bad_request)?;
     }
     let key = match &wanted.key {
         Some(text) => hex::parse(text).ok_or_else(|| {
             let text = "a key has 32 hexadecimal digits";
-            Refused::new(StatusCode::BAD_REQUEST, text).fix("leave --key out: a new key is made")
+            Refused::bad_request(text).fix("leave --key out: a new key is made")
         })?,
-        None => door::random()
-            .map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?,
+        None => super::users::random()?,
     };
     Ok(Device {
         key,
@@ -67,36 +56,24 @@ fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
 
 /// All devices, by name.
 pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
-    let devices = app
-        .devices
-        .registry()
-        .all()
-        .await
-        .map_err(|error| unread(&error))?;
-    let devices = devices.iter();
-    Ok(devices
-        .map(|(name, device)| info(name.clone(), device))
-        .collect())
+    let devices = app.devices.registry().all().await.map_err(unread)?;
+    let info = |(name, device): (&String, &Arc<Device>)| info(name.clone(), device);
+    Ok(devices.iter().map(info).collect())
 }
 
 /// Takes a device out. Its connection is closed.
-pub async fn revoke(app: &App, named: DeviceNamed) -> Result<DeviceNamed, Refused> {
+pub async fn revoke(app: &App, named: ByName) -> Result<ByName, Refused> {
     let registry = app.devices.registry();
-    if registry
-        .get(&named.name)
-        .await
-        .map_err(|error| unread(&error))?
-        .is_none()
-    {
+    if registry.get(&named.name).await.map_err(unread)?.is_none() {
         let text = format!("no such device: {}", named.name);
-        return Err(Refused::new(StatusCode::NOT_FOUND, text).fix("edge-broker device list"));
+        return Err(Refused::not_found(text).fix("edge-broker device list"));
     }
     let revoked = app.devices.revoke(&named.name).await;
     revoked.map_err(|error| refuse_topic(app, error))?;
     Ok(named)
 }
 
-fn info(name: String, device: &Arc<Device>) -> DeviceInfo {
+fn info(name: String, device: &Device) -> DeviceInfo {
     DeviceInfo {
         name,
         allow: device.allow.clone(),
@@ -113,10 +90,10 @@ fn check_name(name: &str) -> Result<(), Refused> {
     let text = format!(
         "a device's name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-': {name:?}"
     );
-    Err(Refused::new(StatusCode::BAD_REQUEST, text))
+    Err(Refused::bad_request(text))
 }
 
-fn unread(error: &ReadError) -> Refused {
+fn unread(error: impl std::fmt::Display) -> Refused {
     let text = format!("the list of devices cannot be read: {error}");
-    Refused::new(StatusCode::SERVICE_UNAVAILABLE, text).fix("try again in a moment")
+    Refused::unavailable(text).fix("try again in a moment")
 }

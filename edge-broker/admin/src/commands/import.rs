@@ -1,7 +1,6 @@
 //! Imports the messages and sessions that another broker stored.
 
 use bytes::Bytes;
-use hyper::StatusCode;
 
 use crate::App;
 use crate::api::{StoredMessage, TakeOver, TakenOver};
@@ -39,7 +38,7 @@ fn read(messages: Vec<StoredMessage>) -> Result<Vec<bridge::StoredMessage>, Refu
 }
 
 fn bytes_of(blob: &Blob) -> Result<Bytes, Refused> {
-    let refused = || Refused::new(StatusCode::BAD_REQUEST, "hex digits are wrong");
+    let refused = || Refused::bad_request("hex digits are wrong");
     blob.bytes().map(Bytes::from).ok_or_else(refused)
 }
 

@@ -3,19 +3,18 @@
 //! What they change is stored first and then counts, also for those who are connected.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use door::accounts::{DEFAULT, Group, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::rights::Rules;
-use edge_site::{ReadError, TopicError};
+use edge_site::TopicError;
 use host::nearest::nearest;
 use hyper::StatusCode;
 
 use super::refuse_topic;
 use crate::App;
 use crate::api::{
-    AddUser, Change, GroupInfo, NewPassword, Password, SetGroup, SetUser, UserInfo, UserNamed,
+    AddUser, ByName, Change, GroupInfo, NewPassword, Password, SetGroup, SetUser, UserInfo,
 };
 use crate::http::Refused;
 
@@ -29,7 +28,7 @@ pub async fn add(app: &App, wanted: AddUser) -> Result<UserInfo, Refused> {
     let before = app.users.users.get(name).await.map_err(unread)?;
     if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("a user has this name already: {name}");
-        return Err(Refused::new(StatusCode::CONFLICT, text)
+        return Err(Refused::conflict(text)
             .fix(format!("for other rights: edge-broker user set {name}"))
             .fix(format!(
                 "for a new password: edge-broker user password {name}"
@@ -99,10 +98,10 @@ pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
 /// Changes rights of a user, or locks it.
 pub async fn set(app: &App, wanted: SetUser) -> Result<UserInfo, Refused> {
     let mut user = known(app, &wanted.name).await?;
-    let was_default = user.groups.iter().any(|group| group == DEFAULT);
+    let was_default = is_in(&user, DEFAULT);
     let names_groups = wanted.change.groups.is_some();
     apply(app, wanted.change, &mut user).await?;
-    if was_default && !names_groups && !user.groups.iter().any(|group| group == DEFAULT) {
+    if was_default && !names_groups && !is_in(&user, DEFAULT) {
         keep_default_denials(app, &mut user.rules).await?;
     }
     user.locked = wanted.locked.unwrap_or(user.locked);
@@ -134,7 +133,7 @@ pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refuse
 }
 
 /// Takes a user out. Its connections are closed, and its name stays out until it is added again.
-pub async fn remove(app: &App, named: UserNamed) -> Result<UserNamed, Refused> {
+pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
     known(app, &named.name).await?;
     store(app, &named.name, &User::tombstone()).await?;
     Ok(named)
@@ -155,10 +154,9 @@ pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused
     check_name("group", &wanted.name)?;
     let group = app.users.groups.get(&wanted.name).await.map_err(unread)?;
     let mut group = group.map_or_else(Group::default, |group| (*group).clone());
-    let Change { client_ids, .. } = &wanted.change;
-    client_ids
-        .iter()
-        .for_each(|ids| group.client_ids.clone_from(ids));
+    if let Some(ids) = &wanted.change.client_ids {
+        group.client_ids.clone_from(ids);
+    }
     change_rules(wanted.change, &mut group.rules)?;
     let stored = app.users.groups.set(&wanted.name, &group).await;
     settle(app, stored).await?;
@@ -167,7 +165,7 @@ pub async fn set_group(app: &App, wanted: SetGroup) -> Result<GroupInfo, Refused
 
 /// Takes a group away, with the rights that users have by it. Where that would give anybody more,
 /// the group stays and allows nothing.
-pub async fn remove_group(app: &App, named: UserNamed) -> Result<GroupInfo, Refused> {
+pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused> {
     let groups = app.users.groups.all().await.map_err(unread)?;
     let group = groups.get(&named.name);
     let group = group.ok_or_else(|| unknown("group", &named.name, groups.keys()))?;
@@ -182,18 +180,17 @@ pub async fn remove_group(app: &App, named: UserNamed) -> Result<GroupInfo, Refu
 
 async fn about_group(app: &App, name: &str, group: &Group) -> Result<GroupInfo, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
-    let is_in = |user: &&(&String, &Arc<User>)| user.1.groups.iter().any(|group| group == name);
-    let users = users.iter().collect::<Vec<_>>();
+    let members = users.iter().filter(|(_, user)| is_in(user, name));
     Ok(GroupInfo {
         name: name.to_owned(),
         client_ids: group.client_ids.clone(),
         rules: group.rules.clone(),
-        users: users
-            .iter()
-            .filter(is_in)
-            .map(|(name, _)| (*name).clone())
-            .collect(),
+        users: members.map(|(name, _)| name.clone()).collect(),
     })
+}
+
+fn is_in(user: &User, group: &str) -> bool {
+    user.groups.iter().any(|name| name == group)
 }
 
 /// A user that was added; one of the file is changed there.
@@ -209,7 +206,7 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
     let of_file = app.users.accounts.tables().passwords;
     if of_file.is_some_and(|passwords| passwords.contains_key(name)) {
         let text = format!("this user stands in the file of mqtt.password_file: {name}");
-        return Err(Refused::new(StatusCode::CONFLICT, text)
+        return Err(Refused::conflict(text)
             .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
             .fix(format!(
                 "or let this gateway keep it: edge-broker user add {name}"
@@ -219,7 +216,7 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
 }
 
 fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Refused {
-    let refused = Refused::new(StatusCode::NOT_FOUND, format!("no such {what}: {name}"));
+    let refused = Refused::not_found(format!("no such {what}: {name}"));
     match nearest(name, known.map(String::as_str)) {
         Some(near) => refused.fix(format!("did you mean {near}?")),
         None => refused.fix(format!("edge-broker {what} list")),
@@ -253,8 +250,7 @@ fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
     for (filters, list) in lists {
         let Some(filters) = filters else { continue };
         for filter in &filters {
-            let checked = door::check_filter(filter);
-            checked.map_err(|what| Refused::new(StatusCode::BAD_REQUEST, what))?;
+            door::check_filter(filter).map_err(Refused::bad_request)?;
         }
         *list = filters;
     }
@@ -278,7 +274,7 @@ async fn with_password(
     let (bytes, bytes_max) = (text.len(), PASSWORD_BYTES_MAX);
     if !(1..=bytes_max).contains(&bytes) {
         let text = format!("a password has 1 to {bytes_max} bytes: {bytes}");
-        return Err(Refused::new(StatusCode::BAD_REQUEST, text));
+        return Err(Refused::bad_request(text));
     }
     let salts = [random()?, random()?];
     // An older gateway of the site could not read a user with the keys for SHA-512.
@@ -291,14 +287,12 @@ async fn with_password(
     };
     smol::unblock(set).await.ok_or_else(|| {
         let text = "there is no memory to store a password";
-        Refused::new(StatusCode::SERVICE_UNAVAILABLE, text)
+        Refused::unavailable(text)
     })
 }
 
-fn random() -> Result<[u8; 16], Refused> {
-    let refuse =
-        |error: std::io::Error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
-    door::random().map_err(refuse)
+pub(super) fn random() -> Result<[u8; 16], Refused> {
+    door::random().map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
 async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
@@ -360,11 +354,10 @@ fn check_name(what: &str, name: &str) -> Result<(), Refused> {
         "the name of a {what} has 1 to {NAME_BYTES_MAX} bytes without + # / : and does not begin \
          with $: {name:?}"
     );
-    Err(Refused::new(StatusCode::BAD_REQUEST, text))
+    Err(Refused::bad_request(text))
 }
 
-#[allow(clippy::needless_pass_by_value)] // so that it can be named where an error is mapped
-fn unread(error: ReadError) -> Refused {
+fn unread(error: impl std::fmt::Display) -> Refused {
     let text = format!("the list of users cannot be read: {error}");
-    Refused::new(StatusCode::SERVICE_UNAVAILABLE, text).fix("try again in a moment")
+    Refused::unavailable(text).fix("try again in a moment")
 }

@@ -5,9 +5,7 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
-use http_body_util::StreamBody;
-use hyper::body::Frame;
-use smol::stream::{self, StreamExt};
+use smol::stream;
 
 use super::*;
 
@@ -17,15 +15,14 @@ const ANSWER_BYTES: usize = 256 << 20;
 /// A long answer that no end of a read or write falls together with.
 async fn long_answer(_: Request<Incoming>) -> Response<Body> {
     let chunks = stream::repeat(Bytes::from_static(&[b'x'; 30_000])).take(ANSWER_BYTES / 30_000);
-    let frames = chunks.map(|chunk| Ok(Frame::data(chunk)));
-    Response::new(StreamBody::new(frames).boxed_unsync())
+    Response::new(streamed(chunks))
 }
 
 #[test]
 fn a_long_answer_never_stops_midway() {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     let stream = door::Stream::try_from(ours).unwrap();
-    serve(stream, &room(), long_answer);
+    serve(stream, &permits(), long_answer);
     theirs
         .set_read_timeout(Some(Duration::from_secs(5)))
         .unwrap();

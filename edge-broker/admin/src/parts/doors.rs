@@ -78,13 +78,10 @@ impl Part for Users {
 }
 
 fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
-    let certificate = tls.map(|tls| (url, tls.fault(), tls.not_after()));
-    alarms::add_certificates(
-        &mut report.alarms,
-        certificate.into_iter(),
-        &report.clock,
-        report.time_ms,
-    );
+    let Some(tls) = tls else { return };
+    let certificate = (url, tls.fault(), tls.not_after());
+    let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
+    report.alarms.extend(alarm);
 }
 
 fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {

@@ -1,15 +1,14 @@
 //! Answers requests: read-only paths for everybody, commands on the socket only.
 //!
-//! Leaves reading figures to `app`, streams to `tail`, HTTP itself to `http`.
+//! Leaves the report to `app`, streams to `tail`, HTTP itself to `http`.
 
 use std::sync::Arc;
 
 use ::users::USERS;
-use bytes::Bytes;
 use device_door::registry;
 use edge_site::ReadError;
-use http_body_util::{BodyExt, Limited, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use serde::Serialize;
@@ -18,9 +17,9 @@ use smol::stream::{self, StreamExt};
 
 use super::startup_gate::StartupGate;
 use crate::App;
-use crate::api::{BODY_BYTES_MAX, DeviceNamed, JoinSite, RemoveFromSite, path};
+use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
 use crate::commands::{self, clients, devices, import, users};
-use crate::http::{Body, Refused, full};
+use crate::http::{Body, Refused, full, streamed};
 use crate::tail::{Query, Tail, TailError};
 
 /// Which door a request came through.
@@ -61,6 +60,7 @@ pub async fn handle(
 
 /// The methods of the paths that only read.
 const READING: &str = "GET, HEAD";
+const JSON_LINES: &str = "application/x-ndjson";
 
 /// Waits for the gateway to run. Not for `/health`: a watchdog must not end one that takes long to
 /// open its log.
@@ -79,10 +79,7 @@ async fn enter(
         (None, "/health") => Ok(lamp(Ok(()))),
         (None, "/ready") => Ok(lamp(Err(gate.why()))),
         (None, path::STATUS) => Ok(json(StatusCode::OK, &gate.report())),
-        (None, _) => {
-            Err(Refused::new(StatusCode::SERVICE_UNAVAILABLE, gate.why())
-                .fix("ask again in a moment"))
-        }
+        (None, _) => Err(Refused::unavailable(gate.why()).fix("ask again in a moment")),
     }
 }
 
@@ -159,23 +156,14 @@ async fn remove_gateway(app: &App, wanted: RemoveFromSite) -> Result<RemoveFromS
 fn join(app: &App, order: JoinSite) -> Response<Body> {
     let (told, steps) = smol::channel::bounded(8);
     smol::spawn(app.membership.clone().join(order, told)).detach();
-    let lines = stream::unfold(steps, |steps| async move {
-        let mut line = serde_json::to_vec(&steps.recv().await.ok()?).unwrap_or_default();
-        line.push(b'\n');
-        Some((Ok(Frame::data(Bytes::from(line))), steps))
-    });
-    let body = StreamBody::new(lines).boxed_unsync();
-    respond(StatusCode::OK, "application/x-ndjson", body)
+    let lines = steps.map(|step| serde_json::to_string(&step).unwrap_or_default() + "\n");
+    respond(StatusCode::OK, JSON_LINES, streamed(lines))
 }
 
 /// Frames of a device as they come, a line for each.
-fn watch(app: &App, what: DeviceNamed) -> Response<Body> {
-    let lines = app.devices.watch(what.name).map(|line| {
-        let line = Bytes::from(format!("{line}\n"));
-        Ok(Frame::data(line))
-    });
-    let body = StreamBody::new(lines).boxed_unsync();
-    respond(StatusCode::OK, "text/plain; charset=utf-8", body)
+fn watch(app: &App, what: ByName) -> Response<Body> {
+    let lines = app.devices.watch(what.name).map(|line| line + "\n");
+    respond(StatusCode::OK, "text/plain; charset=utf-8", streamed(lines))
 }
 
 /// Lines as they are read; the next read starts when the socket took the last one.
@@ -193,35 +181,28 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
         .await
         .map_err(|error| match error {
             TailError::UnknownTopic(name) => commands::unknown_topic(app, &name),
-            TailError::UnknownPartition(number) => Refused::new(
-                StatusCode::NOT_FOUND,
-                format!("no such partition: {number}"),
-            ),
-            TailError::Filter(what) => Refused::new(StatusCode::BAD_REQUEST, what),
+            TailError::UnknownPartition(number) => {
+                Refused::not_found(format!("no such partition: {number}"))
+            }
+            TailError::Filter(what) => Refused::bad_request(what),
             TailError::Read(error) => refuse_read(&error),
         })?;
     let chunks = stream::unfold(tail, |mut tail| async move {
-        let chunk = tail.next_chunk().await?;
-        Some((Ok(Frame::data(chunk)), tail))
+        Some((tail.next_chunk().await?, tail))
     });
-    Ok(respond(
-        StatusCode::OK,
-        "application/x-ndjson",
-        StreamBody::new(chunks).boxed_unsync(),
-    ))
+    Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
 /// A damaged store mends itself within seconds; how it found the damage is for the log.
 fn refuse_read(error: &ReadError) -> Refused {
-    let refused = |text: String| Refused::new(StatusCode::SERVICE_UNAVAILABLE, text);
     match error {
         ReadError::Storage(what) => {
             log::warn!("edge-broker tail finds no message to begin with: {what}");
-            refused("no message found to begin with: the log is damaged there".to_owned())
+            Refused::unavailable("no message found to begin with: the log is damaged there")
                 .fix("the gateway repairs it within seconds: try again, or use --from-beginning")
                 .fix("to see which messages were lost: edge-broker status")
         }
-        other => refused(other.to_string()),
+        other => Refused::unavailable(other),
     }
 }
 
@@ -264,7 +245,7 @@ fn respond(status: StatusCode, kind: &'static str, body: Body) -> Response<Body>
 }
 
 fn nothing_here(door: Door, name: &str) -> Refused {
-    let refused = Refused::new(StatusCode::NOT_FOUND, format!("nothing here: {name}"));
+    let refused = Refused::not_found(format!("nothing here: {name}"));
     match door {
         Door::Http => refused.fix("this address answers GET /health /ready /metrics /status"),
         Door::Socket => refused.fix("the command and the gateway may be of different versions"),
@@ -283,12 +264,8 @@ async fn body(request: Request<Incoming>) -> Result<Vec<u8>, Refused> {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
-    serde_json::from_slice(body).map_err(|error| {
-        Refused::new(
-            StatusCode::BAD_REQUEST,
-            format!("command is not understood: {error}"),
-        )
-    })
+    serde_json::from_slice(body)
+        .map_err(|error| Refused::bad_request(format!("command is not understood: {error}")))
 }
 
 /// A web page in the operator's browser may not read this door by a name of its own that points

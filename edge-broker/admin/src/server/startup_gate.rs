@@ -38,23 +38,23 @@ impl StartupGate {
     }
 
     /// The gateway runs.
-    pub fn enter(&self, app: Arc<App>) {
+    pub(crate) fn enter(&self, app: Arc<App>) {
         // Once: this is the only call.
         let _ = self.app.set_blocking(app);
     }
 
     /// The gateway if it runs now.
-    pub fn app(&self) -> Option<&Arc<App>> {
+    pub(crate) fn app(&self) -> Option<&Arc<App>> {
         self.app.get()
     }
 
     /// The gateway, waited for.
-    pub async fn wait(&self) -> Option<&Arc<App>> {
+    pub(crate) async fn wait(&self) -> Option<&Arc<App>> {
         within(WAIT_MAX, self.app.wait()).await
     }
 
     /// Why nothing can be asked yet.
-    pub fn why(&self) -> String {
+    pub(crate) fn why(&self) -> String {
         let since = show_age(self.begun.elapsed().as_millis() as u64);
         format!("the log is being opened, for {since} so far")
     }

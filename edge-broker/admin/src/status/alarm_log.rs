@@ -138,10 +138,8 @@ mod tests {
     #[test]
     fn two_parked_topics_are_two_alarms() {
         let mut log = AlarmLog::default();
-        let both = ["a", "b"].map(|topic| Alarm {
-            about: topic.into(),
-            ..alarm("topic.parked", &format!("{topic}: gone"))
-        });
+        let parked = |topic| alarm("topic.parked", &format!("{topic}: gone")).about(topic);
+        let both = ["a", "b"].map(parked);
         assert_eq!(log.handle_alarms(0, &both).len(), 2);
         let lines = log.handle_alarms(60_000, &both[..1]);
         assert_eq!(

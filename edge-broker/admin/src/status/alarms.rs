@@ -7,6 +7,7 @@ use alarm_codes::AlarmCode;
 use cloud_sync::{CentralStatus, FileProblem, TopicState};
 use edge_site::{Memory, Pressure};
 use host::failure::Failure;
+use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
 
 use crate::report::{Alarm, Clock, Report};
@@ -63,36 +64,22 @@ pub fn add_files(alarms: &mut Vec<Alarm>, problems: &[FileProblem], now_ms: i64)
 /// The certificate of a door for clients: its address, a fault of its files, its last second.
 pub type Certificate<'d> = (&'d str, Option<String>, Option<u64>);
 
-/// Certificates that cannot be used, or that clients will refuse within a month.
-pub fn add_certificates<'d>(
-    alarms: &mut Vec<Alarm>,
-    certificates: impl Iterator<Item = Certificate<'d>>,
-    clock: &Clock,
-    now_ms: i64,
-) {
+/// A certificate that cannot be used, or that clients will refuse within a month.
+pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) -> Option<Alarm> {
     const EARLY_MS: i64 = 30 * 86_400_000;
-    for (url, fault, not_after) in certificates {
-        let end_ms = not_after.map_or(i64::MAX, |end_s| end_s.cast_signed().saturating_mul(1000));
-        let message = match fault {
-            Some(fault) => fault,
-            None if clock.trusted && end_ms < now_ms + EARLY_MS => {
-                let day = show_day(end_ms);
-                format!("the certificate ends on {day}, and clients refuse it from then on")
-            }
-            None => continue,
-        };
-        let fix = "renew it: edge-broker certificate, or with the program that made it; no restart \
-                   is needed";
-        alarms.push(Alarm {
-            about: url.to_owned(),
-            ..Alarm::new(
-                AlarmCode::MqttCertificate,
-                now_ms,
-                format!("{url}: {message}"),
-                fix,
-            )
-        });
-    }
+    let (url, fault, not_after) = certificate;
+    let end_ms = not_after.map_or(i64::MAX, |end_s| end_s.cast_signed().saturating_mul(1000));
+    let message = match fault {
+        Some(fault) => format!("{url}: {fault}"),
+        None if clock.trusted && end_ms < now_ms + EARLY_MS => {
+            let day = show_day(end_ms);
+            format!("{url}: the certificate ends on {day}, and clients refuse it from then on")
+        }
+        None => return None,
+    };
+    let fix = "renew it: edge-broker certificate, or with the program that made it; no restart is \
+               needed";
+    Some(Alarm::new(AlarmCode::MqttCertificate, now_ms, message, fix).about(url))
 }
 
 /// A configuration that does not check: the one before goes on ruling.
@@ -134,15 +121,8 @@ fn of_parked(central: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm
         let (name, since_ms) = (&topic.topic, topic.parked_ms.unwrap_or(0) as i64);
         let reason = topic.reason.as_deref().unwrap_or("central refuses it");
         let fix = format!("remove the cause, then: edge-broker central retry {name}");
-        Alarm {
-            about: name.clone(),
-            ..Alarm::new(
-                AlarmCode::TopicParked,
-                now_ms - since_ms,
-                format!("{name}: {reason}"),
-                fix,
-            )
-        }
+        let message = format!("{name}: {reason}");
+        Alarm::new(AlarmCode::TopicParked, now_ms - since_ms, message, fix).about(name)
     })
 }
 
@@ -268,10 +248,7 @@ fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
 /// Central refused records for good, and nobody knows yet.
 pub fn of_letters(report: &Report) -> Option<Alarm> {
     let letters = report.letters.as_ref()?;
-    let count = match letters.unseen {
-        1 => "1 record".to_owned(),
-        count => format!("{} records", show_count(count)),
-    };
+    let count = counted(letters.unseen, "record");
     let newest = letters.newest.as_ref();
     let newest = newest.map_or_else(String::new, |text| format!("; the newest, {text}"));
     Some(Alarm::new(
@@ -335,12 +312,10 @@ mod tests {
                 trusted,
                 ..Clock::default()
             };
-            let mut alarms = Vec::new();
             let end_s = (days * 86_400).cast_unsigned();
             let certificate = ("mqtts://[::]:8883", fault.map(String::from), Some(end_s));
             let now_ms = 1000 * 86_400_000;
-            add_certificates(&mut alarms, [certificate].into_iter(), &clock, now_ms);
-            alarms.pop().map(|alarm| alarm.message)
+            of_certificate(certificate, &clock, now_ms).map(|alarm| alarm.message)
         };
         assert_eq!(told(None, 1040, true), None);
         assert_eq!(told(None, 1020, false), None, "the clock knows no days");

@@ -2,10 +2,10 @@
 
 use alarm_codes::AlarmCode;
 use edge_site::{MemberStatus, SiteStatus};
+use host::failure::Refusal;
 use host::units::show_age;
 use membership::{Exclusion, LinkState, RunningCopy};
 
-use crate::api::Refusal;
 use crate::report::{Alarm, Member, Report};
 
 /// A gateway that is silent for so long is worth a word: a restart takes less.
@@ -64,7 +64,7 @@ pub fn is_led_by_others(site: &SiteStatus) -> bool {
 
 /// Adds the alarms about the site. An excluded gateway has none about the other members: they are
 /// not away, and it must not be promoted.
-pub fn add_alarms(report: &mut Report, standing: LinkState) {
+pub fn add_alarms(report: &mut Report, links: LinkState) {
     const MISLEADING: [AlarmCode; 3] = [
         AlarmCode::SiteReferee,
         AlarmCode::SiteSingleCopy,
@@ -74,16 +74,16 @@ pub fn add_alarms(report: &mut Report, standing: LinkState) {
     // The log of a gateway that has just joined may not have reached its entry yet.
     let is_member = report.members.is_empty() || report.members.iter().any(|one| one.is_self);
     let removed = (!is_member && report.up_s * 1000 > AWAY_MS).then_some(Exclusion::Removed);
-    if let Some(exclusion) = standing.exclusion.or(removed) {
+    if let Some(exclusion) = links.exclusion.or(removed) {
         let alarms = &mut report.alarms;
         alarms.retain(|alarm| !MISLEADING.iter().any(|code| alarm.code == *code));
         return alarms.push(of_exclusion(exclusion, now_ms));
     }
-    let port = standing.fault.map(|Refusal { error, fix }| {
+    let port = links.fault.map(|Refusal { error, fix }| {
         let text = format!("the other gateways of the site cannot reach this one: {error}");
         Alarm::new(AlarmCode::SitePort, now_ms, text, fix.join("; "))
     });
-    let copy = standing.copy.map(|copy| of_copy(&copy, now_ms));
+    let copy = links.copy.map(|copy| of_copy(&copy, now_ms));
     let away = report.members.iter().filter_map(|one| away(one, report));
     let alarms: Vec<Alarm> = port.into_iter().chain(copy).chain(away).collect();
     report.alarms.extend(alarms);
@@ -128,10 +128,7 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
     let (name, since_ms) = (&member.name, report.time_ms - silent_ms as i64);
     let text = format!("{name} has not been heard for {}", show_age(silent_ms));
     let fix = away_fix(name, &report.members);
-    Some(Alarm {
-        about: name.clone(),
-        ..Alarm::new(AlarmCode::SiteAway, since_ms, text, fix)
-    })
+    Some(Alarm::new(AlarmCode::SiteAway, since_ms, text, fix).about(name))
 }
 
 /// The remedy for a gateway that is away. A site changes only while somebody leads it, and a
@@ -156,11 +153,11 @@ mod tests {
     use super::*;
 
     fn alarms(mut report: Report, exclusion: Option<Exclusion>) -> Vec<Alarm> {
-        let standing = LinkState {
+        let links = LinkState {
             exclusion,
             ..LinkState::default()
         };
-        add_alarms(&mut report, standing);
+        add_alarms(&mut report, links);
         report.alarms
     }
 

@@ -1,6 +1,6 @@
 //! Counters become rates: messages a second, room at this rate.
 //!
-//! Pure: the time is an argument. Fed once a second by the admin task, read by `gather`.
+//! Pure: the time is an argument. `app` adds a sample every second, and `parts` reads the rates.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -64,21 +64,8 @@ impl Rates {
             self.growth.push_back((now_ms, sample.bytes_kept));
         }
         self.recent.push_back((now_ms, sample));
-        // The oldest one that is kept spans the whole window.
-        while self
-            .recent
-            .get(1)
-            .is_some_and(|(at, _)| now_ms.saturating_sub(*at) >= RATE_WINDOW_MS)
-        {
-            self.recent.pop_front();
-        }
-        while self
-            .growth
-            .get(1)
-            .is_some_and(|(at, _)| now_ms - at >= GROWTH_WINDOW_MS)
-        {
-            self.growth.pop_front();
-        }
+        keep_window(&mut self.recent, now_ms, RATE_WINDOW_MS);
+        keep_window(&mut self.growth, now_ms, GROWTH_WINDOW_MS);
     }
 
     /// Messages from devices in a second.
@@ -135,6 +122,14 @@ impl Rates {
     }
 }
 
+/// Drops old samples. The oldest one that is kept spans the whole window.
+fn keep_window<T>(samples: &mut VecDeque<(u64, T)>, now_ms: u64, window_ms: u64) {
+    let is_old = |(at_ms, _): &(u64, T)| now_ms.saturating_sub(*at_ms) >= window_ms;
+    while samples.get(1).is_some_and(is_old) {
+        samples.pop_front();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Rates, Sample};
@@ -186,27 +181,16 @@ mod tests {
     #[test]
     fn room_is_told_after_ten_minutes_of_growth() {
         let mut rates = Rates::default();
-        for minute in 0..=9 {
-            let bytes_kept = minute * 1_000_000;
-            rates.handle_sample(
-                minute * 60_000,
-                Sample {
-                    bytes_kept,
-                    ..Sample::default()
-                },
-            );
-        }
+        let grow = |rates: &mut Rates, minute: u64| {
+            let sample = Sample {
+                bytes_kept: minute * 1_000_000,
+                ..Sample::default()
+            };
+            rates.handle_sample(minute * 60_000, sample);
+        };
+        (0..=9).for_each(|minute| grow(&mut rates, minute));
         assert_eq!(rates.room_s(1_000_000_000), None);
-        for minute in 10..=200 {
-            let bytes_kept = minute * 1_000_000;
-            rates.handle_sample(
-                minute * 60_000,
-                Sample {
-                    bytes_kept,
-                    ..Sample::default()
-                },
-            );
-        }
+        (10..=200).for_each(|minute| grow(&mut rates, minute));
         assert_eq!(rates.room_s(1_000_000_000), Some(60_000));
         assert!(rates.growth.len() <= 62);
     }

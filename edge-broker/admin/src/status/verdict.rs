@@ -1,11 +1,12 @@
-//! From alarms and figures to one word and one sentence.
-//!
-//! Pure. Called by `gather`.
+//! Derives the verdict of a report, one word and one sentence, from its alarms and metrics. Pure.
 
 use alarm_codes::AlarmCode;
-use host::units::{show_age, show_count};
+use host::table::counted;
+use host::units::show_age;
 
 use crate::report::{Alarm, Degree, Forward, Report, Topic, Verdict};
+
+const STARTING: &str = "Messages are not stored yet: the first write to the log is under way.";
 
 /// Whether an alarm is only a note, which alone does not make a gateway degraded.
 pub fn is_note(code: &str) -> bool {
@@ -30,7 +31,7 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
     let worst = report.alarms.iter().find(serious);
     let (degree, text) = match (worst, ready) {
         (None, true) => (Degree::Ok, all_well(report)),
-        (None, false) => (Degree::NotStoring, starting()),
+        (None, false) => (Degree::NotStoring, STARTING.to_owned()),
         (Some(worst), false) => {
             let text = format!("{} Messages are not stored.", full_stop(&worst.text()));
             (Degree::NotStoring, text)
@@ -74,10 +75,6 @@ fn devices(report: &Report) -> &'static str {
     }
 }
 
-fn starting() -> String {
-    "Messages are not stored yet: the first write to the log is under way.".into()
-}
-
 fn all_well(report: &Report) -> String {
     let well = devices_and_central(report);
     let log = &report.log;
@@ -107,7 +104,7 @@ fn devices_and_central(report: &Report) -> String {
         }
         Some(forward) => format!(
             "All messages are stored here; {} on the way to central.",
-            messages(forward.waiting)
+            counted(forward.waiting, "message")
         ),
     }
 }
@@ -130,7 +127,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     if let Some(forward) = &report.forward {
         parts.push(match forward.waiting {
             0 => "nothing waits".into(),
-            waiting => format!("{} wait on disk", messages(waiting)),
+            waiting => format!("{} wait on disk", counted(waiting, "message")),
         });
     }
     parts.extend(room(report).map(|room| room.trim_end_matches('.').to_owned()));
@@ -174,13 +171,6 @@ fn room(report: &Report) -> Option<String> {
 
 fn whole_seconds(ms: u64) -> String {
     format!("{} s", ms.div_ceil(1000))
-}
-
-fn messages(count: u64) -> String {
-    match count {
-        1 => "1 message".into(),
-        _ => format!("{} messages", show_count(count)),
-    }
 }
 
 fn full_stop(text: &str) -> String {

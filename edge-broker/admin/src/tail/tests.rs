@@ -15,11 +15,16 @@ struct House {
     _folder: tempfile::TempDir,
 }
 
-impl House {
-    async fn with_partitions(partitions: u32) -> House {
-        House::with(partitions, SiteConfig::default()).await
-    }
+/// Runs a test on a new site whose topic has so many partitions, and then stops the site.
+fn with_partitions(partitions: u32, test: impl AsyncFnOnce(&House)) {
+    smol::block_on(async {
+        let house = House::with(partitions, SiteConfig::default()).await;
+        test(&house).await;
+        house.site.stop().await;
+    });
+}
 
+impl House {
     async fn with(partitions: u32, config: SiteConfig) -> House {
         let folder = tempfile::tempdir().unwrap();
         let (site, _) = Site::open(folder.path(), config).unwrap();
@@ -62,9 +67,13 @@ impl House {
         }
     }
 
+    async fn open(&self, query: Query) -> Tail {
+        Tail::open(self.site.clone(), query).await.unwrap()
+    }
+
     /// Values of a tail that ends by itself.
     async fn tail(&self, query: Query) -> Vec<String> {
-        let mut tail = Tail::open(self.site.clone(), query).await.unwrap();
+        let mut tail = self.open(query).await;
         let mut values = Vec::new();
         while let Some(chunk) = tail.next_chunk().await {
             values.extend(shown(&chunk));
@@ -93,8 +102,7 @@ fn from(start: Start) -> Query {
 
 #[test]
 fn a_tail_begins_where_it_is_told() {
-    smol::block_on(async {
-        let house = House::with_partitions(1).await;
+    with_partitions(1, async |house| {
         for value in ["a", "b", "c"] {
             house.append(0, "k", value).await;
         }
@@ -107,34 +115,28 @@ fn a_tail_begins_where_it_is_told() {
         assert_eq!(house.tail(from(Start::End)).await, [""; 0]);
         let beyond = "note: t[0] ends at 3, there is no 99 yet";
         assert_eq!(house.tail(from(Start::Offset(99))).await, [beyond]);
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn a_tail_that_does_not_follow_ends_where_the_log_ended() {
-    smol::block_on(async {
-        let house = House::with_partitions(1).await;
+    with_partitions(1, async |house| {
         house.append(0, "k", "a").await;
-        let mut tail = Tail::open(house.site.clone(), from(Start::Beginning))
-            .await
-            .unwrap();
+        let mut tail = house.open(from(Start::Beginning)).await;
         house.append(0, "k", "later").await;
         assert_eq!(shown(&tail.next_chunk().await.unwrap()), ["a"]);
         assert!(tail.next_chunk().await.is_none());
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn a_tail_that_follows_gets_what_commits_and_topics_that_are_made() {
-    smol::block_on(async {
-        let house = House::with_partitions(1).await;
+    with_partitions(1, async |house| {
         let query = Query {
             follow: true,
             ..Query::default()
         };
-        let mut tail = Tail::open(house.site.clone(), query).await.unwrap();
+        let mut tail = house.open(query).await;
         house.append(0, "k", "a").await;
         assert_eq!(shown(&tail.next_chunk().await.unwrap()), ["a"]);
         house
@@ -150,14 +152,12 @@ fn a_tail_that_follows_gets_what_commits_and_topics_that_are_made() {
         let request = AppendRequest::records(vec![(place, record)], AckLevel::Disk);
         house.site.append(request).await.unwrap().await.unwrap();
         assert_eq!(shown(&tail.next_chunk().await.unwrap()), ["new"]);
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn count_and_key_hold_over_partitions() {
-    smol::block_on(async {
-        let house = House::with_partitions(2).await;
+    with_partitions(2, async |house| {
         for (partition, key, value) in [(0, "x", "a"), (1, "y", "b"), (0, "y", "c"), (1, "x", "d")]
         {
             house.append(partition, key, value).await;
@@ -177,14 +177,12 @@ fn count_and_key_hold_over_partitions() {
             ..from(Start::Beginning)
         };
         assert_eq!(house.tail(one).await, ["b", "d"]);
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn what_does_not_exist_is_refused_before_anything_is_read() {
-    smol::block_on(async {
-        let house = House::with_partitions(1).await;
+    with_partitions(1, async |house| {
         let open = |query| Tail::open(house.site.clone(), query);
         let unknown = Query {
             topic: Some("nope".into()),
@@ -207,14 +205,12 @@ fn what_does_not_exist_is_refused_before_anything_is_read() {
             ..Query::default()
         };
         assert!(matches!(open(filter).await, Err(TailError::Filter(_))));
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn the_newest_are_found_behind_a_filter_and_over_all_partitions() {
-    smol::block_on(async {
-        let house = House::with_partitions(4).await;
+    with_partitions(4, async |house| {
         let mut expected = Vec::new();
         for number in 0..400_u32 {
             // The one key in 50 that is asked for, and many that are not.
@@ -242,28 +238,23 @@ fn the_newest_are_found_behind_a_filter_and_over_all_partitions() {
             house.tail(newest(99, Some("seldom"))).await.len(),
             expected.len()
         );
-        house.site.stop().await;
     });
 }
 
 #[test]
 fn a_chunk_is_bounded_however_many_partitions_there_are() {
-    smol::block_on(async {
-        let house = House::with_partitions(40).await;
+    with_partitions(40, async |house| {
         let value = &*Box::leak("x".repeat(100_000).into_boxed_str());
         for partition in 0..40 {
             house.append(partition, "k", value).await;
         }
-        let mut tail = Tail::open(house.site.clone(), from(Start::Beginning))
-            .await
-            .unwrap();
+        let mut tail = house.open(from(Start::Beginning)).await;
         let mut seen = 0;
         while let Some(chunk) = tail.next_chunk().await {
             assert!(chunk.len() < CHUNK_BYTES_MAX + 200_000, "{}", chunk.len());
             seen += shown(&chunk).len();
         }
         assert_eq!(seen, 40);
-        house.site.stop().await;
     });
 }
 
@@ -311,7 +302,7 @@ fn a_tail_goes_past_what_is_damaged_and_says_what_it_left_out() {
             follow: true,
             ..from(Start::Beginning)
         };
-        let mut tail = Tail::open(house.site.clone(), query).await.unwrap();
+        let mut tail = house.open(query).await;
         let mut seen = Vec::new();
         while seen.last().is_none_or(|last| last != "d") {
             seen.extend(shown(&tail.next_chunk().await.unwrap()));
@@ -327,8 +318,7 @@ fn a_tail_goes_past_what_is_damaged_and_says_what_it_left_out() {
 
 #[test]
 fn a_tail_shows_committed_records_and_neither_markers_nor_aborted_ones() {
-    smol::block_on(async {
-        let house = House::with_partitions(1).await;
+    with_partitions(1, async |house| {
         let tp = house.site.topics().get("t").unwrap().partition(0);
         let (yes, no) = (Some(true), Some(false));
         for (value, commits) in [("a", yes), ("b", yes), ("c", yes), ("d", no), ("e", None)] {
@@ -336,6 +326,5 @@ fn a_tail_shows_committed_records_and_neither_markers_nor_aborted_ones() {
         }
         assert_eq!(house.tail(from(Start::Beginning)).await, ["a", "b", "c"]);
         assert_eq!(house.tail(from(Start::Newest(2))).await, ["b", "c"]);
-        house.site.stop().await;
     });
 }

@@ -106,21 +106,12 @@ fn json_is_one_object_per_line() {
 #[test]
 fn the_same_warning_is_said_once_an_interval() {
     let mut repeats = Repeats::new(Duration::from_secs(60));
-    let at = Duration::from_secs;
-    assert_eq!(
-        repeats.meet("bridge", "a", at(0)),
-        Verdict::Say { left_out: 0 }
-    );
-    assert_eq!(repeats.meet("bridge", "a", at(1)), Verdict::LeaveOut);
-    assert_eq!(
-        repeats.meet("bridge", "b", at(1)),
-        Verdict::Say { left_out: 0 }
-    );
-    assert_eq!(repeats.meet("bridge", "a", at(59)), Verdict::LeaveOut);
-    assert_eq!(
-        repeats.meet("bridge", "a", at(60)),
-        Verdict::Say { left_out: 2 }
-    );
+    let mut meet = |message, at_s| repeats.meet("bridge", message, Duration::from_secs(at_s));
+    assert_eq!(meet("a", 0), Verdict::Say { left_out: 0 });
+    assert_eq!(meet("a", 1), Verdict::LeaveOut);
+    assert_eq!(meet("b", 1), Verdict::Say { left_out: 0 });
+    assert_eq!(meet("a", 59), Verdict::LeaveOut);
+    assert_eq!(meet("a", 60), Verdict::Say { left_out: 2 });
 }
 
 #[test]

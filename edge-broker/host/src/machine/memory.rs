@@ -21,8 +21,9 @@ pub fn memory_limit() -> Option<MemoryLimit> {
 }
 
 fn least(root: &Path, data_bytes: Option<u64>) -> Option<MemoryLimit> {
+    let of_machine = super::bytes_in(&root.join("proc/meminfo"), "MemTotal:");
     let limits = [
-        (of_machine(root), "the machine"),
+        (of_machine, "the machine"),
         (of_control_group(root), "the control group"),
         (data_bytes, "ulimit -d"),
     ];
@@ -30,15 +31,6 @@ fn least(root: &Path, data_bytes: Option<u64>) -> Option<MemoryLimit> {
     let known =
         known.filter_map(|(bytes, source)| bytes.map(|bytes| MemoryLimit { bytes, source }));
     known.min()
-}
-
-fn of_machine(root: &Path) -> Option<u64> {
-    let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
 }
 
 /// A group's limit also binds the groups below it, so every ancestor is read. In a container the

@@ -26,8 +26,9 @@ const FOREIGN: &[&str] = &[
 ];
 
 /// Sources that define dotted names other than keys: alarms and record headers.
-const DOTTED_NAMES: [&str; 2] = [
-    "edge-broker/admin/src/status/alarms.rs",
+const DOTTED_NAMES: [&str; 3] = [
+    "edge-broker/alarms/src/table.rs",
+    "edge-broker/routes/src/record.rs",
     "bridge/src/message.rs",
 ];
 

@@ -36,10 +36,10 @@ impl Authority {
         let certificate = folder.read("ca.crt")?;
         let key = match (folder.read("ca.key")?, &certificate) {
             (Some(pem), _) => KeyPair::from_pem(&pem)
-                .map_err(|_| broken("ca.key is no key that can sign").fix(ANEW))?,
+                .map_err(|_| Failure::io("ca.key is no key that can sign").fix(ANEW))?,
             (None, Some(_)) => {
                 let text = "ca.crt is there, and ca.key is not: nothing can be signed";
-                return Err(broken(text).fix("put ca.key back").fix(ANEW));
+                return Err(Failure::io(text).fix("put ca.key back").fix(ANEW));
             }
             (None, None) => key_of(folder, "ca.key")?,
         };
@@ -52,7 +52,7 @@ impl Authority {
             Some(Some(certificate)) if door::common_name(&certificate) == Some(name) => {}
             Some(_) => {
                 let text = "ca.crt and ca.key do not belong together, or another program made them";
-                return Err(broken(text).fix("sign with that program").fix(ANEW));
+                return Err(Failure::io(text).fix("sign with that program").fix(ANEW));
             }
         }
         Ok(Authority(Issuer::new(params, key)))
@@ -65,7 +65,7 @@ impl Authority {
                 "a name cannot stand in a certificate: {}: {error}",
                 names.join(" ")
             );
-            Failure::new(Exit::USAGE, text).fix("names have letters, digits, '-' and '.'")
+            Failure::usage(text).fix("names have letters, digits, '-' and '.'")
         })?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         self.certify(folder, "server", params, names)
@@ -111,7 +111,7 @@ fn key_of(folder: &Folder, file: &str) -> Result<KeyPair, Failure> {
     if let Some(pem) = folder.read(file)? {
         return KeyPair::from_pem(&pem).map_err(|error| {
             let text = format!("{file} is no key that can be used: {error}");
-            broken(&text).fix("move it away for a new one")
+            Failure::io(text).fix("move it away for a new one")
         });
     }
     let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
@@ -156,10 +156,6 @@ fn validity(params: &mut CertificateParams, days: u64) -> i64 {
     let until_ms = machine::date_ms() + (days * 86_400_000).cast_signed();
     (params.not_before, params.not_after) = (begin, begin + Duration::from_millis(until_ms as u64));
     until_ms
-}
-
-fn broken(text: &str) -> Failure {
-    Failure::new(Exit::IO, text)
 }
 
 fn unsigned(error: &rcgen::Error) -> Failure {

@@ -4,6 +4,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use host::failure::Exit;
+
 use super::*;
 
 fn common(data: &Path) -> Common {

@@ -51,18 +51,12 @@ fn a_restart_on_a_read_only_disk_sends_nothing_twice() {
         let disk = MemDisk::new(1);
         let (site, _) = Site::open_on(disk.clone(), SiteConfig::default()).unwrap();
         let tp = site.ensure_topic("t").await.unwrap().partition(0);
-        let record = |_| {
-            let value = Some(Bytes::from_static(b"x"));
-            let (timestamp_ms, key, headers) = (1_700_000_000_000, None, vec![]);
-            let record = Record {
-                timestamp_ms,
-                key,
-                value,
-                headers,
-            };
-            (tp, record)
+        let record = Record {
+            timestamp_ms: 1_700_000_000_000,
+            value: Some(Bytes::from_static(b"x")),
+            ..Record::default()
         };
-        let request = AppendRequest::records((0..5).map(record).collect(), AckLevel::Disk);
+        let request = AppendRequest::records(vec![(tp, record); 5], AckLevel::Disk);
         site.append(request).await.unwrap().await.unwrap();
         site.stop().await;
 
