@@ -31,7 +31,7 @@ const LOOK_MS: u64 = 4000;
 /// The same while the device waits for central.
 const LOOK_AT_CENTRAL_MS: u64 = 500;
 
-/// How long a device waits for the end of its earlier conversation.
+/// How long a device waits for the end of its earlier connection.
 const ENTER_MAX: Duration = Duration::from_secs(5);
 
 /// After so many challenges without a proof, the key is probably another one.
@@ -83,7 +83,7 @@ struct Open {
     device: Arc<Device>,
     rights: Rights,
     numbers: Numbers,
-    seat: Lease,
+    lease: Lease,
     has_filters: bool,
     /// The command that the device has and did not confirm.
     command: Option<Command>,
@@ -124,12 +124,7 @@ impl Open {
         // Central is compared with their offsets.
         let in_log = asks_for_central || !self.central.is_empty();
         let in_log = in_log || messages.iter().any(|one| one.level == Level::Site);
-        let Open {
-            numbers,
-            rights,
-            seat,
-            ..
-        } = self;
+        let (numbers, rights, lease) = (&self.numbers, &self.rights, &self.lease);
         let append = async {
             let messages = numbered(messages);
             let appended = door
@@ -138,10 +133,10 @@ impl Open {
             appended.await.map_err(End::Refused)
         };
         let sent_away = async {
-            poll_fn(|cx| seat.poll_lost(cx)).await;
+            poll_fn(|cx| lease.poll_lost(cx)).await;
             Err(End::SentAway)
         };
-        // Told to go, it must not write behind the back of the next conversation.
+        // Told to go, it must not write behind the back of the next connection.
         or(sent_away, append).await
     }
 
@@ -212,8 +207,8 @@ impl Client {
         Some(self.looked_ms + every_ms)
     }
 
-    /// News, when there are any.
-    pub fn poll_news(&mut self, cx: &mut Context<'_>) -> Poll<ClientEvent> {
+    /// The next event, if there is one.
+    pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<ClientEvent> {
         if let Some(under_way) = &mut self.under_way
             && let Poll::Ready(outcome) = Pin::new(&mut under_way.append).poll(cx)
         {
@@ -222,19 +217,19 @@ impl Client {
         let Some(open) = &mut self.open else {
             return Poll::Pending;
         };
-        if open.seat.poll_lost(cx).is_ready() {
+        if open.lease.poll_lost(cx).is_ready() {
             return Poll::Ready(ClientEvent::SentAway);
         }
         open.poll_command(&self.door.commands, cx)
             .map(ClientEvent::Command)
     }
 
-    pub async fn handle_news(
+    pub async fn handle_event(
         &mut self,
         session: &mut Session,
-        news: ClientEvent,
+        event: ClientEvent,
     ) -> Result<(), End> {
-        match news {
+        match event {
             ClientEvent::Stored(outcome) => self.handle_stored(session, outcome).await,
             ClientEvent::Command(command) => self.send(session, command).await,
             ClientEvent::SentAway => Err(End::SentAway),
@@ -311,24 +306,24 @@ impl Client {
         }
     }
 
-    /// The device whose key was proved, and its place, if there is one.
+    /// The device whose key was proved, and its lease, if there is room for it.
     async fn admit(&mut self, name: &str) -> Option<(Arc<Device>, Lease)> {
         // Messages of an earlier session on this line come again.
         self.waiting.clear();
         self.held.set(0);
         (self.under_way, self.open) = (None, None);
         self.challenges = 0;
-        let live = &self.door.presence;
-        let is_full = live.count() >= self.door.settings.connections_max && !live.has(name);
+        let presence = &self.door.presence;
+        let is_full = presence.count() >= self.door.settings.connections_max && !presence.has(name);
         if is_full && self.door.may_say(name, "full") {
             log::warn!("device {name} has to wait: device.connections_max devices are connected");
         }
         let (_, device) = self.asked.take().filter(|_| !is_full)?;
-        // Its earlier conversation may wait for something itself.
-        let seat = within(ENTER_MAX, self.door.presence.enter(name)).await?;
+        // Its earlier connection may wait for something itself.
+        let lease = within(ENTER_MAX, self.door.presence.enter(name)).await?;
         // It may have been revoked since it said who it is.
         let now = self.door.registry.get(name).await.ok()??;
-        (now == device).then_some((device, seat))
+        (now == device).then_some((device, lease))
     }
 
     /// The device proved its key. Everything that it sent earlier is settled before it goes on.
@@ -341,7 +336,7 @@ impl Client {
         filters: Vec<String>,
     ) -> Result<(), End> {
         let name = &numbers.device;
-        let Some((device, seat)) = self.admit(name).await else {
+        let Some((device, lease)) = self.admit(name).await else {
             session.deny(Denial::Busy);
             return Ok(());
         };
@@ -355,7 +350,7 @@ impl Client {
             device,
             rights,
             numbers,
-            seat,
+            lease,
             has_filters: !filters.is_empty(),
             command: None,
             next_command: None,
@@ -473,30 +468,26 @@ impl Client {
         };
         open.check(&self.door).await?;
         let topic = Resource::Topic(command.topic.as_bytes());
+        let (site, name) = (&self.door.site, &open.numbers.device);
+        let count_as = |cause| site.count_dropped(cause, Some(command.place.partition.topic), 1);
         if !open.rights.allows(Action::Read, topic) {
-            let topic = Some(command.place.partition.topic);
-            self.door
-                .site
-                .count_dropped(LossCause::ReadDenied, topic, 1);
-            let name = &open.numbers.device;
-            let noted = self.door.commands.done(name, &command).await;
-            return noted.map_err(End::Refused);
-        }
-        match session.command(command.id, &command.topic, &command.payload) {
-            Ok(()) | Err(CommandError::Busy) => open.command = Some(command),
-            Err(why) => {
-                if why == CommandError::TooLarge {
-                    let (name, topic) = (&open.numbers.device, &command.topic);
-                    log::warn!("a command on {topic} is too large for device {name}: left out");
-                    let topic = Some(command.place.partition.topic);
-                    self.door.site.count_dropped(LossCause::TooLarge, topic, 1);
+            count_as(LossCause::ReadDenied);
+        } else {
+            match session.command(command.id, &command.topic, &command.payload) {
+                Ok(()) | Err(CommandError::Busy) => {
+                    open.command = Some(command);
+                    return Ok(());
                 }
-                let name = &open.numbers.device;
-                let noted = self.door.commands.done(name, &command).await;
-                noted.map_err(End::Refused)?;
+                Err(CommandError::TooLarge) => {
+                    let topic = &command.topic;
+                    log::warn!("a command on {topic} is too large for device {name}: left out");
+                    count_as(LossCause::TooLarge);
+                }
+                Err(_) => {}
             }
         }
-        Ok(())
+        let noted = self.door.commands.done(name, &command).await;
+        noted.map_err(End::Refused)
     }
 
     async fn handle_done(&mut self, id: u32) -> Result<(), End> {

@@ -1,8 +1,8 @@
 //! Commands: messages of the MQTT topics that devices subscribed to.
 //!
 //! ```text
-//! committed frames ─▶ follow ─▶ a box for each device ─▶ its conversation, one at a time
-//!                                 ▲ full: read again from the log, from there on
+//! committed frames ─▶ follow ─▶ a mailbox for each device ─▶ its connection, one at a time
+//!                                   ▲ full: read again from the log, from there on
 //! ```
 //! Everybody's messages are found in one walk over the log, also for devices that sleep. The place
 //! of a device in the log is part of the site's state, so a start goes on where the last one was.
@@ -12,7 +12,7 @@
 mod drops;
 mod mailboxes;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bridge::Bridge;
@@ -37,12 +37,12 @@ const READ_BYTES: usize = 64 << 10;
 pub struct Commands {
     site: Site,
     bridge: Arc<Bridge>,
-    boxes: Mutex<Mailboxes>,
+    mailboxes: Mutex<Mailboxes>,
     /// Rings when the first device subscribes.
     first: (Sender<()>, Receiver<()>),
 }
 
-/// The state of a box.
+/// The state of a mailbox.
 enum Look {
     Command(Command),
     /// It is empty; the bell rings when something comes.
@@ -67,32 +67,23 @@ impl Commands {
         let first = sessions.iter().map(|(_, _, place)| place.frame).min();
         // Devices whose place is before the mark read the log by themselves.
         let looked_to = first.unwrap_or(0).max(sessions.looked_to());
-        let mut boxes = Mailboxes::from(looked_to, site.memory().doors());
+        let mut mailboxes = Mailboxes::from(looked_to, site.memory().doors());
         for (client, session, place) in sessions.iter() {
             if let Some(name) = client.strip_prefix("device/") {
-                boxes.open(name, session.clone(), place);
+                mailboxes.open(name, session.clone(), place);
             }
         }
         Arc::new(Commands {
             site,
             bridge,
-            boxes: Mutex::new(boxes),
+            mailboxes: Mutex::new(mailboxes),
             first: bounded(1),
         })
     }
 
-    /// The log that they come from.
-    pub fn site(&self) -> &Site {
-        &self.site
-    }
-
-    fn boxes(&self) -> MutexGuard<'_, Mailboxes> {
-        lock(&self.boxes)
-    }
-
-    /// Puts committed messages into the boxes, for good.
+    /// Puts committed messages into the mailboxes, for good.
     pub async fn follow(self: Arc<Self>) {
-        let is_empty = self.boxes().is_empty();
+        let is_empty = lock(&self.mailboxes).is_empty();
         if is_empty {
             let _ = self.first.1.recv().await;
         }
@@ -100,13 +91,15 @@ impl Commands {
     }
 
     async fn follow_log(&self) {
-        let mut frames = self.site.frames(Some(self.boxes().looked_to));
+        let mut frames = self.site.frames(Some(lock(&self.mailboxes).looked_to));
         let mut noted = Instant::now();
         loop {
             match frames.next().await {
                 Ok(frame) => self.look_through(&frame),
                 Err(FrameReadError::Gone { partitions }) => {
-                    self.boxes().iter().for_each(|one| one.has_gap = true);
+                    lock(&self.mailboxes)
+                        .iter()
+                        .for_each(|one| one.has_gap = true);
                     partitions
                         .iter()
                         .for_each(|gone| self.site.count_gap(gone.topic));
@@ -126,14 +119,14 @@ impl Commands {
     }
 
     fn look_through(&self, frame: &CommittedFrame) {
-        let (mut boxes, topics) = (self.boxes(), self.site.topics());
+        let (mut mailboxes, topics) = (lock(&self.mailboxes), self.site.topics());
         self.walk(
             frame,
             LogPosition::start_of(frame.index),
             |place, message| {
                 match topics.by_id(place.partition.topic) {
-                    Some(_) => boxes.put(place, message),
-                    None => boxes
+                    Some(_) => mailboxes.put(place, message),
+                    None => mailboxes
                         .iter()
                         .filter(|one| one.behind.is_none())
                         .for_each(|one| self.count_deleted(Some(one), place, message)),
@@ -141,8 +134,8 @@ impl Commands {
                 true
             },
         );
-        boxes.looked_to = frame.index + 1;
-        self.count_too_large(&mut boxes);
+        mailboxes.looked_to = frame.index + 1;
+        self.count_too_large(&mut mailboxes);
     }
 
     /// Shows the messages of people's topics from a place on, until `show` says no.
@@ -179,11 +172,11 @@ impl Commands {
 
     /// The state learns how far the log was looked through.
     fn note(&self) {
-        let mut boxes = self.boxes();
-        let waiting = boxes.iter().filter(|one| one.is_waiting());
+        let mut mailboxes = lock(&self.mailboxes);
+        let waiting = mailboxes.iter().filter(|one| one.is_waiting());
         let mut waiting: Vec<String> = waiting.map(|one| client(&one.name)).collect();
         waiting.sort_unstable();
-        self.site.note_looked(boxes.looked_to, waiting);
+        self.site.note_looked(mailboxes.looked_to, waiting);
     }
 
     /// A device wants the messages of these topics from now on, and those that wait for it.
@@ -209,8 +202,8 @@ impl Commands {
         cause: LossCause,
     ) -> Result<(), Refused> {
         self.follow_device(name).await;
-        self.boxes().resume(name, received);
-        let (known, first) = self.boxes().known(name).unzip();
+        lock(&self.mailboxes).resume(name, received);
+        let (known, first) = lock(&self.mailboxes).known(name).unzip();
         if known.as_ref().map_or(&[][..], |known| &known.filters) == filters {
             return Ok(());
         }
@@ -218,7 +211,7 @@ impl Commands {
         if filters.is_empty() {
             self.store(name, None).await?;
             self.site.count_dropped(cause, None, unwanted);
-            self.boxes().close(name);
+            lock(&self.mailboxes).close(name);
             return Ok(());
         }
         let now = || LogPosition::start_of(self.site.committed_index() + 1);
@@ -230,7 +223,7 @@ impl Commands {
         };
         self.store(name, Some(session.clone())).await?;
         self.site.count_dropped(cause, None, unwanted);
-        self.open_box(name, session, from);
+        self.open_mailbox(name, session, from);
         Ok(())
     }
 
@@ -255,17 +248,17 @@ impl Commands {
         };
         // From here on this gateway speaks for it.
         if self.store(name, Some(session.clone())).await.is_ok() {
-            self.open_box(name, session, place);
+            self.open_mailbox(name, session, place);
         }
     }
 
-    fn open_box(&self, name: &str, session: Session, from: LogPosition) {
-        let mut boxes = self.boxes();
-        if boxes.is_empty() {
+    fn open_mailbox(&self, name: &str, session: Session, from: LogPosition) {
+        let mut mailboxes = lock(&self.mailboxes);
+        if mailboxes.is_empty() {
             // Nobody looked before, and nobody has to.
-            boxes.looked_to = boxes.looked_to.max(from.frame);
+            mailboxes.looked_to = mailboxes.looked_to.max(from.frame);
         }
-        boxes.open(name, session, from);
+        mailboxes.open(name, session, from);
         // Full, it has rung already.
         let _ = self.first.0.try_send(());
     }
@@ -296,8 +289,8 @@ impl Commands {
     }
 
     fn look(&self, name: &str) -> Look {
-        let mut boxes = self.boxes();
-        let Some(one) = boxes.of(name) else {
+        let mut mailboxes = lock(&self.mailboxes);
+        let Some(one) = mailboxes.of(name) else {
             return Look::Unknown;
         };
         match (one.waiting.front(), one.behind) {
@@ -310,7 +303,7 @@ impl Commands {
         }
     }
 
-    /// Fills the box of a device from the log.
+    /// Fills the mailbox of a device from the log.
     async fn read_again(&self, name: &str, from: LogPosition) {
         let mut frames = self.site.frames(Some(from.frame)).reading(READ_BYTES);
         while self.is_behind(name, frames.next_index()) {
@@ -321,7 +314,7 @@ impl Commands {
                     }
                 }
                 Err(FrameReadError::Gone { .. }) => {
-                    if let Some(one) = self.boxes().of(name) {
+                    if let Some(one) = lock(&self.mailboxes).of(name) {
                         one.has_gap = true;
                     }
                 }
@@ -330,11 +323,11 @@ impl Commands {
         }
     }
 
-    /// Whether frames from this one on are not in the box yet, though the walk for all passed them.
+    /// Whether the mailbox lacks frames from this one on, though the walk for all passed them.
     fn is_behind(&self, name: &str, index: u64) -> bool {
-        let mut boxes = self.boxes();
-        let is_behind = index < boxes.looked_to;
-        match boxes.of(name) {
+        let mut mailboxes = lock(&self.mailboxes);
+        let is_behind = index < mailboxes.looked_to;
+        match mailboxes.of(name) {
             Some(_) if is_behind => true,
             Some(one) => {
                 one.behind = None;
@@ -344,10 +337,10 @@ impl Commands {
         }
     }
 
-    /// Puts one frame's messages for a device into its box; false = it is full.
+    /// Puts one frame's messages for a device into its mailbox; false = it is full.
     fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition) -> bool {
-        let mut boxes = self.boxes();
-        if frame.index >= boxes.looked_to {
+        let mut mailboxes = lock(&self.mailboxes);
+        if frame.index >= mailboxes.looked_to {
             // The walk for all comes here next.
             return true;
         }
@@ -355,14 +348,14 @@ impl Commands {
         let topics = self.site.topics();
         self.walk(frame, from, |place, message| {
             if topics.by_id(place.partition.topic).is_none() {
-                self.count_deleted(boxes.of(name), place, message);
+                self.count_deleted(mailboxes.of(name), place, message);
                 return true;
             }
-            has_room = boxes.put_for(name, place, message);
+            has_room = mailboxes.put_for(name, place, message);
             has_room
         });
-        self.count_too_large(&mut boxes);
-        if let Some(one) = boxes.of(name).filter(|_| has_room) {
+        self.count_too_large(&mut mailboxes);
+        if let Some(one) = mailboxes.of(name).filter(|_| has_room) {
             // A walk that is given up midway goes on from here.
             one.behind = Some(LogPosition::start_of(frame.index + 1));
         }
@@ -371,7 +364,9 @@ impl Commands {
 
     /// A device carried out its oldest command; stored when it returns.
     pub async fn done(&self, name: &str, command: &Command) -> Result<(), Refused> {
-        let known = self.boxes().of(name).map(|one| one.session.clone());
+        let known = lock(&self.mailboxes)
+            .of(name)
+            .map(|one| one.session.clone());
         let Some(known) = known else { return Ok(()) };
         let session = Session {
             place: Some(command.behind()),
@@ -379,7 +374,7 @@ impl Commands {
             ..known
         };
         self.store(name, Some(session.clone())).await?;
-        self.boxes().pop(name, command, session);
+        lock(&self.mailboxes).pop(name, command, session);
         Ok(())
     }
 }

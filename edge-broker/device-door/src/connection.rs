@@ -55,13 +55,13 @@ pub struct Connection<S> {
 
 enum Event {
     Read(usize),
-    ClientEvent(u8, ClientEvent),
+    Client(u8, ClientEvent),
     Tick,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// A conversation that waits for the first word. With a seat it is a connection: it closes when
-    /// its device is sent away.
+    /// A line that waits for its first frame. With a seat among the guests it is a connection,
+    /// which closes when its device is sent away.
     pub fn new(
         door: Arc<Door>,
         line: S,
@@ -111,9 +111,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.write().await?;
         match self.next().await {
             Event::Read(0) => return Err(End::Gone),
-            Event::ClientEvent(address, news) => {
+            Event::Client(address, event) => {
                 let handle = async |client: &mut Client, session: &mut Session| {
-                    client.handle_news(session, news).await
+                    client.handle_event(session, event).await
                 };
                 Box::pin(self.client(address, handle)).await?;
             }
@@ -237,8 +237,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         for (address, client) in &mut self.clients {
-            if let Poll::Ready(news) = client.poll_news(cx) {
-                return Poll::Ready(Event::ClientEvent(*address, news));
+            if let Poll::Ready(event) = client.poll_event(cx) {
+                return Poll::Ready(Event::Client(*address, event));
             }
         }
         if let Some(guest) = &self.guest

@@ -41,13 +41,14 @@ pub use self::metrics::DeviceStats;
 use self::presence::Presence;
 use self::registry::Registry;
 use self::sessions::Sessions;
-pub use self::settings::{DeviceSettings, Seal, SerialSettings};
+use self::settings::Seal;
+pub use self::settings::{DeviceSettings, SerialSettings};
 use self::watch::Watchers;
 
 /// A device whose messages cannot be stored now comes back after this time.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Everything that the conversations share.
+/// Everything that the connections share.
 struct Door {
     site: Site,
     bridge: Arc<Bridge>,
@@ -92,7 +93,7 @@ async fn open(
 ) -> Result<Devices, BindError> {
     let bound = bind(&settings.listener)?;
     let commands = Commands::open(site.clone(), bridge.clone()).await;
-    let door = Door::new(settings.clone(), has_central, bridge, &commands);
+    let door = Door::new(settings.clone(), has_central, site, bridge, &commands);
     let door = Arc::new(door);
     // Reads all keys: after a power cut all devices ask at once. What fails is read then.
     let _ = door.registry.all().await;
@@ -137,13 +138,13 @@ impl Door {
     fn new(
         settings: DeviceSettings,
         has_central: bool,
+        site: &Site,
         bridge: &Arc<Bridge>,
         commands: &Arc<Commands>,
     ) -> Door {
-        let site = commands.site().clone();
         Door {
             registry: Registry::new(site.clone(), registry::TOPIC),
-            site,
+            site: site.clone(),
             bridge: bridge.clone(),
             settings,
             has_central,
@@ -206,7 +207,7 @@ impl Devices {
     /// Takes a device out, with all that waits for it.
     pub async fn revoke(&self, name: &str) -> Result<(), TopicError> {
         self.door.registry.remove(name).await?;
-        // Its conversation ends first, and cannot leave anything behind.
+        // Its connection ends first, and cannot leave anything behind.
         drop(self.door.presence.enter(name).await);
         self.door.commands.forget(name).await?;
         Ok(())
@@ -217,15 +218,14 @@ impl Devices {
         self.door.watchers.add(what)
     }
 
-    /// Figures at this moment.
+    /// The metrics at this moment.
     pub fn stats(&self) -> DeviceStats {
         self.door.counters.stats(self.door.presence.count())
     }
 
-    /// Stops listening and ends every conversation; what is not acknowledged comes again.
+    /// Stops listening and ends every connection; what is not acknowledged comes again.
     pub fn stop(&self) {
-        let mut tasks = lock(&self.tasks);
-        tasks.clear();
+        lock(&self.tasks).clear();
         self.door.presence.clear();
         self.door.guests.clear();
     }

@@ -23,9 +23,9 @@ pub struct DeviceStats {
     pub received: u64,
     /// Messages that were refused for ever.
     pub refused: u64,
-    /// Messages that came again; of conversations that ended.
+    /// Messages that came again; of sessions that ended.
     pub repeats: u64,
-    /// Frames that were damaged on the line; of conversations that ended.
+    /// Frames that were damaged on the line; of sessions that ended.
     pub damaged: u64,
 }
 
@@ -40,7 +40,7 @@ impl Counters {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    /// Adds the figures of a conversation that ended.
+    /// Adds the counters of a session that ended.
     pub fn add(&self, of_session: &gateway::Counters) {
         self.repeats.fetch_add(of_session.repeats, Relaxed);
         self.damaged.fetch_add(of_session.damaged, Relaxed);

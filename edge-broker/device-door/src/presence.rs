@@ -11,12 +11,12 @@ use door::{Signal, lock};
 /// The connected devices.
 #[derive(Default)]
 pub struct Presence {
-    places: Mutex<HashMap<String, Arc<Slot>>>,
+    slots: Mutex<HashMap<String, Arc<Slot>>>,
 }
 
 #[derive(Default)]
 struct Slot {
-    /// The conversation has to end.
+    /// The connection has to end.
     end: Signal,
     /// It is over.
     gone: Signal,
@@ -26,59 +26,59 @@ struct Slot {
 pub struct Lease {
     presence: Arc<Presence>,
     name: String,
-    place: Arc<Slot>,
+    slot: Arc<Slot>,
 }
 
 impl Presence {
     /// Whether a device is connected.
     pub fn has(&self, name: &str) -> bool {
-        lock(&self.places).contains_key(name)
+        lock(&self.slots).contains_key(name)
     }
 
     /// How many there are.
     pub fn count(&self) -> usize {
-        lock(&self.places).len()
+        lock(&self.slots).len()
     }
 
-    /// Takes the place of a device; waits until its earlier conversation is gone.
+    /// Takes the slot of a device; waits until its earlier connection is gone.
     pub async fn enter(self: &Arc<Self>, name: &str) -> Lease {
-        let place = Arc::<Slot>::default();
-        let before = lock(&self.places).insert(name.to_owned(), place.clone());
-        let seat = Lease {
+        let slot = Arc::<Slot>::default();
+        let before = lock(&self.slots).insert(name.to_owned(), slot.clone());
+        let lease = Lease {
             presence: self.clone(),
             name: name.to_owned(),
-            place,
+            slot,
         };
         if let Some(before) = before {
             before.end.give();
             poll_fn(|cx| before.gone.poll(cx)).await;
         }
-        seat
+        lease
     }
 
-    /// Ends every conversation.
+    /// Ends every connection.
     pub fn clear(&self) {
-        lock(&self.places).values().for_each(|one| one.end.give());
+        lock(&self.slots).values().for_each(|one| one.end.give());
     }
 }
 
 impl Lease {
-    /// Ready once the conversation has to end.
+    /// Ready once the connection has to end.
     pub fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
-        self.place.end.poll(cx)
+        self.slot.end.poll(cx)
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut places = lock(&self.presence.places);
-        let place = places.get(&self.name);
-        // Another conversation may have it by now.
-        if place.is_some_and(|place| Arc::ptr_eq(place, &self.place)) {
-            places.remove(&self.name);
+        let mut slots = lock(&self.presence.slots);
+        let slot = slots.get(&self.name);
+        // Another connection may have it by now.
+        if slot.is_some_and(|slot| Arc::ptr_eq(slot, &self.slot)) {
+            slots.remove(&self.name);
         }
-        drop(places);
-        self.place.gone.give();
+        drop(slots);
+        self.slot.gone.give();
     }
 }
 

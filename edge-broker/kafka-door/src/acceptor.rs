@@ -101,20 +101,20 @@ pub(super) async fn stopped(door: &Door) {
 /// The task of one connection.
 async fn serve(mut client: Client, stream: Stream) {
     let door = client.door.clone();
-    let talk = async {
-        let talked = AssertUnwindSafe(talk(&mut client, stream)).catch_unwind();
-        match talked.await {
+    let serving = async {
+        let served = AssertUnwindSafe(log_in_and_run(&mut client, stream)).catch_unwind();
+        match served.await {
             Ok(Ok(()) | Err(Closed::Gone)) => {}
             Ok(Err(Closed::For(what, detail))) => client.say(what, detail),
             Err(_) => log::error!("the connection of {client} ended by an error of the gateway"),
         }
     };
-    or(talk, stopped(&door)).await;
+    or(serving, stopped(&door)).await;
 }
 
 /// Clients that have to log in are guests until then: they have a deadline, and the oldest makes
 /// room for a new one.
-async fn talk(client: &mut Client, stream: Stream) -> Result<(), Closed> {
+async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Closed> {
     let door = client.door.clone();
     let seat = door.guests.enter(door.settings.connections_max.div_ceil(2));
     let greet = Box::pin(async {

@@ -58,7 +58,7 @@ pub enum Need {
 
 /// A part of the memory, until it is dropped.
 pub struct Permit {
-    room: Budget,
+    budget: Budget,
     bytes: usize,
     /// Its place in the line, while it waits.
     place: Option<Place>,
@@ -71,7 +71,7 @@ impl State {
         match need {
             Need::Small => self.used <= 5 * quarter,
             Need::Usual if bytes <= USUAL_BYTES_MAX => self.used + bytes <= self.bytes_max,
-            // One that is larger than the room gets it when it is almost empty.
+            // One that is larger than the budget gets it when it is almost empty.
             Need::Usual => self.used + bytes <= 3 * quarter || self.used <= quarter / 2,
         }
     }
@@ -113,13 +113,13 @@ impl Budget {
 
     /// The same for what clients keep: it is charged to their users and to the site's budget.
     pub fn kept(bytes_max: usize, site: &Site) -> Budget {
-        let room = Budget::new(bytes_max);
-        lock(&room.0).kept = Some(Kept {
+        let budget = Budget::new(bytes_max);
+        lock(&budget.0).kept = Some(Kept {
             site: site.clone(),
             held: Held::of(site.memory().kept()),
             by_owner: BTreeMap::new(),
         });
-        room
+        budget
     }
 
     /// Nothing yet.
@@ -130,7 +130,7 @@ impl Budget {
     /// Nothing yet, for a client of this user.
     pub fn share_of(&self, owner: Owner) -> Permit {
         Permit {
-            room: self.clone(),
+            budget: self.clone(),
             bytes: 0,
             place: None,
             owner,
@@ -139,11 +139,11 @@ impl Budget {
 
     /// Waits for so much. Dropped midway, nothing is taken.
     pub async fn take(&self, need: Need, bytes: usize) -> Permit {
-        let mut taken = self.nothing();
+        let mut permit = self.nothing();
         let turn = poll_fn(|cx| {
             let mut state = lock(&self.0);
             state.last += 1;
-            let place = *taken.place.get_or_insert((need, bytes, state.last));
+            let place = *permit.place.get_or_insert((need, bytes, state.last));
             let is_first = state.waiting.keys().next().is_none_or(|one| *one >= place);
             if !is_first || !state.fits(need, bytes) {
                 state.waiting.insert(place, cx.waker().clone());
@@ -151,12 +151,12 @@ impl Budget {
             }
             state.waiting.remove(&place);
             state.used += bytes;
-            (taken.bytes, taken.place) = (bytes, None);
+            (permit.bytes, permit.place) = (bytes, None);
             state.wake_first();
             Poll::Ready(())
         });
         turn.await;
-        taken
+        permit
     }
 
     /// Whether somebody waits.
@@ -179,7 +179,7 @@ impl Budget {
 impl Permit {
     /// Holds so much from now on, whether there is room or not: it is in use already.
     pub fn set(&mut self, bytes: usize) {
-        let mut state = lock(&self.room.0);
+        let mut state = lock(&self.budget.0);
         let before = std::mem::replace(&mut self.bytes, bytes);
         state.used = state.used + bytes - before;
         if let Some(kept) = state.kept.as_mut().filter(|_| bytes != before) {
@@ -193,7 +193,7 @@ impl Permit {
     /// The same if there is room; if not, it holds nothing and says so.
     pub fn try_set(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
-        let fits = more == 0 || lock(&self.room.0).admits(self.owner, more);
+        let fits = more == 0 || lock(&self.budget.0).admits(self.owner, more);
         self.set(if fits { bytes } else { 0 });
         fits
     }
@@ -202,7 +202,7 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         if let Some(place) = self.place {
-            lock(&self.room.0).waiting.remove(&place);
+            lock(&self.budget.0).waiting.remove(&place);
         }
         self.set(0);
     }

@@ -186,11 +186,13 @@ impl Client {
             groups.map(|group| 2 * bytes_of(group)).sum()
         };
         let bytes = self.site().ask(count).await.unwrap_or_default();
-        let need = if bytes <= SMALL_BYTES_MAX {
-            Need::Small
-        } else {
-            Need::Usual
-        };
+        self.reserve(bytes, SMALL_BYTES_MAX).await;
+    }
+
+    /// Waits for memory for an answer. One of up to `small_bytes_max` does not wait behind records.
+    pub async fn reserve(&mut self, bytes: usize, small_bytes_max: usize) {
+        let is_small = bytes <= small_bytes_max;
+        let need = if is_small { Need::Small } else { Need::Usual };
         self.answer = self.door.answers.take(need, bytes).await;
     }
 

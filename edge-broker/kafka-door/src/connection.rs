@@ -1,8 +1,8 @@
 //! One connection: requests are read as there is room, and answered in their order.
 //!
 //! ```text
-//! size ─▶ first 4 KiB ─▶ room for all of it ─▶ the rest ─▶ handler ─▶ answer
-//!                                                Produce ─▶ line ───▶ answers, once committed
+//! size ─▶ first 4 KiB ─▶ memory for all of it ─▶ the rest ─▶ handler ─▶ answer
+//!                                                  Produce ─▶ line ───▶ answers, once committed
 //! ```
 //! Produce and OffsetCommit requests are read ahead, so that those of one client share a sync. Any
 //! other request waits for the answers before it, as in Kafka.
@@ -132,16 +132,16 @@ async fn answer(
 
 /// The next request, without its size. Its memory is taken before the body is read.
 async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed> {
-    let (mut size, room) = ([0; 4], client.door.requests.clone());
+    let (mut size, budget) = ([0; 4], client.door.requests.clone());
     in_step(None, socket.read_exact(&mut size)).await?;
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
     in_step(None, socket.read_exact(&mut head)).await?;
     let decoded = (size * DECODED_TIMES).min(size + DECODED_BYTES_MAX);
     client.request = match is_produce(&head) {
-        true => room.take(Need::Usual, size).await,
-        false if size <= HEAD_BYTES => room.take(Need::Small, decoded).await,
-        false => room.take(Need::Usual, decoded).await,
+        true => budget.take(Need::Usual, size).await,
+        false if size <= HEAD_BYTES => budget.take(Need::Small, decoded).await,
+        false => budget.take(Need::Usual, decoded).await,
     };
     if size == head.len() {
         return Ok(head.into());
@@ -153,7 +153,7 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed>
     let mut frame = vec![0; size];
     frame[..HEAD_BYTES].copy_from_slice(&head);
     for step in frame[HEAD_BYTES..].chunks_mut(STEP_BYTES) {
-        in_step(Some(&room), socket.read_exact(step)).await?;
+        in_step(Some(&budget), socket.read_exact(step)).await?;
     }
     Ok(frame.into())
 }
@@ -189,16 +189,16 @@ async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Resul
     Ok(())
 }
 
-/// Waits for a step of reading or writing. `room` is what its bytes hold meanwhile.
+/// Waits for a step of reading or writing. Its bytes hold a part of `budget` meanwhile.
 async fn in_step(
-    room: Option<&Budget>,
+    budget: Option<&Budget>,
     step: impl Future<Output = std::io::Result<()>>,
 ) -> Result<(), Closed> {
     let stalled = async {
         let begun = Instant::now();
         loop {
             smol::Timer::after(STEP).await;
-            if room.is_some_and(Budget::is_wanted) || begun.elapsed() >= STEP_MAX {
+            if budget.is_some_and(Budget::is_wanted) || begun.elapsed() >= STEP_MAX {
                 let what = "it stalls in the middle of a request or an answer";
                 return Err(Closed::For(what, String::new()));
             }

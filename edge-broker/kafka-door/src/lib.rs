@@ -29,9 +29,10 @@ use std::time::Instant;
 use door::accounts::Accounts;
 use door::limits::SaidLately;
 use door::{Guests, lock};
-use edge_site::Site;
 use edge_site::coordinator::Call;
+use edge_site::{Marks, Site, TopicPartition};
 use host::failure::Failure;
+use kafka_wire::protocol::ErrorCode;
 use routes::Routes;
 use smol::channel::{Receiver, Sender};
 
@@ -40,7 +41,8 @@ use self::budget::Budget;
 pub use self::forward_rules::ForwardRules;
 pub use self::listener::Listener;
 pub use self::metrics::Metrics;
-pub use self::settings::{KafkaListener, KafkaSettings, ListGateways};
+use self::settings::ListGateways;
+pub use self::settings::{KafkaListener, KafkaSettings};
 
 /// The id of a gateway that is a client's only broker. It is the same at every gateway, because a
 /// virtual address may move from one to another.
@@ -182,6 +184,11 @@ impl Door {
     async fn is_caught_up(&self) -> bool {
         let caught_up = self.site.call::<()>(Call::CatchUp).await.is_ok();
         caught_up || self.site.lead().is_here && self.site.status().await.read_only
+    }
+
+    fn marks(&self, tp: TopicPartition) -> Result<Marks, ErrorCode> {
+        let marks = self.site.marks(tp);
+        marks.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
     /// Whether to log this about a client now: once a minute.

@@ -22,8 +22,10 @@ mod keys;
 mod request;
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -32,8 +34,7 @@ use edge_site::{
     Committed, FORWARD_DEFAULT, Marks, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
     TopicPartition, Unpacked, next_readable, node_id, read_up_to_damage,
 };
-use host::failure::{Exit, Failure};
-use smol::future::Boxed;
+use host::failure::Failure;
 
 pub use self::image::CopyNote;
 use self::keys::Keys;
@@ -103,13 +104,13 @@ fn next(marks: &Marks) -> i64 {
 
 impl Membership {
     /// Hands the messages of before in, if there are any, and goes on with a broken-off copy.
-    pub(super) async fn bring(&self) {
+    pub(super) async fn backfill(self: Arc<Self>) {
         self.go_on_joining().await;
         let before = swap::before(&self.data);
         if !before.exists() {
             return;
         }
-        if let Err(failure) = self.try_bring(&before).await {
+        if let Err(failure) = self.try_backfill(&before).await {
             log::error!(
                 "messages of before this gateway joined stay in {}: {}",
                 before.display(),
@@ -120,23 +121,23 @@ impl Membership {
         self.brings.store(false, Ordering::Relaxed);
     }
 
-    async fn try_bring(&self, before: &Path) -> Result<(), Failure> {
+    async fn try_backfill(&self, before: &Path) -> Result<(), Failure> {
         let forgets = swap::site(&self.data).join("forget");
         if !forgets.exists() {
             let note = CopyNote::read(&self.data).await;
-            let spooled = self.bring_spool(before, note).await?;
+            let spooled = self.backfill_spool(before, note).await?;
             let (dir, config) = (before.to_owned(), beside(&self.store));
             let opened = smol::unblock(move || Site::open(&dir, config)).await;
-            let (log, opened) = opened.map_err(|error| failure(error.to_string()))?;
-            let bringer = Backfill {
+            let (log, opened) = opened.map_err(Failure::io)?;
+            let backfill = Backfill {
                 log,
                 site: self.site.clone(),
                 name: format!("before {}", node_id(self.store_id)),
                 is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
             };
-            let brought = bringer.bring(&self.left).await;
+            let brought = backfill.run(&self.left).await;
             self.site.release_appends();
-            bringer.log.stop().await;
+            backfill.log.stop().await;
             let brought = spooled + brought?;
             if brought > 0 {
                 log::info!("{brought} messages of before it joined are in the site's log now");
@@ -145,16 +146,13 @@ impl Membership {
         let before = before.to_owned();
         let removed = smol::unblock(move || {
             swap::remove(&before)?;
-            match std::fs::remove_file(&forgets) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                _ => Ok(()),
-            }
+            swap::unless_missing(std::fs::remove_file(&forgets))
         });
-        removed.await.map_err(|error| failure(error.to_string()))
+        removed.await.map_err(Failure::io)
     }
 
     /// Hands in what the old log never got.
-    async fn bring_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
+    async fn backfill_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
         let spool = before.join("spool");
         if !spool.exists() {
             return Ok(0);
@@ -164,12 +162,15 @@ impl Membership {
             Some(parted) => site.take_spool_of_copy(&spool, config, parted).await,
             None => site.take_spool(&spool, config).await,
         };
-        taken.map_err(|error| failure(error.to_string()))
+        taken.map_err(Failure::io)
     }
 }
 
-fn failure(what: String) -> Failure {
-    Failure::new(Exit::IO, what)
+/// A hash that is the same after each start.
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Numbers for a log that is only read: little memory, and nothing goes because of its size.
@@ -205,7 +206,7 @@ struct Backfill {
 
 impl Backfill {
     /// Returns how many came. `left` counts down.
-    async fn bring(&self, shown: &AtomicU64) -> Result<u64, Failure> {
+    async fn run(&self, shown: &AtomicU64) -> Result<u64, Failure> {
         let Some(begins) = self.begins().await? else {
             return Ok(0);
         };
@@ -254,12 +255,12 @@ impl Backfill {
         let ends: Begins = ends.collect();
         let mut begins = ends.clone();
         let lacks = self.site.lacks_behind(ends).await;
-        begins.extend(lacks.map_err(|error| failure(error.to_string()))?);
+        begins.extend(lacks.map_err(Failure::io)?);
         Ok(Some(begins))
     }
 
     /// The site's topic of that name, made like the old one if it is missing.
-    async fn topic(&self, topic: &Topic) -> Result<std::sync::Arc<Topic>, Failure> {
+    async fn topic(&self, topic: &Topic) -> Result<Arc<Topic>, Failure> {
         let config = &topic.config;
         // A topic that follows `central.include` goes on doing so.
         let follows = config.is_given(FORWARD_DEFAULT) && !config.is_given("edge.forward");
@@ -281,7 +282,7 @@ impl Backfill {
                 Ok(made) => return Ok(made),
                 Err(TopicError::Exists(_)) => {}
                 Err(TopicError::Refused(refused)) if refused.is_retriable() => {}
-                Err(error) => return Err(failure(format!("topic {}: {error}", topic.name))),
+                Err(error) => return Err(Failure::io(format!("topic {}: {error}", topic.name))),
             }
             smol::Timer::after(AGAIN).await;
         }
@@ -316,7 +317,7 @@ impl Backfill {
         }
         brought += request.send().await?;
         let trimmed = self.log.trim(from, next).await;
-        trimmed.map_err(|error| failure(error.to_string()))?;
+        trimmed.map_err(Failure::io)?;
         Ok(brought)
     }
 
@@ -327,12 +328,9 @@ impl Backfill {
         offset: i64,
         end: i64,
     ) -> Result<(Vec<RecordBatch>, i64), Failure> {
-        let read = |at, bytes_max| -> Boxed<_> {
-            let log = self.log.clone();
-            Box::pin(async move { log.read(from, at, bytes_max).await })
-        };
+        let read = |at, bytes_max| self.log.read(from, at, bytes_max);
         let committed = self.log.ask(move |state| Committed::for_good(state, from));
-        let committed = committed.await.map_err(|e| failure(e.to_string()))?;
+        let committed = committed.await.map_err(Failure::io)?;
         match read_up_to_damage(&read, offset, READ_BYTES).await {
             // Offsets may be left out at the end.
             Ok(mut batches) => {
@@ -347,7 +345,7 @@ impl Backfill {
                 );
                 Ok((Vec::new(), next))
             }
-            Err(error) => Err(failure(error.to_string())),
+            Err(error) => Err(Failure::io(error)),
         }
     }
 }

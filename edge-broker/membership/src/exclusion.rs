@@ -83,12 +83,12 @@ pub(super) struct Exclusions {
 
 impl Membership {
     /// The reason why this gateway takes no part in its site, if it knows one.
-    pub fn exclusion(&self) -> Option<Exclusion> {
+    pub(super) fn exclusion(&self) -> Option<Exclusion> {
         lock(&self.exclusions).own
     }
 
     /// A copy of a member that is running now.
-    pub fn running_copy(&self) -> Option<RunningCopy> {
+    pub(super) fn running_copy(&self) -> Option<RunningCopy> {
         let copy = lock(&self.exclusions).copy.clone();
         copy.filter(|copy| copy.heard.elapsed() < NOTICE_LASTS)
     }
@@ -133,7 +133,7 @@ impl Membership {
         }
         for member in self.site.members().list.values() {
             let (membership, member) = (self.clone(), member.clone());
-            self.tasks().push(smol::spawn(async move {
+            lock(&self.tasks).push(smol::spawn(async move {
                 while let Ok(identity) = membership.identity().await {
                     send_notice(&identity, &member).await;
                     smol::Timer::after(NOTICE_PAUSE).await;
@@ -144,11 +144,10 @@ impl Membership {
 
     /// Takes note of the notice of a copy, if it holds the key of a member.
     pub(super) fn hear_of_copy(&self, key: Key, at: IpAddr) {
-        let members = self.site.members();
-        let Some(member) = members.list.values().find(|one| one.key == key.0) else {
+        let Some(member) = self.member_with(key) else {
             return;
         };
-        let (of, heard) = (member.name.clone(), Instant::now());
+        let (of, heard) = (member.name, Instant::now());
         if self.running_copy().is_none() {
             log::warn!("a copy of the data folder of {of} runs at {at}, and is refused");
         }

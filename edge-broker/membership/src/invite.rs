@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::lock;
 use edge_site::{Member, Members, SiteStatus, TopicError};
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use peers::Key;
 
 use super::protocol::{Answer, JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
@@ -30,9 +31,8 @@ impl Membership {
         self.check_not_excluded()?;
         self.found(wanted.name.as_deref()).await?;
         let links = self.open(self.site.members().site_id).await?;
-        let secret = door::random().map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
-        let secret = Secret(secret);
-        self.invitations().add(self.now_ms(), secret.clone());
+        let secret = Secret(door::random().map_err(Failure::io)?);
+        lock(&self.invitations).add(self.now_ms(), secret.clone());
         let members = self.site.members();
         let own = addresses::own(&self.config, links.listen_addr());
         Ok(Invited {
@@ -61,7 +61,7 @@ impl Membership {
             Some(name) => check_name(name)?.to_owned(),
             None => name_of_host(),
         };
-        let random = door::random().map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        let random = door::random().map_err(Failure::io)?;
         let site_id = u128::from_be_bytes(random) | 1;
         let links = self.open(site_id).await?;
         let member = Member {
@@ -72,7 +72,7 @@ impl Membership {
         let founded = self.site.found(site_id, &self.site.name(), member).await;
         if let Err(error) = founded {
             self.hang_up().await;
-            return Err(Failure::new(Exit::REFUSED, error.to_string()));
+            return Err(Failure::refused(error));
         }
         Ok(())
     }
@@ -84,20 +84,17 @@ impl Membership {
         let members = self.site.members();
         if members.list.len() == 1 && members.list.values().any(|one| one.name == name) {
             let text = format!("{name} is the only gateway of its site: there is nothing to leave");
-            return Err(Failure::new(Exit::REFUSED, text));
+            return Err(Failure::refused(text));
         }
-        if members
-            .list
-            .get(&self.store_id)
-            .is_some_and(|own| own.name == name)
-        {
+        let own = members.list.get(&self.store_id);
+        if own.is_some_and(|own| own.name == name) {
             // The others would not speak with it any more, not even to say that it is done.
             let text = format!("{name} is this gateway: another one has to take it out");
             let fix = format!("on a gateway that stays: edge-broker site remove {name}");
-            return Err(Failure::new(Exit::REFUSED, text).fix(fix));
+            return Err(Failure::refused(text).fix(fix));
         }
         let left = self.site.let_leave(name).await;
-        left.map_err(|error| Failure::new(Exit::REFUSED, said(error)))
+        left.map_err(|error| Failure::refused(said(error)))
     }
 
     /// Lets this gateway lead though it does not see the other one: a person knows that it is off.
@@ -108,16 +105,14 @@ impl Membership {
         }
         if self.site.members().list.len() < 2 {
             let text = "this gateway is in no site with others: it goes on by itself";
-            return Err(Failure::new(Exit::REFUSED, text));
+            return Err(Failure::refused(text));
         }
         let status = self.site.status().await;
         let mut others = status.members.iter().filter(|one| !one.is_self);
         let runs = |silent_ms: u64| silent_ms < RUNS_MS;
         if let Some(other) = others.find(|one| one.silent_ms.is_some_and(runs)) {
             let text = format!("{} is not off: it was heard a moment ago", other.name);
-            return Err(
-                Failure::new(Exit::REFUSED, text).fix("see who leads: edge-broker site status")
-            );
+            return Err(Failure::refused(text).fix("see who leads: edge-broker site status"));
         }
         // A promotion would make the offsets of one that goes on alone jump for nothing.
         let is_alone = status.members.iter().all(|one| one.votes == one.is_self);
@@ -136,7 +131,7 @@ impl Membership {
         });
         leads.await.ok_or_else(|| {
             let text = "this gateway is promoted, but does not lead yet";
-            Failure::new(Exit::REFUSED, text).fix("see what its disk does: edge-broker status")
+            Failure::refused(text).fix("see what its disk does: edge-broker status")
         })
     }
 
@@ -156,7 +151,7 @@ impl Membership {
         if let (Some(secret), Err(why)) = (&secret, &answer)
             && why.ends_with(SAME_KEY)
         {
-            self.invitations().release(secret);
+            lock(&self.invitations).release(secret);
         }
         let message = encode::<Answer>(&answer);
         let own = self.identity().await.map(|identity| identity.key()).ok();
@@ -168,28 +163,22 @@ impl Membership {
     /// The secret that it proves to know. A member needs none: it is known by its key.
     fn admit(&self, key: Key, request: &Proven) -> Result<Option<Secret>, &'static str> {
         let Proven { proof, message } = request;
-        let is_member = self
-            .site
-            .members()
-            .list
-            .values()
-            .any(|one| one.key == key.0);
-        if proof.is_empty() && is_member {
+        if proof.is_empty() && self.member_with(key).is_some() {
             return Ok(None);
         }
         let joiner = (Side::Joiner, key, None);
         let knows = |secret: &Secret| secret.is_proven(joiner, message, proof);
-        let admitted = self.invitations().admit(self.now_ms(), key, knows);
+        let admitted = lock(&self.invitations).admit(self.now_ms(), key, knows);
         admitted.map(Some)
     }
 
-    async fn take_in(&self, key: Key, wish: &[u8]) -> Answer {
+    async fn take_in(&self, key: Key, request: &[u8]) -> Answer {
         let _alone = self.changes.acquire().await;
         let update = "its version is another one: update edge-broker on the older gateway";
-        let wish: JoinRequest = decode(wish).ok_or(update)?;
+        let request: JoinRequest = decode(request).ok_or(update)?;
         let members = self.site.members();
-        let replaced = self.replaced(&members, key, &wish).await?;
-        let name = name_for(&members, &wish, replaced.as_deref())?;
+        let replaced = self.replaced(&members, key, &request).await?;
+        let name = name_for(&members, &request, replaced.as_deref())?;
         // The old store of the same gateway goes as the new one comes, or not at all: without a
         // place it could not ask again.
         let is_other = |name: &&str| !has_key(&members, name, key);
@@ -199,10 +188,10 @@ impl Membership {
         let member = Member {
             name: name.clone(),
             key: key.0,
-            addresses: wish.addresses,
+            addresses: request.addresses,
         };
         self.site
-            .let_join(wish.store_id, member)
+            .let_join(request.store_id, member)
             .await
             .map_err(said)?;
         log::info!("{name} joins the site");
@@ -214,12 +203,12 @@ impl Membership {
         &self,
         members: &Members,
         key: Key,
-        wish: &JoinRequest,
+        request: &JoinRequest,
     ) -> Result<Option<String>, String> {
         let mut list = members.list.iter();
-        let itself = list.find(|(id, one)| one.key == key.0 && **id != wish.store_id);
+        let itself = list.find(|(id, one)| one.key == key.0 && **id != request.store_id);
         let itself = itself.map(|(_, one)| one.name.clone());
-        let Some(named) = wish.replaces.clone().or(itself.clone()) else {
+        let Some(named) = request.replaces.clone().or(itself.clone()) else {
             return Ok(None);
         };
         // One that has just been switched off was heard a moment ago, too.
@@ -230,7 +219,7 @@ impl Membership {
         }
         let Some(known) = status.members.iter().find(|one| one.name == named) else {
             // If it is there itself, the answer of the first time got lost.
-            let is_there = members.list.contains_key(&wish.store_id);
+            let is_there = members.list.contains_key(&request.store_id);
             let why = format!("no such member; see edge-broker site status: {named}");
             return is_there.then_some(None).ok_or(why);
         };
@@ -244,7 +233,7 @@ impl Membership {
 }
 
 fn refused_as(exclusion: Exclusion) -> Failure {
-    Failure::new(Exit::REFUSED, exclusion.text()).fix(Exclusion::FIX)
+    Failure::refused(exclusion.text()).fix(Exclusion::FIX)
 }
 
 /// Whether a gateway that has the key of the member `original`, and is to take the place of the
@@ -273,10 +262,10 @@ fn welcome(members: &Members, name: String) -> Welcome {
 /// A name that no other member has.
 fn name_for(
     members: &Members,
-    wish: &JoinRequest,
+    request: &JoinRequest,
     replaced: Option<&str>,
 ) -> Result<String, String> {
-    if let Some(known) = members.list.get(&wish.store_id) {
+    if let Some(known) = members.list.get(&request.store_id) {
         return Ok(known.name.clone());
     }
     let is_free = |name: &str| {
@@ -286,7 +275,7 @@ fn name_for(
             .filter(|one| Some(&*one.name) != replaced);
         others.all(|one| one.name != name)
     };
-    if let Some(name) = &wish.name {
+    if let Some(name) = &request.name {
         check_name(name).map_err(|failure| failure.message)?;
         return match is_free(name) {
             true => Ok(name.clone()),
@@ -298,7 +287,7 @@ fn name_for(
     if let Some(replaced) = replaced {
         return Ok(replaced.to_owned());
     }
-    let host = like_a_name(&wish.host);
+    let host = like_a_name(&request.host);
     let numbered = (2..).map(|number| format!("{host}-{number}"));
     let mut names = std::iter::once(host.clone()).chain(numbered);
     Ok(names.find(|name| is_free(name)).unwrap_or_default())
@@ -331,7 +320,7 @@ pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
         true => Ok(name),
         false => {
             let text = format!("a gateway's name has a-z, 0-9 and -, at most 40: {name}");
-            Err(Failure::new(Exit::USAGE, text))
+            Err(Failure::usage(text))
         }
     }
 }
@@ -352,7 +341,7 @@ mod tests {
 
     use super::*;
 
-    fn wish(host: &str) -> JoinRequest {
+    fn request(host: &str) -> JoinRequest {
         JoinRequest {
             store_id: 9,
             name: None,
@@ -376,7 +365,7 @@ mod tests {
     #[test]
     fn gateways_with_one_host_name_get_numbers() {
         let members = members(&["raspberrypi", "raspberrypi-2"]);
-        let name = |host: &str| name_for(&members, &wish(host), None).unwrap();
+        let name = |host: &str| name_for(&members, &request(host), None).unwrap();
         assert_eq!(name("RaspberryPi.local"), "raspberrypi-3");
         assert_eq!(name("gw_7"), "gw7");
         assert_eq!(name("_"), "gateway");
@@ -386,10 +375,10 @@ mod tests {
     fn a_new_card_has_the_name_of_the_gateway_that_it_replaces() {
         let members = members(&["gw1", "gw2"]);
         assert_eq!(
-            name_for(&members, &wish("host"), Some("gw2")).unwrap(),
+            name_for(&members, &request("host"), Some("gw2")).unwrap(),
             "gw2"
         );
-        let mut named = wish("host");
+        let mut named = request("host");
         named.name = Some("gw1".into());
         let refused = name_for(&members, &named, Some("gw2")).unwrap_err();
         assert!(refused.contains("--name"), "{refused}");

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cloud_sync::Seat;
-use door::within;
+use door::{lock, within};
 use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use peers::{AskError, Event, Identity, JOIN, Key, ask};
 use smol::channel::Sender;
 use smol::lock::SemaphoreGuard;
@@ -72,15 +72,15 @@ impl Membership {
     /// Its frames up to `own_index` are known to be the site's.
     pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
         let Some(_alone) = self.changes.try_acquire() else {
-            return Err(Failure::new(Exit::REFUSED, "it is about to join already"));
+            return Err(Failure::refused("it is about to join already"));
         };
         let members = self.site.members();
         // A member that hears the old store takes it for another gateway with the same key.
         self.hang_up().await;
         let order = JoinSite::default();
         let (told, _) = smol::channel::bounded(1);
-        let way = Credential::Member(&members, own_index);
-        let joined = self.join_by(way, &order, &told).await;
+        let credential = Credential::Member(&members, own_index);
+        let joined = self.join_by(credential, &order, &told).await;
         if joined.as_ref().is_err_and(has_same_key) {
             self.exclude(Exclusion::Copy).await;
         } else if joined.is_err() {
@@ -92,11 +92,11 @@ impl Membership {
 
     async fn join_by(
         &self,
-        way: Credential<'_>,
+        credential: Credential<'_>,
         order: &JoinSite,
         told: &Told,
     ) -> Result<(), Failure> {
-        let joined = self.try_join(way, order, told).await;
+        let joined = self.try_join(credential, order, told).await;
         if joined.is_err() {
             let data = self.data.clone();
             smol::unblock(move || Plan::give_up(&data)).await;
@@ -106,17 +106,17 @@ impl Membership {
 
     async fn try_join(
         &self,
-        way: Credential<'_>,
+        credential: Credential<'_>,
         order: &JoinSite,
         told: &Told,
     ) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
         let made = smol::unblock(move || {
-            swap::remove(&dir).map_err(|error| error.to_string())?;
-            new_store(&dir, &config).map_err(|error| error.to_string())
+            swap::remove(&dir).map_err(Failure::io)?;
+            new_store(&dir, &config).map_err(Failure::io)
         });
-        let store_id = made.await.map_err(|what| Failure::new(Exit::IO, what))?;
-        let welcome = self.knock_with_own_key(way, order, store_id).await?;
+        let store_id = made.await?;
+        let welcome = self.knock_with_own_key(credential, order, store_id).await?;
         self.may_move(&welcome, order)?;
         let welcomed = JoinStep::Welcome {
             site: welcome.site_name.clone(),
@@ -128,30 +128,27 @@ impl Membership {
             store_id,
             welcome,
             forget: order.forget,
-            own_index: way.own_index(),
+            own_index: credential.own_index(),
         };
         let (data, written) = (self.data.clone(), plan.clone());
         let written = smol::unblock(move || written.write(&data)).await;
-        written.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        written.map_err(Failure::io)?;
         self.copy(&plan, told).await
     }
 
     /// Whether it may; nobody else changes the site meanwhile.
     async fn may_join(&self, order: &JoinSite) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
         let token = order.token.parse();
-        let token = token.map_err(|what: &str| Failure::new(Exit::USAGE, what))?;
+        let token = token.map_err(Failure::usage)?;
         order.name.as_deref().map(check_name).transpose()?;
         let alone = self.changes.try_acquire().ok_or_else(|| {
-            Failure::new(
-                Exit::REFUSED,
-                "this gateway is about to join a site already",
-            )
-            .fix("see how far it is: edge-broker site status")
+            Failure::refused("this gateway is about to join a site already")
+                .fix("see how far it is: edge-broker site status")
         })?;
         self.check_is_free(&token).await?;
         if swap::before(&self.data).exists() {
             let text = "messages of before this gateway joined the last time still wait";
-            return Err(Failure::new(Exit::REFUSED, text)
+            return Err(Failure::refused(text)
                 .fix("see how many, and try again once there are none: edge-broker site status"));
         }
         Ok((token, alone))
@@ -159,8 +156,8 @@ impl Membership {
 
     /// Refuses the gateway that made the token, and a member that takes part in its site.
     async fn check_is_free(&self, token: &Token) -> Result<(), Failure> {
-        if self.invitations().has(&token.secret) {
-            return Err(Failure::new(Exit::REFUSED, "this gateway made the token")
+        if lock(&self.invitations).has(&token.secret) {
+            return Err(Failure::refused("this gateway made the token")
                 .fix("run the same command on the gateway that is to join"));
         }
         // One that hears no leader may have been removed without being told, and one that leads
@@ -175,7 +172,7 @@ impl Membership {
                 let name = &own.name;
                 let fix =
                     format!("to move it, run on another member: edge-broker site remove {name}");
-                Err(Failure::new(Exit::REFUSED, text).fix(fix))
+                Err(Failure::refused(text).fix(fix))
             }
             _ => Ok(()),
         }
@@ -198,44 +195,43 @@ impl Membership {
             members.site_name
         );
         let fix = "if the other gateways there still have it, join with a new token and --forget";
-        Err(Failure::new(Exit::REFUSED, text).fix(fix))
+        Err(Failure::refused(text).fix(fix))
     }
 
     /// Knocks. An invited gateway that has the key of another member, because its data folder is a
     /// copy, makes a key of its own and so joins beside that member.
     async fn knock_with_own_key(
         &self,
-        way: Credential<'_>,
+        credential: Credential<'_>,
         order: &JoinSite,
         store_id: u64,
     ) -> Result<Welcome, Failure> {
-        let (key, members) = (self.identity().await?.key(), self.site.members());
-        let is_known_copy = self.exclusion() == Some(Exclusion::Copy)
-            && members.list.values().any(|one| one.key == key.0);
-        if !is_known_copy {
-            let answer = self.knock(way, order, store_id).await;
-            if way.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
+        let key = self.identity().await?.key();
+        let is_copy = self.exclusion() == Some(Exclusion::Copy);
+        if !is_copy || self.member_with(key).is_none() {
+            let answer = self.knock(credential, order, store_id).await;
+            if credential.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
                 return answer;
             }
         }
         let noted = backfill::CopyNote::write(&self.data, &self.site).await;
-        noted.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        noted.map_err(Failure::io)?;
         let folder = swap::site(&self.data);
         let made = smol::unblock(move || Identity::make(&folder)).await;
-        made.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        made.map_err(Failure::io)?;
         log::info!("this gateway had the key of another one, and has made its own");
-        self.knock(way, order, store_id).await
+        self.knock(credential, order, store_id).await
     }
 
     /// Asks at each address that it knows.
     async fn knock(
         &self,
-        way: Credential<'_>,
+        credential: Credential<'_>,
         order: &JoinSite,
         store_id: u64,
     ) -> Result<Welcome, Failure> {
         let identity = self.identity().await?;
-        let wish = JoinRequest {
+        let request = JoinRequest {
             store_id,
             name: order.name.clone(),
             host: name_of_host(),
@@ -243,12 +239,12 @@ impl Membership {
             addresses: addresses::own(&self.config, self.listen().await?),
         };
         let mut reasons = Vec::new();
-        for (address, member) in way.doors(identity.key()) {
-            match knock_at(&address, member, way.secret(), &identity, &wish).await {
+        for (address, member) in credential.doors(identity.key()) {
+            match knock_at(&address, member, credential.secret(), &identity, &request).await {
                 Ok(answer) => {
                     let refused = |why| {
                         let text = format!("the gateway at {address} says no: {why}");
-                        Failure::new(Exit::REFUSED, text)
+                        Failure::refused(text)
                     };
                     return answer.map_err(refused);
                 }
@@ -274,34 +270,29 @@ impl Membership {
     }
 
     /// Copies on a thread of its own, since writing takes its time.
-    async fn copy_by(&self, courier: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
+    async fn copy_by(&self, fetcher: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
         let progress = self.progress(&plan.welcome.site_name, told);
         let (old, own_index) = (self.site.clone(), plan.own_index);
         let copied = smol::unblock(move || {
-            smol::block_on(async {
-                let ask = async |request: CopyRequest| {
-                    let answer = courier.ask(request.clone()).await?;
-                    Some(old.add_own_frames(&request, answer, own_index).await)
-                };
-                copy_into(&dir, &config, ask, progress).await
-            })
+            let ask = async |request: CopyRequest| {
+                let answer = fetcher.ask(request.clone()).await?;
+                Some(old.add_own_frames(&request, answer, own_index).await)
+            };
+            smol::block_on(copy_into(&dir, &config, ask, progress))
         });
-        let copied = copied.await;
-        copied
-            .map(drop)
-            .map_err(|error| Failure::new(Exit::IO, error.to_string()))
+        copied.await.map(drop).map_err(Failure::io)
     }
 
     /// Shows how far a copy is: bytes that came, and of how many.
     pub(super) fn progress(&self, site: &str, told: &Told) -> impl Fn(u64, u64) + use<> {
-        let (shown, told, site) = (self.copied.clone(), told.clone(), site.to_owned());
+        let (shown, told, site) = (self.joining.clone(), told.clone(), site.to_owned());
         let progress = move |bytes, bytes_total| {
-            shown.set(Some(Joining {
+            *lock(&shown) = Some(Joining {
                 site: site.clone(),
                 bytes,
                 bytes_total,
-            }));
+            });
             // A command that has not read the last one yet gets the next.
             let _ = told.try_send(JoinStep::Copied { bytes, bytes_total });
         };
@@ -312,8 +303,8 @@ impl Membership {
     /// Copies the site's log beside the own one, and asks for a restart.
     async fn copy(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
         self.hang_up().await;
-        let (copies, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
-        let heard = copies.clone();
+        let (transfers, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
+        let heard = transfers.clone();
         let hear = move |event: Event| heard.hear(&event);
         let nobody = |_, _, _| async { Bytes::new() };
         let links = self
@@ -321,12 +312,12 @@ impl Membership {
             .await?;
         let members = welcome.members.iter();
         links.set_peers(members.map(|(id, member)| peer_of((id, member))).collect());
-        let (listening, linked) = (copies.clone(), links.clone());
+        let (listening, linked) = (transfers.clone(), links.clone());
         let _listening = smol::spawn(async move { listening.run(None, &linked).await });
-        let courier = LogFetcher::new(links.clone(), copies, self.config.copy_mbit_max);
-        let copied = self.copy_by(courier, plan, told).await;
+        let fetcher = LogFetcher::new(links.clone(), transfers, self.config.copy_mbit_max);
+        let copied = self.copy_by(fetcher, plan, told).await;
         links.close().await;
-        self.copied.set(None);
+        *lock(&self.joining) = None;
         copied?;
         self.change_logs(plan, told).await
     }
@@ -341,14 +332,12 @@ impl Membership {
             }
             swap::begin(&data)
         });
-        let begun = begun.await;
-        begun.map_err(|error| Failure::new(Exit::IO, error.to_string()))?;
+        begun.await.map_err(Failure::io)?;
         if forget {
             log::warn!("{own} messages that only this gateway has are dropped, as it was told");
         }
-        let restarting = JoinStep::Restarting { own, forget };
-        tell(told, restarting).await;
-        // A second wish is the same.
+        tell(told, JoinStep::Restarting { own, forget }).await;
+        // If the channel is full, a restart has been asked for already.
         let _ = self.restart.0.try_send(());
         Ok(())
     }
@@ -404,9 +393,9 @@ async fn knock_at(
     member: Option<Key>,
     secret: Option<&Secret>,
     identity: &Identity,
-    wish: &JoinRequest,
+    request: &JoinRequest,
 ) -> Result<Answer, AskError> {
-    let (own, message) = (identity.key(), encode(wish));
+    let (own, message) = (identity.key(), encode(request));
     let proof = secret.map(|secret| secret.prove(Side::Joiner, own, None, &message));
     let proof = proof.unwrap_or_default();
     let request = Bytes::from(encode(&Proven { proof, message }));
@@ -446,7 +435,7 @@ fn nobody_there(reasons: &[(String, AskError)]) -> Failure {
         [] => "no address is known".to_owned(),
         _ => format!("nobody answers at the known addresses: {said}"),
     };
-    let failure = Failure::new(Exit::REFUSED, text);
+    let failure = Failure::refused(text);
     // The likeliest address comes first. An error of the address itself names its own remedy.
     let Some((address, AskError::Silent(_) | AskError::OtherKey(_))) = reasons.first() else {
         return failure;

@@ -94,17 +94,17 @@ fn lane_of(message: &PeerMessage) -> Lane {
 }
 
 /// Hands an event of a link to the core, to clients, or to those who copy the log.
-pub fn hear(site: &Site, lanes: &Lanes, copies: &LogTransfers, event: &Event) {
+pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event) {
     let Event::Message {
         peer,
         lane,
         message,
     } = event
     else {
-        return copies.hear(event);
+        return transfers.hear(event);
     };
     match lane {
-        Lane::Copy => copies.hear(event),
+        Lane::Copy => transfers.hear(event),
         Lane::Live => {
             let live = lanes.live.get();
             live.into_iter().for_each(|hear| hear(message.clone()));

@@ -29,7 +29,7 @@ mod token;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -68,7 +68,7 @@ pub struct Membership {
     /// For stores that it opens beside its log.
     store: SiteConfig,
     lanes: Arc<Lanes>,
-    copies: Arc<LogTransfers>,
+    transfers: Arc<LogTransfers>,
     invitations: Mutex<Invitations>,
     begun: Instant,
     /// One change of the site at a time.
@@ -80,7 +80,7 @@ pub struct Membership {
     left: AtomicU64,
     brings: AtomicBool,
     /// The copy of a site's log that is under way.
-    copied: JoinProgress,
+    joining: Arc<Mutex<Option<Joining>>>,
     restart: (Sender<()>, Receiver<()>),
     tasks: Mutex<Vec<smol::Task<()>>>,
 }
@@ -104,7 +104,7 @@ impl Membership {
             central: central.clone(),
             store,
             lanes: Arc::default(),
-            copies: Arc::default(),
+            transfers: Arc::default(),
             invitations: Mutex::default(),
             begun: Instant::now(),
             changes: Semaphore::new(1),
@@ -112,7 +112,7 @@ impl Membership {
             exclusions: Mutex::new(Exclusions { own, copy: None }),
             left: AtomicU64::default(),
             brings: swap::before(data).exists().into(),
-            copied: JoinProgress::default(),
+            joining: Arc::default(),
             restart: bounded(1),
             tasks: Mutex::default(),
         });
@@ -124,23 +124,17 @@ impl Membership {
         let lanes = self.lanes.clone();
         self.site
             .speak_by(move |to, message| lanes.speak(to, &message));
-        let followed = self.clone();
-        let follow = self
-            .site
-            .spawn("links of the site", async move { followed.follow().await });
-        let brought = self.clone();
-        let bring = smol::spawn(async move { brought.bring().await });
-        let behind = self.clone();
-        let catch_up = smol::spawn(async move { behind.catch_up().await });
-        let moving = self.clone();
-        let tell = smol::spawn(async move { moving.tell_moves().await });
-        self.tasks().extend([follow, bring, catch_up, tell]);
+        let follow = self.site.spawn("links of the site", self.clone().follow());
+        let backfill = smol::spawn(self.clone().backfill());
+        let catch_up = smol::spawn(self.clone().catch_up());
+        let tell = smol::spawn(self.clone().tell_moves());
+        lock(&self.tasks).extend([follow, backfill, catch_up, tell]);
         self.send_notices_if_copy();
     }
 
     /// Ends all links; the site has stopped before.
     pub async fn stop(&self) {
-        let tasks = std::mem::take(&mut *self.tasks());
+        let tasks = std::mem::take(&mut *lock(&self.tasks));
         for task in tasks {
             task.cancel().await;
         }
@@ -156,9 +150,9 @@ impl Membership {
 
     /// Anything that keeps this gateway, or a copy of a member, out of the site.
     pub fn link_state(&self) -> LinkState {
-        let fault = self.fault.lock();
+        let fault = lock(&self.fault).clone();
         LinkState {
-            fault: fault.unwrap_or_else(PoisonError::into_inner).clone(),
+            fault,
             exclusion: self.exclusion(),
             copy: self.running_copy(),
         }
@@ -176,7 +170,7 @@ impl Membership {
 
     /// The site that it is about to join.
     pub fn joining(&self) -> Option<Joining> {
-        lock(&self.copied.0).clone()
+        lock(&self.joining).clone()
     }
 
     /// Follows the list of members for as long as the gateway runs.
@@ -215,9 +209,9 @@ impl Membership {
         if let Some(links) = self.lanes.get() {
             return Ok(links);
         }
-        let (site, copies) = (self.site.clone(), self.copies.clone());
+        let (site, transfers) = (self.site.clone(), self.transfers.clone());
         let lanes = self.lanes.clone();
-        let hear = move |event| lanes::hear(&site, &lanes, &copies, &event);
+        let hear = move |event| lanes::hear(&site, &lanes, &transfers, &event);
         let links = self
             .dial((site_id, self.store_id), hear, self.answering())
             .await?;
@@ -225,12 +219,12 @@ impl Membership {
             "other gateways reach this one at {}, UDP",
             links.listen_addr()
         );
-        let (site, copies, served) = (self.site.clone(), self.copies.clone(), links.clone());
-        let serve = smol::spawn(async move { copies.run(Some(&site), &served).await });
+        let (site, transfers, served) = (self.site.clone(), self.transfers.clone(), links.clone());
+        let serve = smol::spawn(async move { transfers.run(Some(&site), &served).await });
         self.lanes.set(Some((links.clone(), serve)));
         let asks = self.ask_referee(site_id).await?;
         let heeds = smol::spawn(self.clone().heed_refusals(links.refusals()));
-        self.tasks().extend([asks, heeds]);
+        lock(&self.tasks).extend([asks, heeds]);
         Ok(links)
     }
 
@@ -299,7 +293,7 @@ impl Membership {
         let opened = smol::unblock(move || Identity::open(&folder)).await;
         opened.map_err(|error| {
             let fix = "let the gateway's user read and write that file; it tries again by itself";
-            Failure::new(Exit::IO, error.to_string()).fix(fix)
+            Failure::io(error).fix(fix)
         })
     }
 
@@ -307,12 +301,10 @@ impl Membership {
         self.begun.elapsed().as_millis() as u64
     }
 
-    fn invitations(&self) -> MutexGuard<'_, Invitations> {
-        lock(&self.invitations)
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, Vec<smol::Task<()>>> {
-        lock(&self.tasks)
+    /// The member that has this key.
+    fn member_with(&self, key: Key) -> Option<Member> {
+        let members = self.site.members();
+        members.list.values().find(|one| one.key == key.0).cloned()
     }
 }
 
@@ -325,16 +317,6 @@ pub struct LinkState {
     pub exclusion: Option<Exclusion>,
     /// A copy of a member that runs elsewhere.
     pub copy: Option<RunningCopy>,
-}
-
-/// The progress of a copy, as `status` shows it.
-#[derive(Clone, Default)]
-struct JoinProgress(Arc<Mutex<Option<Joining>>>);
-
-impl JoinProgress {
-    fn set(&self, joining: Option<Joining>) {
-        *lock(&self.0) = joining;
-    }
 }
 
 /// A member for the links.

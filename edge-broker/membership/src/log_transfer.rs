@@ -108,7 +108,7 @@ async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
 /// Asks the others for pieces of the log.
 pub struct LogFetcher {
     links: Arc<Links>,
-    copies: Arc<LogTransfers>,
+    transfers: Arc<LogTransfers>,
     next: AtomicU64,
     /// The gateway that was asked last.
     from: AtomicU64,
@@ -117,10 +117,10 @@ pub struct LogFetcher {
 
 impl LogFetcher {
     /// By these links, with at most so many megabits a second; 0 = no limit.
-    pub fn new(links: Arc<Links>, copies: Arc<LogTransfers>, mbit_max: u64) -> LogFetcher {
+    pub fn new(links: Arc<Links>, transfers: Arc<LogTransfers>, mbit_max: u64) -> LogFetcher {
         LogFetcher {
             links,
-            copies,
+            transfers,
             next: AtomicU64::new(1),
             from: AtomicU64::new(0),
             mbit_max,
@@ -137,7 +137,7 @@ impl LogFetcher {
                 return None;
             }
             loop {
-                match self.copies.answers.1.recv().await.ok()? {
+                match self.transfers.answers.1.recv().await.ok()? {
                     (answered, answer) if answered == number => return Some(answer),
                     _ => {}
                 }
@@ -154,7 +154,7 @@ impl LogFetcher {
     /// The one that was asked last, as long as it is linked.
     async fn gateway(&self) -> Option<u64> {
         let choose = || {
-            let linked = lock(&self.copies.linked);
+            let linked = lock(&self.transfers.linked);
             let last = self.from.load(Ordering::Relaxed);
             linked
                 .range(last..)
@@ -164,7 +164,7 @@ impl LogFetcher {
         };
         let mut chosen = choose();
         if chosen.is_none() {
-            within(LINK_LIMIT, self.copies.arrivals.1.recv()).await;
+            within(LINK_LIMIT, self.transfers.arrivals.1.recv()).await;
             chosen = choose();
         }
         chosen.inspect(|chosen| self.from.store(*chosen, Ordering::Relaxed))

@@ -152,14 +152,13 @@ impl Membership {
             return false;
         }
         let own = self.identity().await.map(|identity| identity.key());
-        let mut members = members.list.values();
-        own.is_ok_and(|own| members.any(|one| one.key == own.0))
+        own.is_ok_and(|own| self.member_with(own).is_some())
     }
 
     /// Copies on a thread of its own, since writing takes its time.
     async fn copy_missing(&self) -> Result<(), String> {
         let links = self.lanes.get().ok_or("there are no links yet")?;
-        let courier = LogFetcher::new(links, self.copies.clone(), self.config.copy_mbit_max);
+        let fetcher = LogFetcher::new(links, self.transfers.clone(), self.config.copy_mbit_max);
         let site = self.site.clone();
         let name = site.members().site_name.clone();
         log::warn!("this gateway was away for too long: it copies the log of {name}");
@@ -167,13 +166,11 @@ impl Membership {
         let (told, _) = bounded(1);
         let progress = self.progress(&name, &told);
         let copied = smol::unblock(move || {
-            smol::block_on(async {
-                let ask = async |request| courier.ask(request).await;
-                site.copy_missing(ask, progress).await
-            })
+            let ask = async |request| fetcher.ask(request).await;
+            smol::block_on(site.copy_missing(ask, progress))
         });
         copied.await.map_err(|error| error.to_string())?;
-        // A second wish is the same.
+        // If the channel is full, a restart has been asked for already.
         let _ = self.restart.0.try_send(());
         Ok(())
     }

@@ -33,7 +33,7 @@ pub const STORE_NAMES: [&str; 8] = [
 ];
 
 /// The copy of the site's log, until it is whole.
-pub fn joining(data: &Path) -> PathBuf {
+pub(crate) fn joining(data: &Path) -> PathBuf {
     data.join("joining")
 }
 
@@ -43,7 +43,7 @@ pub fn before(data: &Path) -> PathBuf {
 }
 
 /// The folder of everything about the site but its log.
-pub fn site(data: &Path) -> PathBuf {
+pub(crate) fn site(data: &Path) -> PathBuf {
     data.join("site")
 }
 
@@ -52,7 +52,7 @@ fn marker(data: &Path) -> PathBuf {
 }
 
 /// From now on the next start changes the logs. The copy must be closed.
-pub fn begin(data: &Path) -> io::Result<()> {
+pub(crate) fn begin(data: &Path) -> io::Result<()> {
     mark(data, "out")
 }
 
@@ -114,10 +114,7 @@ fn move_all<'n>(
     names: impl Iterator<Item = &'n &'n str>,
 ) -> io::Result<()> {
     for name in names {
-        match fs::rename(from.join(name), to.join(name)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            moved => moved?,
-        }
+        unless_missing(fs::rename(from.join(name), to.join(name)))?;
     }
     sync(to)?;
     match from.exists() {
@@ -132,14 +129,19 @@ fn mark(data: &Path, phase: &str) -> io::Result<()> {
 }
 
 /// Writes a small file in the folder of the site, which is made if need be.
-pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), files::make_folder)?;
     files::write(path, bytes)
 }
 
 /// Takes a folder away; gone already is as good.
-pub fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+pub(crate) fn remove(folder: &Path) -> io::Result<()> {
+    unless_missing(fs::remove_dir_all(folder))
+}
+
+/// The outcome of removing or moving a file, where a missing file is no error.
+pub(crate) fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

@@ -9,13 +9,11 @@
 //! Used for devices, users and groups.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::{
-    AckLevel, AppendRequest, ReadError, Record, Refused, Site, Topic, TopicError, Unpacked,
-};
+use edge_site::{AckLevel, AppendRequest, ReadError, Record, Site, Topic, TopicError, Unpacked};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -26,7 +24,10 @@ const READ_BYTES: usize = 1 << 20;
 pub struct Table<V> {
     site: Site,
     topic: &'static str,
+    /// Never held while the log is read: thousands of devices ask at once.
     known: Mutex<Known<V>>,
+    /// Makes the row that stands in for one that cannot be read; without it there is none.
+    stand_in: Option<fn() -> V>,
 }
 
 /// All rows by name.
@@ -36,44 +37,37 @@ struct Known<V> {
     rows: Rows<V>,
     /// The first offset that was not read.
     next: i64,
-    /// Makes the row that stands in for one that cannot be read; without it there is none.
-    stand_in: Option<fn() -> V>,
 }
 
 impl<V: Serialize + DeserializeOwned> Table<V> {
     /// The table in that topic. Reads nothing yet.
     pub fn new(site: Site, topic: &'static str) -> Table<V> {
-        let (rows, next, stand_in) = (Rows::default(), 0, None);
-        let known = Mutex::new(Known {
-            rows,
-            next,
-            stand_in,
-        });
-        Table { site, topic, known }
+        let rows = Rows::default();
+        Table {
+            site,
+            topic,
+            known: Mutex::new(Known { rows, next: 0 }),
+            stand_in: None,
+        }
     }
 
     /// The same where a missing row would grant rights: this one stands in for a row that cannot be
     /// read.
-    pub fn with_stand_in(self, stand_in: fn() -> V) -> Table<V> {
-        self.known().stand_in = Some(stand_in);
+    pub(crate) fn with_stand_in(mut self, stand_in: fn() -> V) -> Table<V> {
+        self.stand_in = Some(stand_in);
         self
     }
 
     /// All rows, as the log has them now. Usually a look at one number.
     pub async fn all(&self) -> Result<Rows<V>, ReadError> {
         self.refresh().await?;
-        Ok(self.known().rows.clone())
+        Ok(lock(&self.known).rows.clone())
     }
 
     /// One row.
     pub async fn get(&self, name: &str) -> Result<Option<Arc<V>>, ReadError> {
         self.refresh().await?;
-        Ok(self.known().rows.get(name).cloned())
-    }
-
-    /// Never held while something is read: thousands of devices ask at once.
-    fn known(&self) -> MutexGuard<'_, Known<V>> {
-        lock(&self.known)
+        Ok(lock(&self.known).rows.get(name).cloned())
     }
 
     /// Adds a row or replaces it; stored when it returns.
@@ -96,11 +90,9 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             headers: Vec::new(),
         };
         let items = vec![(topic.partition(0), record)];
-        let ticket = self
-            .site
-            .append(AppendRequest::records(items, AckLevel::Disk));
-        let stored = async { ticket.await?.await };
-        stored.await.map(drop).map_err(|why: Refused| why.into())
+        let request = AppendRequest::records(items, AckLevel::Disk);
+        self.site.append(request).await?.await?;
+        Ok(())
     }
 
     /// Reads what came since the last time.
@@ -109,20 +101,18 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             return Ok(());
         };
         loop {
-            let (from, end) = (self.known().next, self.end(&topic));
+            let (from, end) = (lock(&self.known).next, self.end(&topic));
             if from >= end {
                 return Ok(());
             }
             let read = self.site.read(topic.partition(0), from, READ_BYTES).await;
-            let mut known = self.known();
+            let mut known = lock(&self.known);
             match read {
                 // Somebody else was faster.
                 _ if known.next != from => {}
                 // Offsets may be left out at the end.
                 Ok(batches) if batches.is_empty() => known.next = end,
-                Ok(batches) => batches
-                    .iter()
-                    .for_each(|batch| known.take(self.topic, batch)),
+                Ok(batches) => batches.iter().for_each(|one| self.take(&mut known, one)),
                 Err(ReadError::OffsetOutOfRange { start, .. }) if start > from => {
                     known.next = start;
                 }
@@ -135,13 +125,11 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         let marks = self.site.marks(topic.partition(0));
         marks.map_or(0, |marks| marks.committed_end)
     }
-}
 
-impl<V: DeserializeOwned> Known<V> {
-    fn take(&mut self, topic: &str, batch: &edge_site::RecordBatch) {
+    fn take(&self, known: &mut Known<V>, batch: &edge_site::RecordBatch) {
         // A reader that was given the rows keeps them as they were.
-        let rows = Arc::make_mut(&mut self.rows);
-        for (_, record) in Unpacked::new(batch, self.next).records() {
+        let (topic, rows) = (self.topic, Arc::make_mut(&mut known.rows));
+        for (_, record) in Unpacked::new(batch, known.next).records() {
             let Ok(record) = record else { continue };
             let Some(name) = record.key.and_then(|key| std::str::from_utf8(key).ok()) else {
                 continue;
@@ -159,6 +147,6 @@ impl<V: DeserializeOwned> Known<V> {
                 None => drop(rows.remove(name)),
             }
         }
-        self.next = self.next.max(batch.next_offset());
+        known.next = known.next.max(batch.next_offset());
     }
 }

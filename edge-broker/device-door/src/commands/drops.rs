@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use door::lock;
 use edge_site::{FrameReadError, LogPosition, LossCause, TopicId};
 
 use super::mailboxes::{Command, Mailbox, Mailboxes, Message, is_matched};
@@ -38,7 +39,7 @@ impl Commands {
         // The commands of a deleted topic are counted one by one when the device reads on.
         let exists = self.site.topics().by_id(topic).is_some();
         let mut count = 0;
-        for one in self.boxes().iter() {
+        for one in lock(&self.mailboxes).iter() {
             count += one.take_removed(is_gone);
             let is_reached = one.behind.is_some_and(|from| from.frame <= last_frame);
             if exists && is_reached && !std::mem::replace(&mut one.has_gap, true) {
@@ -48,14 +49,14 @@ impl Commands {
         count
     }
 
-    /// Counts the commands that the boxes left out for their size.
-    pub(super) fn count_too_large(&self, boxes: &mut Mailboxes) {
-        for topic in boxes.too_large.drain(..) {
+    /// Counts the commands that the mailboxes left out for their size.
+    pub(super) fn count_too_large(&self, mailboxes: &mut Mailboxes) {
+        for topic in mailboxes.too_large.drain(..) {
             self.site.count_dropped(LossCause::TooLarge, Some(topic), 1);
         }
     }
 
-    /// Counts a message of a deleted topic if it waited for the device of this box.
+    /// Counts a message of a deleted topic if it waited for the device of this mailbox.
     pub(super) fn count_deleted(
         &self,
         one: Option<&mut Mailbox>,
@@ -73,9 +74,11 @@ impl Commands {
     /// The number of commands that wait for a device and that none of these filters matches.
     pub(super) async fn unwanted(&self, name: &str, filters: &[String]) -> u64 {
         let (mut count, before, behind, to) = {
-            let mut boxes = self.boxes();
-            let to = boxes.looked_to;
-            let Some(one) = boxes.of(name) else { return 0 };
+            let mut mailboxes = lock(&self.mailboxes);
+            let to = mailboxes.looked_to;
+            let Some(one) = mailboxes.of(name) else {
+                return 0;
+            };
             let is_unwanted = |one: &&Command| !is_matched(filters, &one.topic);
             let count = one.waiting.iter().filter(is_unwanted).count() as u64;
             (count, one.session.filters.clone(), one.behind, to)

@@ -44,7 +44,7 @@ pub struct Message<'r> {
     payload: &'r [u8],
 }
 
-/// All boxes.
+/// All mailboxes.
 pub struct Mailboxes {
     by_id: HashMap<u64, Mailbox>,
     ids: HashMap<String, u64>,
@@ -52,13 +52,13 @@ pub struct Mailboxes {
     next_id: u64,
     /// Memory that the commands take.
     held: Held,
-    /// All frames before this one are in the boxes.
+    /// All frames before this one are in the mailboxes.
     pub looked_to: u64,
     /// The topic of each command that was too large for a device, until it is counted.
     pub too_large: Vec<TopicId>,
 }
 
-/// The box of one device.
+/// The mailbox of one device.
 pub struct Mailbox {
     pub name: String,
     pub session: Session,
@@ -79,7 +79,7 @@ pub struct Mailbox {
 }
 
 impl Mailboxes {
-    /// No boxes, and frames from this one on to look at.
+    /// No mailboxes, and frames from this one on to look at.
     pub fn from(looked_to: u64, doors: &Arc<Gauge>) -> Mailboxes {
         Mailboxes {
             by_id: HashMap::new(),
@@ -97,7 +97,7 @@ impl Mailboxes {
         self.by_id.is_empty()
     }
 
-    /// Opens the box of a device, in place of an earlier one.
+    /// Opens the mailbox of a device, in place of an earlier one.
     pub fn open(&mut self, name: &str, session: Session, from: LogPosition) {
         let before = self.close(name);
         self.next_id += 1;
@@ -121,7 +121,7 @@ impl Mailboxes {
         self.ids.insert(name.to_owned(), self.next_id);
     }
 
-    /// Closes the box of a device, if it has one.
+    /// Closes the mailbox of a device, if it has one.
     pub fn close(&mut self, name: &str) -> Option<Mailbox> {
         let id = self.ids.remove(name)?;
         let one = self.by_id.remove(&id)?;
@@ -139,7 +139,7 @@ impl Mailboxes {
         self.held.set(self.held.bytes() - bytes.sum::<usize>());
     }
 
-    /// The box of a device.
+    /// The mailbox of a device.
     pub fn of(&mut self, name: &str) -> Option<&mut Mailbox> {
         self.by_id.get_mut(self.ids.get(name)?)
     }
@@ -152,12 +152,12 @@ impl Mailboxes {
         Some((one.session.clone(), one.first().unwrap_or(begins)))
     }
 
-    /// All boxes.
+    /// All mailboxes.
     pub fn iter(&mut self) -> impl Iterator<Item = &mut Mailbox> {
         self.by_id.values_mut()
     }
 
-    /// Puts a message into every box that wants it.
+    /// Puts a message into every mailbox that wants it.
     pub fn put(&mut self, place: LogPosition, message: &Message) {
         let Mailboxes {
             by_id,
@@ -173,7 +173,7 @@ impl Mailboxes {
         });
     }
 
-    /// Puts a message that was read again into the box of one device, if that wants it. False:
+    /// Puts a message that was read again into the mailbox of one device, if that wants it. False:
     /// there is no room. One message always has: the device waits for it.
     pub fn put_for(&mut self, name: &str, place: LogPosition, message: &Message) -> bool {
         let topic = message.topic;
@@ -190,7 +190,7 @@ impl Mailboxes {
         !is_matched(&one.session.filters, topic) || one.take(place, message, held, too_large, true)
     }
 
-    /// Takes the oldest command out of a box; the session is as it is behind it.
+    /// Takes the oldest command out of a mailbox; the session is as it is behind it.
     pub fn pop(&mut self, name: &str, command: &Command, session: Session) {
         let Some(one) = self.of(name) else { return };
         let is_first = |first: &Command| first.place == command.place;

@@ -16,7 +16,6 @@ use kafka_wire::protocol::{
 };
 
 use super::{Api, Client, api, by_topic, text, who};
-use crate::budget::Need;
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::pattern;
@@ -50,7 +49,7 @@ async fn answer(client: &mut Client, version: i16, mut request: Request) -> Resp
 async fn share(client: &mut Client, request: &Request) -> Result<Share, ApiError> {
     client.check(Resource::Group(request.group_id.as_str()))?;
     check(request)?;
-    take_room(client, request).await;
+    reserve(client, request).await;
     let mut beat = beat(client, request)?;
     if request.member_epoch >= 0 {
         let known = known(client, request, |member| member.subscription.clone()).await;
@@ -128,16 +127,12 @@ fn owned(request: &Request) -> Option<Partitions> {
 }
 
 /// A heartbeat of a few bytes stands for its member's whole subscription, and may get all topics.
-async fn take_room(client: &mut Client, request: &Request) {
+async fn reserve(client: &mut Client, request: &Request) {
     let known = known(client, request, |member| member.bytes("")).await;
     let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let places = 2 * named + client.site().topics().len();
     let bytes = known + places * PLACE_BYTES;
-    let need = match bytes <= SMALL_BYTES_MAX {
-        true => Need::Small,
-        false => Need::Usual,
-    };
-    client.answer = client.door.answers.take(need, bytes).await;
+    client.reserve(bytes, SMALL_BYTES_MAX).await;
 }
 
 /// Something about the member, as this gateway's log has it. One that joins is not known.

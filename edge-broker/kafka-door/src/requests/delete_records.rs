@@ -63,9 +63,7 @@ async fn trim(
     {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    let marks = site
-        .marks(tp)
-        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let marks = client.door.marks(tp)?;
     let start = match asked.offset {
         END => marks.committed_end,
         offset if (0..=marks.committed_end).contains(&offset) => offset,

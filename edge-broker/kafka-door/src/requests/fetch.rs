@@ -1,7 +1,7 @@
 //! Fetch: committed batches as they are stored, at once or as soon as there are some.
 //!
 //! ```text
-//! request ─▶ session ─▶ anything to read? ──yes─▶ room ─▶ batches ─▶ answer
+//! request ─▶ session ─▶ anything to read? ──yes─▶ memory ─▶ batches ─▶ answer
 //!                            ▲     └─no─▶ wait for a commit in one of its partitions
 //!                            └────────────────┘
 //! ```
@@ -96,8 +96,8 @@ impl Consumer {
 }
 
 async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> FetchResponse {
-    let reading = reading_of(version, &request);
-    let bytes_min = (request.min_bytes.max(0) as usize).min(reading.bytes_max / 2 + 1);
+    let options = read_options(version, &request);
+    let bytes_min = (request.min_bytes.max(0) as usize).min(options.bytes_max / 2 + 1);
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
     let taken = client.consumer.take(version, &request);
     drop(request);
@@ -109,7 +109,7 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     if !wait.is_zero() {
         client.request.set(0);
     }
-    let mut found = poll(client, &reading, bytes_min, wait).await;
+    let mut found = poll(client, &options, bytes_min, wait).await;
     if let Some(access) = &client.access {
         denied::leave_out(access, &mut found).await;
     }
@@ -125,7 +125,7 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     }
 }
 
-fn reading_of(version: i16, request: &FetchRequest) -> ReadOptions {
+fn read_options(version: i16, request: &FetchRequest) -> ReadOptions {
     ReadOptions {
         version,
         is_committed: request.isolation_level == 1,
@@ -167,13 +167,13 @@ fn update_places(client: &mut Client, known: &mut Places) -> bool {
 /// Reads until there is enough, or an error, or the time is up.
 async fn poll(
     client: &mut Client,
-    reading: &ReadOptions,
+    options: &ReadOptions,
     bytes_min: usize,
     wait: Duration,
 ) -> Vec<PartitionData> {
     let (mut places, until, mut watch) = (places(client), Instant::now() + wait, None);
     loop {
-        let (found, bytes) = gather(client, reading, &places).await;
+        let (found, bytes) = read_all(client, options, &places).await;
         if update_places(client, &mut places) {
             continue;
         }
@@ -200,42 +200,42 @@ async fn poll(
 
 /// The most bytes that the answer can have; none if there is nothing to read. A consumer that asks
 /// for one byte gets a whole batch.
-fn needed_bytes(client: &Client, reading: &ReadOptions, places: &Places) -> Option<usize> {
+fn needed_bytes(client: &Client, options: &ReadOptions, places: &Places) -> Option<usize> {
     let topics = client.site().topics();
     let wanted = client.consumer.session.wanted.iter().zip(places);
     let readable = wanted.filter_map(|(one, tp)| {
-        let has_records = |tp: &_| reading.has_records(&client.door, *tp, one.offset);
+        let has_records = |tp: &_| options.has_records(&client.door, *tp, one.offset);
         let topic = topics.by_id(tp.ok().filter(has_records)?.topic);
         let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
         Some((one.bytes_max, batch_bytes))
     });
     let (asked, batch_bytes) =
         readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
-    Some(asked.min(reading.bytes_max).max(batch_bytes))
+    Some(asked.min(options.bytes_max).max(batch_bytes))
 }
 
 /// Each partition with its records, and the bytes of them all.
-async fn gather(
+async fn read_all(
     client: &mut Client,
-    reading: &ReadOptions,
+    options: &ReadOptions,
     places: &Places,
 ) -> (Vec<PartitionData>, usize) {
     let wanted = &client.consumer.session.wanted;
     let (door, mut bytes) = (&client.door, 0);
-    let needed = needed_bytes(client, reading, places);
+    let needed = needed_bytes(client, options, places);
     let has_records = needed.is_some();
     if let Some(needed) = needed {
         client.answer = door.answers.take(Need::Usual, needed).await;
     }
     let mut found = Vec::with_capacity(wanted.len());
     for (one, place) in wanted.iter().zip(places) {
-        let room = reading.bytes_max.saturating_sub(bytes).min(one.bytes_max);
+        let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
         // The first batch of an answer comes whatever its size (KIP-74).
-        let room = (
-            if has_records { room } else { 0 },
+        let limit = (
+            if has_records { limit } else { 0 },
             has_records && bytes == 0,
         );
-        let data = reading.partition(door, *place, one.offset, room).await;
+        let data = options.partition(door, *place, one.offset, limit).await;
         bytes += data.records.as_ref().map_or(0, |records| records.len());
         found.push(PartitionData {
             partition_index: one.key.index,

@@ -39,7 +39,7 @@ async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOff
         let (topic, mut partitions) = (client.topic(&asked.name, Action::Describe), Vec::new());
         for one in each_once(asked.partitions, |one| one.partition_index) {
             let tp = partition(&topic, one.partition_index);
-            let found = async { find(client.site(), tp?, one.timestamp, is_committed).await }.await;
+            let found = async { find(client, tp?, one.timestamp, is_committed).await }.await;
             let (offset, timestamp) = found.ok().flatten().unwrap_or((-1, -1));
             partitions.push(ListOffsetsPartitionResponse {
                 partition_index: one.partition_index,
@@ -56,14 +56,12 @@ async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOff
 }
 
 async fn find(
-    site: &Site,
+    client: &Client,
     tp: TopicPartition,
     time: i64,
     is_committed: bool,
 ) -> Result<Found, ErrorCode> {
-    let marks = site
-        .marks(tp)
-        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let (site, marks) = (client.site(), client.door.marks(tp)?);
     let end = match is_committed {
         true => marks.stable_end,
         false => marks.committed_end,

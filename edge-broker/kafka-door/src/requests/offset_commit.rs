@@ -4,9 +4,9 @@
 //! a sync each time, and its heartbeats behind them all.
 
 use bytes::Bytes;
+use edge_site::TopicPartition;
 use edge_site::coordinator::GroupCall;
 use edge_site::state::{Committed, Offsets};
-use edge_site::{Topic, TopicPartition};
 use kafka_wire::protocol::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -40,26 +40,21 @@ impl Commit {
     /// Adds the next partition of the request, with its offset and leader epoch.
     pub fn add(
         &mut self,
-        (topic, index): (&Result<std::sync::Arc<Topic>, ErrorCode>, i32),
+        tp: Result<TopicPartition, ErrorCode>,
         (offset, leader_epoch): (i64, i32),
         metadata: Option<&KafkaString>,
     ) {
         let metadata = metadata.map_or("", KafkaString::as_str);
         let tp = match metadata.len() {
-            ..=METADATA_BYTES_MAX => partition(topic, index),
+            ..=METADATA_BYTES_MAX => tp,
             _ => Err(ErrorCode::OFFSET_METADATA_TOO_LARGE),
         };
-        let committed = |tp| {
-            (
-                tp,
-                Committed {
-                    offset,
-                    leader_epoch,
-                    metadata: metadata.to_owned(),
-                },
-            )
+        let committed = || Committed {
+            offset,
+            leader_epoch,
+            metadata: metadata.to_owned(),
         };
-        self.offsets.extend(tp.map(committed));
+        self.offsets.extend(tp.map(|tp| (tp, committed())));
         self.checked.push(tp);
     }
 
@@ -77,11 +72,8 @@ fn serve(client: &mut Client, version: i16, id: i32, mut body: Bytes) -> Result<
         let topic = client.topic(&asked.name, Action::Read);
         for one in &asked.partitions {
             let at = (one.committed_offset, one.committed_leader_epoch);
-            commit.add(
-                (&topic, one.partition_index),
-                at,
-                one.committed_metadata.as_ref(),
-            );
+            let tp = partition(&topic, one.partition_index);
+            commit.add(tp, at, one.committed_metadata.as_ref());
         }
     }
     let (instance, generation) = (

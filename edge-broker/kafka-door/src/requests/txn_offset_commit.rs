@@ -9,7 +9,7 @@ use kafka_wire::protocol::{ErrorCode, TxnOffsetCommitRequest, TxnOffsetCommitRes
 
 use super::offset_commit::Commit;
 use super::{Api, Client, api, who};
-use crate::client::rights::{Action, Resource};
+use crate::client::rights::{Action, Resource, partition};
 
 pub(super) const API: Api = api!(TxnOffsetCommitRequest, 0..=3, answer, "");
 
@@ -23,11 +23,8 @@ async fn answer(
         let topic = client.topic(&asked.name, Action::Read);
         for one in &asked.partitions {
             let at = (one.committed_offset, one.committed_leader_epoch);
-            commit.add(
-                (&topic, one.partition_index),
-                at,
-                one.committed_metadata.as_ref(),
-            );
+            let tp = partition(&topic, one.partition_index);
+            commit.add(tp, at, one.committed_metadata.as_ref());
         }
     }
     let outcome = stage(client, &request, &mut commit).await;

@@ -4,12 +4,11 @@
 //! record comes: once an older one was there, the key would count as the site's.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use edge_site::{ReadError, RecordView, Site, Topic, TopicPartition, Unpacked};
 use host::failure::Failure;
 
-use super::{Backfill, READ_BYTES, failure};
+use super::{Backfill, READ_BYTES, hash};
 
 /// Hashes of the keys, eight bytes each.
 #[derive(Default)]
@@ -32,13 +31,13 @@ impl Keys {
     /// Reads what is left of a partition of the old log, before any of it is handed in.
     pub(super) async fn look_ahead(
         &mut self,
-        bringer: &Backfill,
+        backfill: &Backfill,
         from: TopicPartition,
         (mut offset, end): (i64, i64),
     ) -> Result<(), Failure> {
         self.newest.clear();
         while offset < end {
-            let (batches, next) = bringer.read(from, offset, end).await?;
+            let (batches, next) = backfill.read(from, offset, end).await?;
             for batch in &batches {
                 let unpacked = Unpacked::new(batch, offset);
                 let records = unpacked.records();
@@ -62,7 +61,7 @@ impl Keys {
                     Ok(batches) => batches,
                     // Retention was faster.
                     Err(ReadError::OffsetOutOfRange { .. }) => continue,
-                    Err(error) => return Err(failure(error.to_string())),
+                    Err(error) => return Err(Failure::io(error)),
                 };
                 let behind = committed.sift(&mut batches);
                 for batch in &batches {
@@ -76,10 +75,4 @@ impl Keys {
         }
         Ok(())
     }
-}
-
-fn hash(key: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    key.hash(&mut hasher);
-    hasher.finish()
 }

@@ -1,14 +1,12 @@
 //! Messages of the old log on their way into the site's, some hundred at a time.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use edge_site::{
     AckLevel, AppendRequest, Change, Items, LossCause, RecordParts, RecordView, Refused, Site,
     Topic, TopicPartition, record_bytes,
 };
 use host::failure::Failure;
 
-use super::{AGAIN, failure};
+use super::{AGAIN, hash};
 
 /// Bytes of one request: a frame takes twice as much.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -65,7 +63,7 @@ impl<'b> Request<'b> {
         };
         let item = self.items.len();
         self.items.push(to, record.timestamp_ms, parts);
-        let writer = (self.name, hash(&self.from));
+        let writer = (self.name, hash(self.from));
         let numbered = Change::numbered((item, to), writer, offset);
         self.changes.push(numbered);
         self.bytes += bytes_of(record);
@@ -108,7 +106,7 @@ impl<'b> Request<'b> {
                     smol::Timer::after(AGAIN).await;
                     continue;
                 }
-                Err(refused) => return Err(failure(refused.to_string())),
+                Err(refused) => return Err(Failure::io(refused)),
             };
             count_too_large(self.site, self.to, refused);
             return Ok((count - refused) as u64);
@@ -118,13 +116,6 @@ impl<'b> Request<'b> {
 
 fn bytes_of(record: &RecordView<'_>) -> usize {
     record_bytes(record.parts().bytes()) + NUMBER_BYTES
-}
-
-/// A number for a partition, the same after each start.
-fn hash(partition: &TopicPartition) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    partition.hash(&mut hasher);
-    hasher.finish()
 }
 
 fn count_too_large(site: &Site, to: &Topic, count: usize) {

@@ -1,7 +1,6 @@
 //! The file with which a join goes on after a power cut.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -34,10 +33,7 @@ impl Plan {
 
     /// It is carried out, or given up.
     pub fn remove(data: &Path) -> std::io::Result<()> {
-        match fs::remove_file(Plan::file(data)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        super::unless_missing(fs::remove_file(Plan::file(data)))
     }
 
     /// Nothing is left of it.

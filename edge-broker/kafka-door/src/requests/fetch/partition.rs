@@ -29,7 +29,7 @@ pub(super) struct ReadOptions {
 }
 
 /// The bytes that a partition may have, and whether its first batch may be larger.
-type Budget = (usize, bool);
+type Limit = (usize, bool);
 
 /// The batches of one partition, as they are served.
 #[derive(Default)]
@@ -42,7 +42,7 @@ struct Served {
 
 impl Served {
     /// Adds a stored batch. False if there is no room for it.
-    fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Budget) -> bool {
+    fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Limit) -> bool {
         let stored_bytes = stored.bytes().len();
         let batch = match stored.is_of_client() {
             true => stored,
@@ -82,9 +82,9 @@ impl ReadOptions {
         door: &Door,
         place: Result<TopicPartition, ErrorCode>,
         offset: i64,
-        room: Budget,
+        limit: Limit,
     ) -> PartitionData {
-        let read = async { self.read(door, place?, offset, room).await };
+        let read = async { self.read(door, place?, offset, limit).await };
         read.await.unwrap_or_else(|code| PartitionData {
             error_code: code.0,
             high_watermark: -1,
@@ -98,18 +98,18 @@ impl ReadOptions {
         door: &Door,
         tp: TopicPartition,
         offset: i64,
-        room: Budget,
+        limit: Limit,
     ) -> Result<PartitionData, ErrorCode> {
         let marks = marks_around(door, tp, offset).await?;
         let end = self.end(marks);
-        let wants = offset < end && (room.0 > 0 || room.1);
+        let wants = offset < end && (limit.0 > 0 || limit.1);
         // Before the records: retention takes both away together.
         let mut aborted = match wants && self.is_committed {
             true => door.site.aborted(tp, offset, end),
             false => Vec::new(),
         };
         let batches = match wants {
-            true => self.batches(door, tp, (offset, end), room).await?,
+            true => self.batches(door, tp, (offset, end), limit).await?,
             false => Vec::new(),
         };
         let next = batches.last().map_or(i64::MIN, RecordBatch::next_offset);
@@ -130,10 +130,10 @@ impl ReadOptions {
         door: &Door,
         tp: TopicPartition,
         (offset, end): (i64, i64),
-        room: Budget,
+        limit: Limit,
     ) -> Result<Vec<RecordBatch>, ErrorCode> {
         let mut served = Served::default();
-        let mut next = Some((offset, room.0.min(FIRST_READ_BYTES_MAX)));
+        let mut next = Some((offset, limit.0.min(FIRST_READ_BYTES_MAX)));
         while let Some((from, bytes)) = next {
             let mut stored = match door.site.read_to_hole(tp, from, bytes).await {
                 Ok(stored) => stored,
@@ -148,8 +148,8 @@ impl ReadOptions {
                 return Ok(vec![RecordBatch::empty(end - 1)]);
             }
             let has_more =
-                !stored.is_empty() && stored.into_iter().all(|one| served.add(one, room));
-            next = served.next_read(end, room.0).filter(|_| has_more);
+                !stored.is_empty() && stored.into_iter().all(|one| served.add(one, limit));
+            next = served.next_read(end, limit.0).filter(|_| has_more);
         }
         self.check_codecs(served.batches)
     }
@@ -175,16 +175,10 @@ impl ReadOptions {
 /// The marks of a partition, unless the offset is out of its range. An offset behind the end may be
 /// one that another gateway has told: the consumer then waits here, and keeps its place.
 async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
-    let marks = || {
-        door.site
-            .marks(tp)
-            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-    };
-    let known = marks()?;
-    if offset < known.start {
-        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-    }
-    if offset > known.committed_end && door.is_caught_up().await && offset > marks()?.committed_end
+    let known = door.marks(tp)?;
+    let is_beyond = |marks: Marks| offset > marks.committed_end;
+    if offset < known.start
+        || is_beyond(known) && door.is_caught_up().await && is_beyond(door.marks(tp)?)
     {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
