@@ -4,8 +4,7 @@
 //!  gateway ──▶ uplink ──▶ relays ──▶ the Kafka door of a second gateway, or a cluster ──▶ reader
 //! ```
 //!
-//! The second gateway is this program in a child, as the first one. It is never killed. Used by
-//! `stage`.
+//! The second gateway is this program in a child, as the first one. It is never killed.
 
 mod reader;
 mod relay;
@@ -92,11 +91,11 @@ impl Central {
     /// Records it has, if it answers soon; a real cluster does not say.
     pub async fn count(&self) -> Option<u64> {
         let (spec, _) = self.own.as_ref()?;
-        let figures = Metrics {
+        let metrics = Metrics {
             report: spec.answer().await?,
             ..Metrics::default()
         };
-        Some(figures.on_disk())
+        Some(metrics.on_disk())
     }
 
     /// Everything it has, partition by partition.

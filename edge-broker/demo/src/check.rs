@@ -114,8 +114,8 @@ impl Findings {
 }
 
 /// Compares the devices' book with what was found.
-pub fn check(book: &Book, machines: &Payloads, found: &Found) -> Findings {
-    let sent = machines.sent(book);
+pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
+    let sent = payloads.sent(book);
     let verdicts = found.0.each_ref().map(|(place, partitions)| {
         // A device has one key, so all its messages are in one partition.
         let records = partitions.iter().flatten();
@@ -125,7 +125,7 @@ pub fn check(book: &Book, machines: &Payloads, found: &Found) -> Findings {
         (*place, compare(records, book.acked_ids(), copies))
     });
     let missing = verdicts.iter();
-    let missing = missing.flat_map(|(place, verdict)| named(machines, verdict, *place));
+    let missing = missing.flat_map(|(place, verdict)| named(payloads, verdict, *place));
     let mut missing: Vec<Missing> = missing.collect();
     missing.sort_by_key(|missing| missing.message);
     let acked = book.acked_ids().count() as u64;
@@ -157,9 +157,9 @@ pub fn check(book: &Book, machines: &Payloads, found: &Found) -> Findings {
 }
 
 /// The messages that a place lacks.
-fn named(machines: &Payloads, verdict: &Verdict, place: Place) -> Vec<Missing> {
+fn named(payloads: &Payloads, verdict: &Verdict, place: Place) -> Vec<Missing> {
     let named = |message: &Id| Missing {
-        id: machines.id(*message),
+        id: payloads.id(*message),
         message: *message,
         place,
     };

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Central is the Kafka door of a second gateway. Everything else lives in this process; the
-//! gateway is killed for real. `single` runs the script of `plan`, `check` compares at the end.
-//! Called by `main`.
+//! gateway is killed for real. `run` plays the script of `single` or `pair`, and `check` compares
+//! at the end.
 
 mod central;
 mod check;
@@ -32,15 +32,12 @@ mod watch;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use host::failure::{Exit, Failure};
 use host::units;
-use load_generator::Plan;
 
 use self::disk::Folder;
 use self::pair::Pair;
-use self::picture::Head;
 use self::single::Single;
 
 /// The built-in last route takes every MQTT topic there.
@@ -51,60 +48,39 @@ const TOPIC: &str = "mqtt";
 pub struct DemoArgs {
     /// Run two gateways that share one log, and kill each of them once
     #[arg(long, conflicts_with = "central")]
-    pub site: bool,
+    site: bool,
     /// Duration of the load and the outages
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = within(6, 86_400))]
-    pub seconds: u64,
+    seconds: u64,
     /// How many devices publish
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = within(1, 1_000))]
-    pub devices: u64,
+    devices: u64,
     /// Messages a second, of all devices together
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = within(1, 500_000))]
-    pub rate: u64,
+    rate: u64,
     /// Seed for the ids and payloads, up to 6 hexadecimal digits [default: random]
     #[arg(long, value_name = "HEX", value_parser = seed)]
-    pub seed: Option<u64>,
+    seed: Option<u64>,
     /// Forward to this real Kafka instead of a second gateway
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    pub central: Option<String>,
+    central: Option<String>,
     /// A new folder to work in, which is kept afterwards [default: a temporary one]
     #[arg(long, value_name = "DIR")]
-    pub data: Option<PathBuf>,
+    data: Option<PathBuf>,
     /// Print nothing but the result, in JSON
     #[arg(long)]
-    pub json: bool,
+    json: bool,
     /// Keep the folder, and print the commands to inspect it
     #[arg(long)]
-    pub keep: bool,
+    keep: bool,
     /// Damage the log before it is read back: the demo must then fail
     #[arg(long, hide = true)]
-    pub tamper: bool,
+    tamper: bool,
 }
-
-/// Unacknowledged messages of one device.
-const OUTSTANDING_MAX: usize = 1_000;
 
 impl DemoArgs {
     fn seed(&self) -> u64 {
         self.seed.unwrap_or_else(|| fastrand::u64(0..1 << 24))
-    }
-
-    fn head(&self, seed: u64) -> Head {
-        Head {
-            devices: self.devices,
-            rate: self.rate,
-            seconds: self.seconds,
-            seed,
-        }
-    }
-
-    fn load(&self) -> Plan {
-        Plan {
-            devices: self.devices as u32,
-            window: OUTSTANDING_MAX,
-            interval: Duration::from_secs_f64(self.devices as f64 / self.rate as f64),
-            messages_each: None,
-        }
     }
 }
 

@@ -6,7 +6,7 @@
 //!     └── ids ──▶ check ◀── both logs, read by fresh processes    goes to the other one
 //! ```
 //! The site is made by the commands that a person types. `gateways` has the processes, `picture`
-//! the text. Called by `demo`.
+//! the text.
 
 mod gateways;
 mod picture;
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use load_generator::Field;
 use smol::Timer;
 use smol::future::zip;
 
@@ -27,13 +26,13 @@ use super::check::{Found, Place};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
-use super::payloads::{Payloads, Sighting};
+use super::payloads::Sighting;
 use super::picture::Head;
 use super::readback::stream;
 use super::report::Facts;
 use super::run::{self, Run, Scenario};
 use super::screen::Screen;
-use super::{DemoArgs, plan, text};
+use super::{DemoArgs, text};
 
 /// Gateways that came back have everything again within this time, unless something is wrong.
 const TOGETHER_MAX: Duration = Duration::from_secs(60);
@@ -50,19 +49,9 @@ pub enum Step {
     StopDevices,
 }
 
-/// The script in 30 s.
-const SCRIPT: [(u64, Step); 5] = [
-    (6, Step::Cut(0)),
-    (11, Step::Restore(0)),
-    (17, Step::Cut(1)),
-    (22, Step::Restore(1)),
-    (26, Step::StopDevices),
-];
-
 /// Two gateways, and everything around them.
 pub struct Pair {
     run: Run,
-    head: Head,
     gateways: [Gateway; 2],
     _referee: Process,
     watch: Watch,
@@ -70,7 +59,6 @@ pub struct Pair {
     goes_on: Option<(usize, Duration)>,
     /// Each gateway that was cut, and the longest that a device waited then.
     pauses: Vec<(&'static str, Duration)>,
-    tamper: bool,
 }
 
 impl Pair {
@@ -83,19 +71,14 @@ impl Pair {
         let mut screen = Screen::new(args.json);
         let (gateways, referee) = gateways::start(folder.path()).await?;
         gateways::bring_together(&gateways, &mut screen).await?;
-        let seed = args.seed();
         let doors = gateways.iter().map(|gateway| gateway.spec.mqtt).collect();
-        let field = Field::new(doors, args.load(), Arc::new(Payloads { seed }));
-        let length = Duration::from_secs(args.seconds);
         Ok(Pair {
-            run: Run::new(field, screen, length, interrupted),
-            head: args.head(seed),
+            run: Run::new(args, args.seed(), doors, screen, interrupted),
             gateways,
             _referee: referee,
             watch: Watch::default(),
             goes_on: None,
             pauses: Vec::new(),
-            tamper: args.tamper,
         })
     }
 
@@ -103,7 +86,7 @@ impl Pair {
         self.wait_for_both().await?;
         self.note_pause();
         let gateway = &mut self.gateways[at];
-        let (name, pid) = (gateway.name, gateway.figures.pid.unwrap_or_default());
+        let (name, pid) = (gateway.name, gateway.metrics.pid.unwrap_or_default());
         let part = match picture::state(gateway) {
             "leads" => "which leads the site",
             _ => "which follows",
@@ -122,7 +105,7 @@ impl Pair {
     async fn wait_for_both(&mut self) -> io::Result<()> {
         let begun = Instant::now();
         let may_fail = |gateway: &Gateway| {
-            let members = &gateway.figures.report.members;
+            let members = &gateway.metrics.report.members;
             members.len() == 2 && members.iter().all(|one| one.may_fail)
         };
         while !self.gateways.iter().all(may_fail) && !self.run.interrupted() {
@@ -169,26 +152,26 @@ impl Pair {
 
     /// Both logs, read by new processes, and which of them could not be read.
     async fn read_back(&mut self) -> io::Result<(Found, Option<(Place, String)>)> {
-        let records = self.gateways.each_ref().map(|one| one.figures.on_disk());
+        let records = self.gateways.each_ref().map(|one| one.metrics.on_disk());
         let records = records.into_iter().max().unwrap_or(0);
         let [first, second] = &mut self.gateways;
         let stopped = zip(first.stop(), second.stop()).await;
         stopped.0.and(stopped.1)?;
-        if self.tamper {
+        if self.run.tamper {
             for gateway in &self.gateways {
                 disk::damage(&gateway.spec.data())?;
             }
         }
-        let recipes = self.gateways.each_ref().map(|gateway| GatewaySpec {
+        let specs = self.gateways.each_ref().map(|gateway| GatewaySpec {
             mqtt: ANY_PORT,
             ..gateway.spec.clone()
         });
-        let (first, second) = zip(recipes[0].start(), recipes[1].start()).await;
+        let (first, second) = zip(specs[0].start(), specs[1].start()).await;
         let _running = (first?, second?);
-        wait_for_records(&recipes, records).await;
+        wait_for_records(&specs, records).await;
         let mut unread = None;
         let mut logs: Vec<(Place, Vec<Vec<Sighting>>)> = Vec::new();
-        for (name, spec) in gateways::NAMES.into_iter().zip(&recipes) {
+        for (name, spec) in gateways::NAMES.into_iter().zip(&specs) {
             let place = Place::LogOf(name);
             let log = stream(spec).await.unwrap_or_else(|failure| {
                 unread = Some((place, failure.to_string()));
@@ -202,9 +185,9 @@ impl Pair {
 }
 
 /// A gateway that has just started knows what is committed once one of them leads.
-async fn wait_for_records(recipes: &[GatewaySpec; 2], records: u64) {
+async fn wait_for_records(specs: &[GatewaySpec; 2], records: u64) {
     let begun = Instant::now();
-    for spec in recipes {
+    for spec in specs {
         let mut known = Metrics::default();
         while known.on_disk() < records && begun.elapsed() < TOGETHER_MAX {
             Timer::after(LOOK_UP).await;
@@ -217,17 +200,20 @@ async fn wait_for_records(recipes: &[GatewaySpec; 2], records: u64) {
 
 impl Scenario for Pair {
     type Step = Step;
+    const SCRIPT: &[(u64, Step)] = &[
+        (6, Step::Cut(0)),
+        (11, Step::Restore(0)),
+        (17, Step::Cut(1)),
+        (22, Step::Restore(1)),
+        (26, Step::StopDevices),
+    ];
 
     fn run(&mut self) -> &mut Run {
         &mut self.run
     }
 
     fn head(&self) -> String {
-        picture::lines(&self.head, &self.gateways)
-    }
-
-    fn script(&self) -> Vec<(Duration, Step)> {
-        plan::stretch(&SCRIPT, self.head.seconds)
+        picture::lines(&self.run.head, &self.gateways)
     }
 
     async fn act(&mut self, step: Step) -> io::Result<()> {
@@ -247,20 +233,20 @@ impl Scenario for Pair {
         let counters = Counters {
             published: book.published,
             acked: book.acked,
-            in_logs: self.gateways.each_ref().map(|one| one.figures.on_disk()),
+            in_logs: self.gateways.each_ref().map(|one| one.metrics.on_disk()),
         };
         self.watch.ack_us = book.ack_us();
         drop(book);
-        self.watch.flow.handle_sample(self.run.elapsed(), counters);
-        let (head, gateways, watch) = (&self.head, &self.gateways, &self.watch);
-        let picture = || picture::draw(head, gateways, watch);
+        self.watch.rates.handle_sample(self.run.elapsed(), counters);
+        let (gateways, watch) = (&self.gateways, &self.watch);
+        let picture = |head: &Head| picture::draw(head, gateways, watch);
         self.run.show(picture, || picture::line(gateways, watch));
     }
 
     /// Messages that one of the gateways lacks.
     fn backlog(&self) -> u64 {
-        let in_logs = self.gateways.each_ref().map(|one| one.figures.on_disk());
-        let acked = self.watch.flow.of(|of| of.acked).0;
+        let in_logs = self.gateways.each_ref().map(|one| one.metrics.on_disk());
+        let acked = self.watch.rates.of(|of| of.acked).0;
         let all = in_logs.into_iter().fold(acked, u64::max);
         in_logs.into_iter().map(|count| all - count).sum()
     }
@@ -268,14 +254,14 @@ impl Scenario for Pair {
     async fn finish(&mut self) -> io::Result<ExitCode> {
         self.note_pause();
         let (found, unread) = self.read_back().await?;
-        let figures = self.gateways.each_ref().map(|one| &one.figures);
+        let metrics = self.gateways.each_ref().map(|one| &one.metrics);
         let folder = &self.gateways[0].spec.folder;
         let facts = Facts {
             unread,
             pauses: std::mem::take(&mut self.pauses),
-            ..Facts::of(&self.run.field, &figures, folder).await
+            ..Facts::of(&self.run.field, &metrics, folder).await
         };
-        Ok(self.run.conclude(self.head.seed, &found, &facts))
+        Ok(self.run.conclude(&found, &facts))
     }
 
     fn look_inside(&self) -> String {

@@ -61,12 +61,12 @@ pub fn draw(head: &Head, places: &Places, watch: &Watch) -> String {
     let log = &watch.gateway.report.log;
     let commits = watch.gateway.commits_before + log.commits;
     let each = (watch.gateway.committed_before + log.records) as f64 / commits.max(1) as f64;
-    let flow = &watch.flow;
+    let rates = &watch.rates;
     let lines = [
         progress(head, watch),
         sent(
-            flow.of(|of| of.published),
-            flow.of(|of| of.acked),
+            rates.of(|of| of.published),
+            rates.of(|of| of.acked),
             watch.ack_us,
         ),
         format!(
@@ -76,7 +76,7 @@ pub fn draw(head: &Head, places: &Places, watch: &Watch) -> String {
             text::count(commits),
         ),
         backlog(watch),
-        format!("  central  {}", columns(watch.flow.of(|of| of.central))),
+        format!("  central  {}", columns(watch.rates.of(|of| of.central))),
     ];
     let head = self::lines(head, places, watch.gateway.pid);
     format!("{head}{}\n", lines.join("\n"))
@@ -102,12 +102,12 @@ pub fn line(watch: &Watch) -> String {
     };
     format!(
         "t={}s uplink={uplink} published={} acked={} disk={} backlog={} central={} lost={}\n",
-        watch.flow.elapsed().as_secs(),
-        watch.flow.of(|of| of.published).0,
-        watch.flow.of(|of| of.acked).0,
+        watch.rates.elapsed().as_secs(),
+        watch.rates.of(|of| of.published).0,
+        watch.rates.of(|of| of.acked).0,
         watch.gateway.on_disk(),
         watch.gateway.backlog(),
-        watch.flow.of(|of| of.central).0,
+        watch.rates.of(|of| of.central).0,
         watch.lost,
     )
 }
@@ -119,7 +119,7 @@ fn progress(head: &Head, watch: &Watch) -> String {
         State::BlackHole => "CUT, no answer",
         State::Refused => "CUT, refused",
     };
-    format!("{}    uplink {uplink}", bar(head, watch.flow.elapsed()))
+    format!("{}    uplink {uplink}", bar(head, watch.rates.elapsed()))
 }
 
 /// The time that is over, and how much there is.

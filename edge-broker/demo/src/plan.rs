@@ -1,6 +1,6 @@
 //! The script of the demo, as data: which step comes when.
 //!
-//! Pure. `stage` does each step once its time has come.
+//! Pure. `run` does each step once its time has come.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub enum Step {
 }
 
 /// The default script, in 30 s: longer and shorter runs stretch it.
-const SCRIPT: [(u64, Step); 6] = [
+pub const SCRIPT: [(u64, Step); 6] = [
     (5, Step::CutUplink),
     (7, Step::RefuseUplink),
     (9, Step::Kill),
@@ -29,11 +29,6 @@ const SCRIPT: [(u64, Step); 6] = [
     (26, Step::StopDevices),
 ];
 const SCRIPT_S: u64 = 30;
-
-/// The script over that many seconds.
-pub fn script(seconds: u64) -> Vec<(Duration, Step)> {
-    stretch(&SCRIPT, seconds)
-}
 
 /// A script of 30 s over that many seconds, with the time of each step since the start.
 pub fn stretch<S: Copy>(script: &[(u64, S)], seconds: u64) -> Vec<(Duration, S)> {
@@ -46,11 +41,12 @@ pub fn stretch<S: Copy>(script: &[(u64, S)], seconds: u64) -> Vec<(Duration, S)>
 
 #[cfg(test)]
 mod tests {
-    use super::script;
+    use super::{SCRIPT, stretch};
 
     #[test]
     fn a_longer_run_stretches_every_step() {
-        let times_s: Vec<u64> = script(60).iter().map(|(at, _)| at.as_secs()).collect();
+        let script = stretch(&SCRIPT, 60);
+        let times_s: Vec<u64> = script.iter().map(|(at, _)| at.as_secs()).collect();
         assert_eq!(times_s, [10, 14, 18, 28, 40, 52]);
     }
 }

@@ -3,26 +3,30 @@
 //! ```text
 //!  devices start ─▶ step, look, look, step, look … ─▶ devices stop ─▶ settle ─▶ finish
 //! ```
-//! `stage` has one gateway and its central, `site` two gateways. Called by `demo`.
+//! `single` has one gateway and its central cluster, and `pair` has two gateways.
 
 use std::io;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use host::signals;
-use load_generator::Field;
+use load_generator::{Field, Plan};
 use signal_hook::consts::SIGHUP;
 use smol::Timer;
 
 use super::check::{Found, check};
 use super::disk::Folder;
 use super::payloads::Payloads;
+use super::picture::Head;
 use super::report::{self, Facts};
 use super::screen::Screen;
-use super::text;
+use super::{DemoArgs, plan, text};
 
+/// Unacknowledged messages of one device.
+const OUTSTANDING_MAX: usize = 1_000;
 const TICK: Duration = Duration::from_millis(50);
 const LOOK: Duration = Duration::from_millis(250);
 /// After the end: as long as something moves, and this much longer.
@@ -33,14 +37,15 @@ const INTERRUPTED: u8 = 130;
 /// A demo that can be played.
 pub trait Scenario {
     /// Something that it does to its gateways.
-    type Step;
+    type Step: Copy + 'static;
+
+    /// Each step with its second in a run of 30 s.
+    const SCRIPT: &[(u64, Self::Step)];
 
     /// Parts that every demo has.
     fn run(&mut self) -> &mut Run;
     /// The lines above everything.
     fn head(&self) -> String;
-    /// Each step with its time since the start.
-    fn script(&self) -> Vec<(Duration, Self::Step)>;
     /// Does a step.
     async fn act(&mut self, step: Self::Step) -> io::Result<()>;
     /// Asks everybody, then shows everything.
@@ -59,7 +64,10 @@ pub struct Run {
     pub field: Arc<Field>,
     /// Standard output.
     pub screen: Screen,
-    length: Duration,
+    /// The options of this run.
+    pub head: Head,
+    /// The log is damaged before it is read back.
+    pub tamper: bool,
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
     /// So long the script waited for something.
@@ -70,17 +78,30 @@ pub struct Run {
 }
 
 impl Run {
-    /// A run that has not begun.
+    /// A run that has not begun. Its devices connect to the MQTT addresses `doors`.
     pub fn new(
-        field: Arc<Field>,
+        args: &DemoArgs,
+        seed: u64,
+        doors: Vec<SocketAddr>,
         screen: Screen,
-        length: Duration,
         interrupted: Arc<AtomicBool>,
     ) -> Run {
+        let load = Plan {
+            devices: args.devices as u32,
+            window: OUTSTANDING_MAX,
+            interval: Duration::from_secs_f64(args.devices as f64 / args.rate as f64),
+            messages_each: None,
+        };
         Run {
-            field,
+            field: Field::new(doors, load, Arc::new(Payloads { seed })),
             screen,
-            length,
+            head: Head {
+                devices: args.devices,
+                rate: args.rate,
+                seconds: args.seconds,
+                seed,
+            },
+            tamper: args.tamper,
             interrupted,
             started_at: Instant::now(),
             held: Duration::ZERO,
@@ -127,7 +148,8 @@ impl Run {
     }
 
     /// Compares what was found with what devices know, and says how it is.
-    pub fn conclude(&mut self, seed: u64, found: &Found, facts: &Facts) -> ExitCode {
+    pub fn conclude(&mut self, found: &Found, facts: &Facts) -> ExitCode {
+        let seed = self.head.seed;
         let findings = check(&self.field.book(), &Payloads { seed }, found);
         let text = report::report(&findings, facts);
         self.screen.say(&format!("\n{text}"));
@@ -136,10 +158,10 @@ impl Run {
     }
 
     /// Shows a picture on a terminal; elsewhere one line a second.
-    pub fn show(&mut self, picture: impl FnOnce() -> String, line: impl FnOnce() -> String) {
+    pub fn show(&mut self, picture: impl FnOnce(&Head) -> String, line: impl FnOnce() -> String) {
         let second = Some(self.elapsed().as_secs());
         if self.screen.terminal() {
-            self.screen.draw(&picture());
+            self.screen.draw(&picture(&self.head));
         } else if self.said_s != second {
             self.said_s = second;
             self.screen.say(&line());
@@ -172,20 +194,20 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
     code
 }
 
-async fn follow_script(demo: &mut impl Scenario) -> io::Result<ExitCode> {
+async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
     let head = demo.head();
     let run = demo.run();
     if !run.screen.terminal() {
         run.screen.say(&head);
     }
     run.started_at = Instant::now();
-    let (devices, length) = (run.field.start(), run.length);
-    for (at, step) in demo.script() {
+    let (devices, seconds) = (run.field.start(), run.head.seconds);
+    for (at, step) in plan::stretch(S::SCRIPT, seconds) {
         if reaches(demo, at).await {
             demo.act(step).await?;
         }
     }
-    if !reaches(demo, length).await {
+    if !reaches(demo, Duration::from_secs(seconds)).await {
         demo.run().screen.say("interrupted: nothing was checked\n");
         return Ok(ExitCode::from(INTERRUPTED));
     }

@@ -6,15 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use load_generator::Field;
-
 use super::central::Central;
 use super::check::{Found, Place};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
-use super::payloads::Payloads;
 use super::picture::{self, Head, Places};
-use super::plan::{Step, script};
+use super::plan::{self, Step};
 use super::readback::read_log;
 use super::report::Facts;
 use super::run::{Run, Scenario};
@@ -26,7 +23,6 @@ use super::{DemoArgs, text};
 /// One gateway, and everything around it.
 pub struct Single {
     run: Run,
-    head: Head,
     places: Places,
     spec: GatewaySpec,
     gateway: Option<Process>,
@@ -35,7 +31,6 @@ pub struct Single {
     /// A restart whose first PUBACK is awaited.
     restart: Option<Restart>,
     watch: Watch,
-    tamper: bool,
 }
 
 /// Figures of a restart, told once its first PUBACK came.
@@ -53,17 +48,15 @@ impl Single {
         interrupted: Arc<AtomicBool>,
     ) -> io::Result<Single> {
         let seed = args.seed();
-        let uplink = Uplink::new();
+        let uplink = Uplink::default();
         let central = match &args.central {
             Some(bootstrap) => Central::reach(bootstrap, seed, uplink.clone()).await?,
             None => Central::start(folder.path(), uplink.clone()).await?,
         };
         let (spec, gateway) = first_start(folder, &central).await?;
-        let field = Field::new(vec![spec.mqtt], args.load(), Arc::new(Payloads { seed }));
-        let length = Duration::from_secs(args.seconds);
+        let screen = Screen::new(args.json);
         Ok(Single {
-            run: Run::new(field, Screen::new(args.json), length, interrupted),
-            head: args.head(seed),
+            run: Run::new(args, seed, vec![spec.mqtt], screen, interrupted),
             places: Places {
                 mqtt: spec.mqtt,
                 central: central.name.clone(),
@@ -74,7 +67,6 @@ impl Single {
             central,
             uplink,
             restart: None,
-            tamper: args.tamper,
         })
     }
 
@@ -118,7 +110,7 @@ impl Single {
             stopped.unwrap_or_else(|error| note(Place::Log, error));
             self.watch.gateway.handle_end();
         }
-        if self.tamper {
+        if self.run.tamper {
             disk::damage(&self.spec.data())?;
         }
         let log = read_log(&self.spec).await.unwrap_or_else(|error| {
@@ -136,24 +128,21 @@ impl Single {
 
 impl Scenario for Single {
     type Step = Step;
+    const SCRIPT: &[(u64, Step)] = &plan::SCRIPT;
 
     fn run(&mut self) -> &mut Run {
         &mut self.run
     }
 
     fn head(&self) -> String {
-        picture::lines(&self.head, &self.places, self.watch.gateway.pid)
-    }
-
-    fn script(&self) -> Vec<(Duration, Step)> {
-        script(self.head.seconds)
+        picture::lines(&self.run.head, &self.places, self.watch.gateway.pid)
     }
 
     async fn act(&mut self, step: Step) -> io::Result<()> {
         match step {
             Step::CutUplink => {
                 self.uplink.set(State::BlackHole);
-                let (_, per_s) = self.watch.flow.of(|of| of.acked);
+                let (_, per_s) = self.watch.rates.of(|of| of.acked);
                 let acks = format!("acks go on at {}/s", text::count(per_s));
                 self.run.event("uplink cut", &acks);
             }
@@ -190,9 +179,9 @@ impl Scenario for Single {
         };
         self.watch.ack_us = book.ack_us();
         drop(book);
-        self.watch.flow.handle_sample(self.run.elapsed(), counters);
-        let (head, places, watch) = (&self.head, &self.places, &self.watch);
-        let picture = || picture::draw(head, places, watch);
+        self.watch.rates.handle_sample(self.run.elapsed(), counters);
+        let (places, watch) = (&self.places, &self.watch);
+        let picture = |head: &Head| picture::draw(head, places, watch);
         self.run.show(picture, || picture::line(watch));
     }
 
@@ -206,7 +195,7 @@ impl Scenario for Single {
             unread,
             ..Facts::of(&self.run.field, &[&self.watch.gateway], &self.spec.folder).await
         };
-        Ok(self.run.conclude(self.head.seed, &found, &facts))
+        Ok(self.run.conclude(&found, &facts))
     }
 
     fn look_inside(&self) -> String {

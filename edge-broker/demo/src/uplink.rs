@@ -2,7 +2,7 @@
 //!
 //! A cut is first a black hole, as when a mast goes dark: open connections carry nothing and new
 //! ones get no answer. After a while it becomes a refusal, as when the modem gives up: every
-//! connection is closed. Set by the stage, asked by every connection of `central`.
+//! connection is closed. It is set by `single`, and read by every connection of `central`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -33,11 +33,6 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// A way that is up.
-    pub fn new() -> Uplink {
-        Uplink::default()
-    }
-
     /// How it is now.
     pub fn state(&self) -> State {
         lock(&self.way).0
@@ -79,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_black_hole_and_a_refusal_close_connections() {
-        let uplink = Uplink::new();
+        let uplink = Uplink::default();
         let breaks_after = |state| {
             uplink.set(state);
             uplink.breaks()

@@ -1,6 +1,6 @@
 //! The figures of the demo while it runs: of the devices, of the gateway, of central.
 //!
-//! Pure. `stage` fills them in a few times a second, `picture` draws them.
+//! Pure. `single` fills them in a few times a second, `picture` draws them.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ pub struct Watch {
     /// Microseconds from sending to PUBACK: median and 99th percentile.
     pub ack_us: (u64, u64),
     /// Messages since the start.
-    pub flow: Rate<Counters>,
+    pub rates: Rate<Counters>,
     /// Records that waited for central, answer by answer, oldest first.
     pub history: VecDeque<u64>,
     /// Acknowledged before the gateway was asked, and not in the log that it told of.

@@ -34,7 +34,7 @@ pub struct Wire {
 impl Wire {
     /// Connects to a broker, with nothing in the way.
     pub async fn connect(address: &str) -> io::Result<Wire> {
-        Wire::new(TcpStream::connect(address).await?, Uplink::new())
+        Wire::new(TcpStream::connect(address).await?, Uplink::default())
     }
 
     fn new(stream: TcpStream, uplink: Uplink) -> io::Result<Wire> {

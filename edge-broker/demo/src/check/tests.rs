@@ -6,11 +6,11 @@ use load_generator::{Id, Script};
 use super::{Findings, Found, Missing, Place, check};
 use crate::payloads::{Payloads, Sighting, sighting};
 
-const MACHINES: Payloads = Payloads { seed: 7 };
+const PAYLOADS: Payloads = Payloads { seed: 7 };
 
 /// A message as it was sent.
 fn payload(id: Id) -> Vec<u8> {
-    MACHINES.message(id).1
+    PAYLOADS.message(id).1
 }
 
 /// Two devices, three acknowledged messages each, found everywhere.
@@ -50,7 +50,7 @@ fn expected() -> Findings {
 #[test]
 fn everything_found_once_passes() {
     let (book, found) = world();
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(findings, expected());
     assert!(findings.pass());
 }
@@ -59,9 +59,9 @@ fn everything_found_once_passes() {
 fn an_acked_id_missing_in_the_log_is_named_and_fails() {
     let (book, mut found) = world();
     log(&mut found).remove(3);
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     let (message, place) = ((1, 1), Place::Log);
-    let id = MACHINES.id(message);
+    let id = PAYLOADS.id(message);
     let missing = vec![Missing { id, message, place }];
     assert!(!findings.pass());
     let text = format!("{id:016x} (press02, message 1) is not in the log");
@@ -81,7 +81,7 @@ fn an_acked_id_missing_in_the_log_is_named_and_fails() {
 fn an_acked_id_missing_in_central_fails() {
     let (book, mut found) = world();
     central(&mut found).pop();
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     let counts = findings.found.map(|(_, count)| count);
     assert_eq!((counts, findings.lost), ([6, 5], 1));
     assert!(!findings.pass());
@@ -92,7 +92,7 @@ fn missing_in_both_places_is_lost_once() {
     let (book, mut found) = world();
     central(&mut found).pop();
     log(&mut found).pop();
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!((findings.lost, findings.missing.len()), (1, 2));
 }
 
@@ -103,7 +103,7 @@ fn a_message_never_acked_may_be_missing() {
         times: 1,
         acked: false,
     });
-    assert!(check(&book, &MACHINES, &found).pass());
+    assert!(check(&book, &PAYLOADS, &found).pass());
 }
 
 #[test]
@@ -112,12 +112,12 @@ fn a_copy_is_explained_only_by_a_device_that_sent_again() {
     let copy = log(&mut found)[0];
     log(&mut found).push(copy);
     central(&mut found).push(copy);
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!((findings.repeated, findings.unexplained), (0, 1));
     assert!(!findings.pass());
 
     book.devices[0][0].times = 2;
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(
         findings,
         Findings {
@@ -133,7 +133,7 @@ fn a_copy_in_central_only_is_counted_there() {
     let (book, mut found) = world();
     let copy = central(&mut found)[5];
     central(&mut found).push(copy);
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(
         findings,
         Findings {
@@ -148,12 +148,12 @@ fn a_copy_in_central_only_is_counted_there() {
 fn a_later_message_before_an_earlier_one_breaks_order() {
     let (book, mut found) = world();
     log(&mut found).swap(0, 2); // both of the first device
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(findings.order_broken, 1);
     assert!(!findings.pass());
     log(&mut found).swap(0, 2);
     log(&mut found).swap(0, 1); // of two devices: no order between them is promised
-    assert!(check(&book, &MACHINES, &found).pass());
+    assert!(check(&book, &PAYLOADS, &found).pass());
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_changed_byte_is_not_the_message() {
     let mut bytes = payload((0, 0));
     bytes[30] ^= 1;
     log(&mut found)[0] = sighting(&bytes);
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert_eq!((findings.foreign, findings.lost), (1, 1));
 }
 
@@ -170,14 +170,14 @@ fn a_changed_byte_is_not_the_message() {
 fn records_of_nobody_are_foreign() {
     let (book, mut found) = world();
     central(&mut found).push(sighting(b"71.3"));
-    assert_eq!(check(&book, &MACHINES, &found).foreign, 1);
-    assert!(!check(&book, &MACHINES, &found).pass());
+    assert_eq!(check(&book, &PAYLOADS, &found).foreign, 1);
+    assert!(!check(&book, &PAYLOADS, &found).pass());
 }
 
 #[test]
 fn a_run_in_which_nothing_was_acked_proves_nothing() {
     let nothing = Found([(Place::Log, vec![]), (Place::Central, vec![])]);
-    assert!(!check(&Book::new(0), &MACHINES, &nothing).pass());
+    assert!(!check(&Book::new(0), &PAYLOADS, &nothing).pass());
 }
 
 #[test]
@@ -188,9 +188,9 @@ fn gateways_of_a_site_have_the_same_copies() {
     book.devices[0][0].times = 2;
     let copy = log(&mut found)[0];
     found.0[1].1[0].push(copy);
-    assert_eq!(check(&book, &MACHINES, &found).unexplained, 1);
+    assert_eq!(check(&book, &PAYLOADS, &found).unexplained, 1);
     log(&mut found).push(copy);
-    let findings = check(&book, &MACHINES, &found);
+    let findings = check(&book, &PAYLOADS, &found);
     assert!(findings.pass());
     assert_eq!(findings.duplicates(), 1);
 }

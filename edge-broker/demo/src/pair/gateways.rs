@@ -25,7 +25,7 @@ pub struct Gateway {
     /// None while it has no power.
     pub process: Option<Process>,
     /// Everything that it told.
-    pub figures: Metrics,
+    pub metrics: Metrics,
 }
 
 impl Gateway {
@@ -42,7 +42,7 @@ impl Gateway {
         Ok(Gateway {
             name,
             spec,
-            figures: Metrics::of(process.pid()),
+            metrics: Metrics::of(process.pid()),
             process: Some(process),
         })
     }
@@ -50,7 +50,7 @@ impl Gateway {
     /// Kills it.
     pub fn cut(&mut self) {
         self.process = None;
-        self.figures.handle_end();
+        self.metrics.handle_end();
     }
 
     /// Stops it in order.
@@ -59,14 +59,14 @@ impl Gateway {
             Some(process) => process.stop().await,
             None => Ok(()),
         };
-        self.figures.handle_end();
+        self.metrics.handle_end();
         stopped
     }
 
     /// Starts it again, on what it left.
     pub async fn restore(&mut self) -> io::Result<()> {
         let (process, _) = self.spec.start().await?;
-        self.figures.pid = Some(process.pid());
+        self.metrics.pid = Some(process.pid());
         self.process = Some(process);
         Ok(())
     }
@@ -76,7 +76,7 @@ impl Gateway {
         if self.process.is_some()
             && let Some(report) = self.spec.answer().await
         {
-            self.figures.handle_report(report);
+            self.metrics.handle_report(report);
         }
     }
 }

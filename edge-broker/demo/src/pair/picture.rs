@@ -10,7 +10,7 @@ pub struct Watch {
     /// Microseconds from sending to PUBACK: median and 99th percentile.
     pub ack_us: (u64, u64),
     /// Messages since the start.
-    pub flow: Rate<Counters>,
+    pub rates: Rate<Counters>,
 }
 
 /// Messages since the start.
@@ -27,7 +27,7 @@ pub struct Counters {
 /// The first two lines of everything.
 pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
     let places = gateways.each_ref().map(|gateway| {
-        let (name, pid) = (gateway.name, process(gateway.figures.pid));
+        let (name, pid) = (gateway.name, process(gateway.metrics.pid));
         format!("  {name}  {pid}  mqtt {}", gateway.spec.mqtt)
     });
     let line = head.line("edge-broker demo --site");
@@ -36,18 +36,18 @@ pub fn lines(head: &Head, gateways: &[Gateway; 2]) -> String {
 
 /// The picture.
 pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
-    let flow = &watch.flow;
+    let rates = &watch.rates;
     let mut lines = vec![
-        bar(head, flow.elapsed()),
+        bar(head, rates.elapsed()),
         sent(
-            flow.of(|of| of.published),
-            flow.of(|of| of.acked),
+            rates.of(|of| of.published),
+            rates.of(|of| of.acked),
             watch.ack_us,
         ),
     ];
     lines.extend(gateways.iter().enumerate().map(|(at, gateway)| {
-        let in_log = columns(watch.flow.of(|of| of.in_logs[at]));
-        let devices = gateway.figures.report.devices.connected;
+        let in_log = columns(watch.rates.of(|of| of.in_logs[at]));
+        let devices = gateway.metrics.report.devices.connected;
         let state = match state(gateway) {
             OFF => OFF.to_owned(),
             state => format!("{state:<9}{devices} devices"),
@@ -60,10 +60,10 @@ pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
 /// The line for a file or a pipe.
 pub fn line(gateways: &[Gateway; 2], watch: &Watch) -> String {
     let [first, second] = gateways.each_ref().map(state);
-    let counter = |count: fn(&Counters) -> u64| watch.flow.of(count).0;
+    let counter = |count: fn(&Counters) -> u64| watch.rates.of(count).0;
     format!(
         "t={}s {}={first} {}={second} published={} acked={} in_{}={} in_{}={}\n",
-        watch.flow.elapsed().as_secs(),
+        watch.rates.elapsed().as_secs(),
         NAMES[0],
         NAMES[1],
         counter(|of| of.published),
@@ -79,7 +79,7 @@ const OFF: &str = "off";
 
 /// A gateway's part in the site, as it says itself.
 pub fn state(gateway: &Gateway) -> &'static str {
-    let mut members = gateway.figures.report.members.iter();
+    let mut members = gateway.metrics.report.members.iter();
     match members.find(|one| one.is_self) {
         _ if gateway.process.is_none() => OFF,
         Some(own) if own.leads => "leads",

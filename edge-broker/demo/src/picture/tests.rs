@@ -54,13 +54,13 @@ fn watch() -> Watch {
     };
     watch.handle_report(report, 29_941);
     watch
-        .flow
+        .rates
         .handle_sample(Duration::from_millis(14_100), counters(0, 0, 0));
-    watch.flow.handle_sample(
+    watch.rates.handle_sample(
         Duration::from_millis(14_300),
         counters(27_911, 27_901, 1_121),
     );
-    watch.flow.handle_sample(
+    watch.rates.handle_sample(
         Duration::from_millis(15_300),
         counters(29_914, 29_902, 23_601),
     );

@@ -26,7 +26,7 @@ fn relay(uplink: &Uplink) -> SocketAddr {
         }
         Ok(())
     };
-    smol::spawn(accept(listener, Uplink::new(), serve)).detach();
+    smol::spawn(accept(listener, Uplink::default(), serve)).detach();
     let relays = Relays::new(uplink.clone());
     relays.to(&address.to_string()).unwrap()
 }
@@ -44,7 +44,7 @@ async fn port(wire: &mut Wire) -> io::Result<i32> {
 #[test]
 fn answers_about_brokers_name_relays() {
     smol::block_on(async {
-        let relay = relay(&Uplink::new());
+        let relay = relay(&Uplink::default());
         let named = port(&mut connect(relay).await).await.unwrap();
         assert_eq!(named, i32::from(relay.port()));
     });
@@ -53,7 +53,7 @@ fn answers_about_brokers_name_relays() {
 #[test]
 fn a_black_hole_swallows_requests_and_its_end_closes_connections() {
     smol::block_on(async {
-        let uplink = Uplink::new();
+        let uplink = Uplink::default();
         let relay = relay(&uplink);
         let mut wire = connect(relay).await;
         port(&mut wire).await.unwrap();
@@ -69,7 +69,7 @@ fn a_black_hole_swallows_requests_and_its_end_closes_connections() {
 #[test]
 fn a_refusal_closes_old_connections_and_new_ones() {
     smol::block_on(async {
-        let uplink = Uplink::new();
+        let uplink = Uplink::default();
         let relay = relay(&uplink);
         let mut wire = connect(relay).await;
         port(&mut wire).await.unwrap();
