@@ -94,7 +94,7 @@ impl Coordinator {
         timeout_ms: u32,
     ) {
         self.finish(id, false);
-        let change = TransactionChange::ImportJob {
+        let change = TransactionChange::Begun {
             producer,
             previous,
             timeout_ms,

@@ -1,7 +1,7 @@
 //! A transactional id in the state: its producer, and the transaction that is under way.
 //!
 //! ```text
-//! ImportJob ─▶ Empty ── Added ─▶ Ongoing ── Ended ─▶ Committed or Aborted ── Added ─▶ Ongoing …
+//! Begun ─▶ Empty ── Added ─▶ Ongoing ── Ended ─▶ Committed or Aborted ── Added ─▶ Ongoing …
 //! ```
 //! The markers of a transaction are in the frame of its `Ended`. So there are no phases in between,
 //! and a transaction ends in all partitions and groups, or in none.
@@ -66,7 +66,7 @@ settings::names!(TransactionPhase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionChange {
     /// Another producer, or another epoch of it, has the id.
-    ImportJob {
+    Begun {
         /// The producer from here on.
         producer: ProducerEpoch,
         /// See [`Transaction::previous`].
@@ -95,7 +95,7 @@ impl Transaction {
 impl Coordinated {
     pub(super) fn change_transaction(&mut self, id: String, change: TransactionChange) {
         match change {
-            TransactionChange::ImportJob {
+            TransactionChange::Begun {
                 producer,
                 previous,
                 timeout_ms,
