@@ -30,7 +30,7 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes door edge-site kafka-wire settings",
     ),
     ("host", "door edge-site settings"),
-    ("users", "bridge door edge-site host"),
+    ("users", "bridge door edge-site"),
     (
         "membership",
         "cloud-sync door edge-log edge-site host kafka-wire peers settings",

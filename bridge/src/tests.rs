@@ -1,7 +1,6 @@
 //! The whole door over real sockets, on a site in a temporary folder.
 //!
 //! The language is in `client`: `Door::open()`, `door.client("dev7")`, `client.publish(…)`.
-#![allow(clippy::unwrap_used)]
 
 mod backpressure;
 mod breaks;

@@ -193,8 +193,6 @@ async fn append(site: &Site, items: Vec<(TopicPartition, Record)>) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::packing::damaged;
 

@@ -1,5 +1,4 @@
 //! Tests that need several parts, and a Kafka door that stands in for central in them.
-#![allow(clippy::unwrap_used)]
 
 mod forward_rules;
 

@@ -1,5 +1,4 @@
 //! A connection without a socket: what its task leaves behind when a mistake of ours ends it.
-#![allow(clippy::unwrap_used)]
 
 use std::io;
 use std::panic::AssertUnwindSafe;

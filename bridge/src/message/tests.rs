@@ -1,5 +1,4 @@
 //! A message as a record, and the record as a message again.
-#![allow(clippy::unwrap_used)]
 
 use edge_site::{CleanupPolicy, Compression, Record};
 use kafka_wire::{BatchBuilder, RecordsBytes};

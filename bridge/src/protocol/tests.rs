@@ -1,5 +1,4 @@
 //! Tests of the state machine, with packets in and packets out.
-#![allow(clippy::unwrap_used)]
 
 use edge_site::{AckLevel, Appended, Refused};
 

@@ -202,8 +202,6 @@ fn decode(mut bytes: Bytes) -> Option<(u64, Message)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::codec::packet::{PublishProperties, QoS};
 

@@ -1,5 +1,4 @@
 //! `[central]`: defaults, spellings and refusals.
-#![allow(clippy::unwrap_used)]
 
 use super::{CentralConfig, Mechanism, OnRejected, SaslConfig, split_host_port};
 

@@ -65,8 +65,6 @@ fn problem(key: &'static str, path: &str) -> Option<FileProblem> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::path::Path;

@@ -1,6 +1,5 @@
 //! Every stage of a connection against a stand-in broker: it works, and where it fails it says
 //! so under the right name. Certificates are made here.
-#![allow(clippy::unwrap_used)]
 
 mod stand_in;
 

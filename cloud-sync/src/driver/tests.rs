@@ -1,7 +1,5 @@
 //! The status, also while the core is busy, and after a part of the forwarder has ended.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 

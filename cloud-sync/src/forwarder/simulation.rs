@@ -6,7 +6,6 @@
 //! seed: first occurrences of a partition arrive in order and without holes; a mark never passes a
 //! record that is neither there nor put aside; one refused topic holds up no other; memory stays
 //! bounded; once faults end everything arrives.
-#![allow(clippy::unwrap_used)]
 
 mod central;
 mod clock;

@@ -2,7 +2,6 @@
 //!
 //! [`Bench`] plays a friendly cluster that answers questions and reads at once; a test says what
 //! is committed, lets time pass and looks at the requests.
-#![allow(clippy::unwrap_used)]
 
 mod brokers;
 mod clock;

@@ -1,5 +1,4 @@
 //! Templates: what they allow and what comes out.
-#![allow(clippy::unwrap_used)]
 
 use super::TopicTemplate;
 

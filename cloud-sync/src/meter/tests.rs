@@ -1,5 +1,4 @@
 //! Figures that the site is told, and those shown meanwhile and after a restart.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Packing: nothing is lost, nothing comes twice, order and contents stay.
-#![allow(clippy::unwrap_used)]
 
 mod clients;
 

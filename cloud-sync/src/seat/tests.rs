@@ -1,5 +1,4 @@
 //! The line as text, the search for its place, and refusals that name their remedy.
-#![allow(clippy::unwrap_used)]
 
 use kafka_wire::protocol::{ApiKey, ErrorCode};
 

@@ -207,8 +207,6 @@ pub async fn connect(data: &Path) -> io::Result<Async<UnixStream>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

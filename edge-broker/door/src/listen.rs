@@ -156,8 +156,6 @@ pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::net::{Ipv4Addr, TcpStream};
 
     use super::*;

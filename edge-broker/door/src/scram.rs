@@ -196,8 +196,6 @@ pub fn field(message: &str, name: char) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     /// The exchange of RFC 7677 §3.

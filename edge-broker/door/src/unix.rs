@@ -22,8 +22,6 @@ pub fn bind_unix(path: &Path, mode: u32) -> io::Result<Async<UnixListener>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

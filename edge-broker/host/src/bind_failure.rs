@@ -50,8 +50,6 @@ fn in_use(address: SocketAddr, flag: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     /// The hint was to kill the gateway that had just ended.

@@ -116,8 +116,6 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     /// A service has no XDG_RUNTIME_DIR, and `/tmp` lay on the card that had turned read-only: the

@@ -72,8 +72,6 @@ const MARKER_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use kafka_protocol::records::RecordBatchDecoder;
 
     use super::*;

@@ -50,8 +50,6 @@ fn sorted(mut ips: Vec<IpAddr>, main: Option<IpAddr>) -> Vec<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

@@ -337,8 +337,6 @@ fn said(error: TopicError) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn request(host: &str) -> JoinRequest {

@@ -164,8 +164,6 @@ fn lock(data: &Path) -> io::Result<Option<File>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     /// A store with its own text in each name that it has.

@@ -207,8 +207,6 @@ fn from_base32(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn token(addresses: &[&str]) -> Token {

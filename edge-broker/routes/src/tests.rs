@@ -1,5 +1,4 @@
 //! Routes: first match, templates, names that collide, settings that contradict.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

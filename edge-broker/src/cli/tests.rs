@@ -1,7 +1,5 @@
 //! Every command that the help shows is one that the program takes.
 
-#![allow(clippy::unwrap_used)]
-
 mod pages;
 
 use clap::CommandFactory;

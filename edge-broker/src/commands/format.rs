@@ -117,8 +117,6 @@ fn headers(line: &Line) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn line() -> Line {

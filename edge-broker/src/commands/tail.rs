@@ -185,8 +185,6 @@ fn shown_bytes(bytes: &Blob) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use clap::Parser;
     use host::failure::Exit;
 

@@ -91,8 +91,6 @@ pub fn data_dir_by_default() -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     /// As with a folder of mode 0700: a look at it says neither yes nor no.

@@ -1,7 +1,5 @@
 //! Files and their mistakes, and that the sample file is the code's truth.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::{Path, PathBuf};
 
 use cloud_sync::CentralConfig;

@@ -1,7 +1,5 @@
 //! Configurations as people have them.
 
-#![allow(clippy::unwrap_used)]
-
 mod access;
 
 use std::fs;

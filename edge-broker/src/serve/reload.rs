@@ -46,8 +46,6 @@ fn said(fresh: &Config, running: &Config) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::config::Source;
 

@@ -1,5 +1,4 @@
 //! Topics of Kafka clients on a real site: which of them go to central, and after a restart.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! Users that another gateway of the site adds and removes.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Instant;
 
 use door::accounts::Login;

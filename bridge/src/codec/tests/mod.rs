@@ -1,5 +1,4 @@
 //! Tests of the codec: a table of mistakes, a second codec as oracle, many random frames.
-#![allow(clippy::unwrap_used)]
 
 mod differential;
 mod encoder;

@@ -1,5 +1,4 @@
 //! Retained messages for one client: a page at a time, and the others have their turn.
-#![allow(clippy::unwrap_used)]
 
 use std::task::Waker;
 

@@ -1,5 +1,4 @@
 //! Catching up in pieces: everything once and in order, and little of it in memory.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};

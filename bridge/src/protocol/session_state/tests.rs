@@ -1,5 +1,4 @@
 //! Messages under way: their packet ids, and the place in the log that they leave behind.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
 //! The index of retained messages: set, cleared, seen early.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::codec::packet::Publish;

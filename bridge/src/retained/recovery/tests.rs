@@ -1,5 +1,4 @@
 //! An unreadable record hides no other one, and comes back when it can be read.
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 use edge_site::{Compression, Record, TopicId};

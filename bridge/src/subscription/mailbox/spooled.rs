@@ -221,8 +221,6 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use edge_site::{Gauge, LogPosition};
 
     use super::*;

@@ -1,5 +1,4 @@
 //! SCRAM against the example of RFC 7677 §3, and its refusals.
-#![allow(clippy::unwrap_used)]
 
 use super::{BASE64, Engine, Hash, start};
 

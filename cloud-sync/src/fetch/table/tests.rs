@@ -1,5 +1,4 @@
 //! Transactions that commit, abort and stay open, as their batches lie in a log.
-#![allow(clippy::unwrap_used)]
 
 use kafka_wire::{BatchBuilder, Compression, Record};
 

@@ -1,5 +1,4 @@
 //! Bytes on the way at a time, over links from 9.6 kbit/s to a far data centre.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::VecDeque;
 

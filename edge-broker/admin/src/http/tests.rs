@@ -1,7 +1,5 @@
 //! A long answer over a real socket, read in pieces that fit no write of the other side.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 

@@ -21,8 +21,6 @@ impl Filter {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::Filter;
 
     fn fits(filter: &str, topic: &str) -> bool {

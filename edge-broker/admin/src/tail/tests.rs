@@ -1,7 +1,5 @@
 //! A tail over a real site: where it begins, what it lets through, where it ends.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 
 use edge_site::{AckLevel, AppendRequest, Record, SiteConfig};

@@ -146,8 +146,6 @@ fn verifier<'t>(tables: &'t Tables, name: &str, hash: Hash) -> Result<&'t Verifi
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::accounts::User;
     use crate::scram::Keys;

@@ -1,7 +1,5 @@
 //! Logins of every kind, and what changes mean for those who are logged in.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,4 @@
 //! Certificates of an independent maker, then the same spoilt in every way.
-#![allow(clippy::unwrap_used)]
 
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, DnValue, KeyPair, SanType, date_time_ymd,

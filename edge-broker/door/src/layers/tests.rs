@@ -1,5 +1,4 @@
 //! TLS and a WebSocket over each other, and clients that came to the wrong port.
-#![allow(clippy::unwrap_used)]
 
 use std::net::Shutdown;
 

@@ -1,7 +1,5 @@
 //! Files as people have them, and files with mistakes.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 #[test]

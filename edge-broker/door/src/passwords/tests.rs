@@ -1,7 +1,5 @@
 //! Stored forms: of this gateway, of Mosquitto, and lines that are none.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 /// Made by mosquitto_passwd 2.0.11; the last is argon2's own example in its reference program.

@@ -1,7 +1,6 @@
 //! Handshakes with rustls as the client, over real sockets: who gets in, with which certificate.
 //!
 //! The language: a `Plant` has an authority and the files of one listener.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};

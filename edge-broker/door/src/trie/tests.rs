@@ -1,5 +1,4 @@
 //! The tree against the plain definition of matching, and its own housekeeping.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

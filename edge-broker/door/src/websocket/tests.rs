@@ -1,5 +1,4 @@
 //! The stream behind the frames, with a client that reads late, and one that says good-bye.
-#![allow(clippy::unwrap_used)]
 
 use std::os::unix::net::UnixStream;
 

@@ -1,7 +1,5 @@
 //! Which events are written, and how.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -58,8 +58,6 @@ fn of_control_group(root: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn least_of(files: &[(&str, &str)], data_bytes: Option<u64>) -> (u64, &'static str) {

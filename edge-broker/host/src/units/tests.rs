@@ -1,7 +1,5 @@
 //! Values both ways, at their edges.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use super::*;

@@ -209,8 +209,6 @@ impl Endpoint {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use door::Anonymous;
 
     use super::*;

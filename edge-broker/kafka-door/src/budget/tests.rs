@@ -1,5 +1,4 @@
 //! The order in which memory is given.
-#![allow(clippy::unwrap_used)]
 
 use std::pin::pin;
 

@@ -1,5 +1,4 @@
 //! A batch accepts and refuses the right bytes, and setting a field changes that field alone.
-#![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
 

@@ -1,5 +1,4 @@
 //! Records that go in come out, also by another library's reader; buffers are reused.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::HashSet;
 

@@ -1,5 +1,4 @@
 //! Each codec gives back what it took, speaks with the libraries others use, and keeps to the cap.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{Read, Write};
 

@@ -1,5 +1,4 @@
 //! Merging changes how records are packed and nothing about them.
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,5 +1,4 @@
 //! Kept records are untouched, the others are gone, and the batch says where it began and ended.
-#![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
 

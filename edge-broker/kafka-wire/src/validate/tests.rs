@@ -1,5 +1,4 @@
 //! Each rule of the validator by a batch that breaks it, and the changes to a batch that passed.
-#![allow(clippy::unwrap_used)]
 
 mod any_batch;
 

@@ -1,5 +1,4 @@
 //! Frames come back as they went in, and nothing else is taken for one.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

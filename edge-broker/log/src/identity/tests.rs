@@ -1,5 +1,4 @@
 //! The identity file keeps what was synced, whatever was written after it.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::sim::MemDisk;

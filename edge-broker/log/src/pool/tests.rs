@@ -1,5 +1,4 @@
 //! Things are opened beside each other, each by one thread.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;

@@ -1,5 +1,4 @@
 //! Stores that hold what no store writes.
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 

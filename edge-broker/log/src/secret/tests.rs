@@ -1,5 +1,4 @@
 //! The tag is what its paper says, and the secret is found again.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::sim::MemDisk;

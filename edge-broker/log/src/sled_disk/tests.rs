@@ -1,5 +1,4 @@
 //! Real slices in temporary folders.
-#![allow(clippy::unwrap_used)]
 
 mod foreign;
 

@@ -1,5 +1,4 @@
 //! Writes come back whole, in parts, and never damaged.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
 

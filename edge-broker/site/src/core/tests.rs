@@ -1,5 +1,4 @@
 //! One core, driven by hand: invented time, persists that end when the test says so.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -445,8 +445,6 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn at(frame: u64, offset: i64) -> LogPosition {

@@ -144,8 +144,6 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn session(frame: u64) -> Option<Session> {

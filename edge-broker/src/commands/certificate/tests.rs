@@ -1,5 +1,4 @@
 //! Certificates of a folder: made, renewed, and refused by nobody who trusts the authority.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,7 +1,5 @@
 //! The picture of a gateway in trouble, and the shape of its JSON.
 
-#![allow(clippy::unwrap_used)]
-
 use admin::report::*;
 use cloud_sync::LinkStatus;
 use device_door::DeviceStats;

@@ -1,7 +1,5 @@
 //! A file that Mosquitto 2.0.11 wrote, older and newer ones, and damaged ones.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 /// Two clients with messages waiting, one of a shared subscription, and two retained messages.

@@ -1,7 +1,5 @@
 //! The file of a real Mosquitto, and messages that clients had not released.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::import::database::read;
 

@@ -1,5 +1,4 @@
 //! The note by itself, and beside a forwarder whose log cannot be written.
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 use cloud_sync::CloudSync;

@@ -1,7 +1,5 @@
 //! Files that change while the gateway runs.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
 
 use door::accounts::Login;

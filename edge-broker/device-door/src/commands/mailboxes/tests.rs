@@ -1,5 +1,4 @@
 //! Commands in boxes: each once, in order, whatever the state forgot.
-#![allow(clippy::unwrap_used)]
 
 use edge_site::{RecordBatch, Unpacked};
 use kafka_wire::{BatchBuilder, Compression, Header, Record};

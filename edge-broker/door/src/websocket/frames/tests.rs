@@ -1,5 +1,4 @@
 //! Frames of a client in any split, and those that no client may send.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

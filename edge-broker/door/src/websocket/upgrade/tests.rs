@@ -1,5 +1,4 @@
 //! Requests of browsers, of devices, and of others.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

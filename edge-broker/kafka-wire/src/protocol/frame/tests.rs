@@ -1,5 +1,4 @@
 //! Frames as both ends see them, and what a hostile end may send.
-#![allow(clippy::unwrap_used)]
 
 use kafka_protocol::messages::{RequestHeader as Theirs, ResponseHeader as TheirResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, decode_request_header_from_buffer};

@@ -1,6 +1,5 @@
 //! Every message in every version, byte for byte against `kafka-protocol`: what it writes we read
 //! as the same fields, and write again as the same bytes. Damaged copies of each request follow.
-#![allow(clippy::unwrap_used)]
 
 mod any_request;
 mod inventing;

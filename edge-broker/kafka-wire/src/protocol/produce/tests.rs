@@ -1,5 +1,4 @@
 //! Field by field against `kafka-protocol`, and what happens to a batch on its way into a frame.
-#![allow(clippy::unwrap_used)]
 
 use kafka_protocol::messages::ProduceRequest as TheirRequest;
 use kafka_protocol::protocol::Decodable;

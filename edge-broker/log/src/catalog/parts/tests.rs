@@ -1,5 +1,4 @@
 //! The running sums of slices against counting everything anew, by seeds.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::TopicId;

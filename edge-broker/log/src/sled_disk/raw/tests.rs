@@ -1,5 +1,4 @@
 //! Files with values at awkward places.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::fs;

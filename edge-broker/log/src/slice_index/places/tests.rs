@@ -1,5 +1,4 @@
 //! Places come back as they were noted, and cost little.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

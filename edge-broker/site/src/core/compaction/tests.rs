@@ -1,5 +1,4 @@
 //! Up to where which partitions are compacted.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::TopicId;
 

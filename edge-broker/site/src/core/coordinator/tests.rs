@@ -1,5 +1,4 @@
 //! Groups and transactions, call by call.
-#![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
 

@@ -1,5 +1,4 @@
 //! Sessions begin, change and end.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

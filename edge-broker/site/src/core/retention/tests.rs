@@ -1,5 +1,4 @@
 //! Three slices of two topics, and what goes from them.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::TopicId;
 

@@ -1,5 +1,4 @@
 //! From the boot with a wrong clock to mended stamps: a core, its log, and reboots on that log.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

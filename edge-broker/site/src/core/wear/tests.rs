@@ -1,5 +1,4 @@
 //! The bucket against an invented clock: whole days of load in a moment.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

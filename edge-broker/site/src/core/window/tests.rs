@@ -1,5 +1,4 @@
 //! Overwriting, eviction, terms, fetching.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Frames of some boots and gateways, and how old they look.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

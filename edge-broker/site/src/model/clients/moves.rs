@@ -172,8 +172,6 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     const A: u64 = 1;

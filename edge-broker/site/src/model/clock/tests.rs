@@ -1,5 +1,4 @@
 //! Clocks that leap, boots that end too early: what becomes of the stamps made meanwhile.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Which records a walk gives, in which order, and what it does not touch.
-#![allow(clippy::unwrap_used)]
 
 use bytes::{BufMut, BytesMut};
 use kafka_wire::{BatchBuilder, Compression, Record};

@@ -1,5 +1,4 @@
 //! The stored form, fixed for ever.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::model::committed_frame::LogPosition;

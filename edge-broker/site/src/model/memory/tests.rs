@@ -1,5 +1,4 @@
 //! The shares fit the sum, and what is shed comes in its order.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

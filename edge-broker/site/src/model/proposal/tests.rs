@@ -1,5 +1,4 @@
 //! A proposal as bytes, whole and damaged.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::TopicId;
 use kafka_wire::{BatchBuilder, Compression, Record};

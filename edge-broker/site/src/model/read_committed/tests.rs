@@ -1,5 +1,4 @@
 //! Transactions on a real site, as the forwarder, a joining gateway and compaction see them.
-#![allow(clippy::unwrap_used)]
 
 use kafka_wire::{BatchBuilder, Compression, Record};
 

@@ -1,5 +1,4 @@
 //! Frames in, marks and topics out.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader};
 use kafka_wire::{BatchBuilder, Compression, Record};

@@ -1,5 +1,4 @@
 //! Names and settings.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

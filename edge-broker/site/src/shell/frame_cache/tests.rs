@@ -1,5 +1,4 @@
 //! Frames and batches that are found in memory, and those that are not any more.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::TopicId;
 use kafka_wire::{BatchBuilder, Compression, Record};

@@ -1,5 +1,4 @@
 //! Readers of old frames while retention and compaction rewrite the files around them.
-#![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,4 @@
 //! Proposals in and out, over power cuts.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::sim::MemDisk;
 use edge_log::{FRAME_LEVEL, FrameBuilder};

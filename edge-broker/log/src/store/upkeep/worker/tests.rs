@@ -1,5 +1,4 @@
 //! A thread that ends in the middle of a job.
-#![allow(clippy::unwrap_used)]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,5 +1,4 @@
 //! A copier with invented answers.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::model::Level;

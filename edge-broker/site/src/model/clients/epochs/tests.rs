@@ -1,5 +1,4 @@
 //! Claims, fences and merges, one by one.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::model::state::Subscribed;

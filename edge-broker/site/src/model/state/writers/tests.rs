@@ -1,5 +1,4 @@
 //! Numbers in, offsets of repeats out.
-#![allow(clippy::unwrap_used)]
 
 use edge_log::TopicId;
 use kafka_wire::{BatchBuilder, Compression, Record};
