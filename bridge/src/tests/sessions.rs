@@ -158,9 +158,12 @@ fn a_client_that_goes_without_waiting_for_its_suback_is_subscribed() {
         let (mut hmi, _) = door.returning("hmi");
         hmi.send(&[&packet[..], &[0xe0, 0]].concat());
         while hmi.try_packet().is_some() {}
+        // The socket closes before the change is stored, and nothing is promised until then.
+        let is_gone = || door.bridge.stats().connected == 1;
+        test_support::wait_until("hmi is gone", Duration::from_secs(10), is_gone);
     };
-    say_and_go(subscribe(4, 1, "a", 1));
     let mut device = door.client("dev7");
+    say_and_go(subscribe(4, 1, "a", 1));
     device.publish("a", "1");
     assert_eq!(door.returning("hmi").0.payload(), "1");
     say_and_go(frame(0xa2, &[&[0, 2][..], &text(b"a")].concat()));
