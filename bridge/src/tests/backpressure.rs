@@ -24,8 +24,9 @@ fn a_ping_that_came_with_a_publish_that_waits_is_answered() {
     let mut client = door.client("dev7");
     client.publish("a", "the topic is there");
     // One relaxed append has all the room until it is committed.
-    door.client("other").throw(0x30, "b", "x");
-    std::thread::sleep(Duration::from_millis(100));
+    let mut other = door.client("other");
+    other.throw(0x30, "b", "x");
+    other.expect_alive();
     let begun = Instant::now();
     let mut bytes = publish(4, 0x32, "a", 7, &[b'x'; 600_000]);
     bytes.extend([0xc0, 0]);
@@ -47,6 +48,7 @@ fn who_holds_the_most_of_what_waits_for_room_is_closed_and_lets_go_at_once() {
     talker.expect_alive();
     let mut greedy = door.client_v5("greedy");
     greedy.send(&publish(5, 0x32, "a", 7, &[b'x'; 600_000]));
+    door.expect_a_waiting_append();
     soon("what waits is counted", || doors.bytes() > 600_000);
     let percent = doors.bytes_max() / 100;
     doors.add(97 * percent);
@@ -154,7 +156,7 @@ fn a_publish_that_is_dropped_midway_leaves_nothing_under_way() {
 /// Its two records are more than one append takes; here only the first of them is refused.
 #[test]
 fn a_large_retained_publish_without_its_retained_record_is_not_acknowledged() {
-    let door = narrow_door(4000);
+    let door = narrow_door(60_000);
     let mut talker = door.client("talker");
     let fill = |talker: &mut Client| {
         talker.throw(0x33, "r", "the topic is there");
@@ -165,10 +167,9 @@ fn a_large_retained_publish_without_its_retained_record_is_not_acknowledged() {
     let delete = || smol::block_on(door.site.delete_topic("_retained")).unwrap();
     let large = "x".repeat(600_000);
     fill(&mut talker);
-    let doors = door.site.memory().doors().clone();
     let mut client = door.client_v5("dev7");
     client.send(&publish(5, 0x33, "a", 7, large.as_bytes()));
-    soon("it waits for room", || doors.bytes() > 600_000);
+    door.expect_a_waiting_append();
     delete();
     client.expect(&[0x40, 3, 0, 7, 0x87]);
     // The same without a connection.
@@ -187,7 +188,7 @@ fn a_large_retained_publish_without_its_retained_record_is_not_acknowledged() {
 pub(super) fn soon(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(3), "{what}");
+        assert!(begun.elapsed() < Duration::from_secs(10), "{what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -98,7 +98,7 @@ fn a_job_that_expired_is_lost_once() {
 /// The session took it for stored, because another one of the same append was.
 #[test]
 fn a_message_at_qos_2_that_was_refused_when_its_client_left_is_stored_when_it_comes_again() {
-    let door = door_with_a_short_queue();
+    let door = door_with_a_short_queue(60_000);
     let (mut client, _) = door.returning("dev7");
     for topic in ["new/1", "a"] {
         client.publish(topic, "the topic is there");
@@ -109,8 +109,7 @@ fn a_message_at_qos_2_that_was_refused_when_its_client_left_is_stored_when_it_co
     let both = [("a", 8), ("new/1", 9)];
     let both = both.map(|(topic, pkid)| publish(4, 0x34, topic, pkid, &[b'0' + pkid as u8]));
     client.send(&both.concat());
-    let doors = door.site.memory().doors().clone();
-    soon("they wait for room", || doors.bytes() > 0);
+    door.expect_a_waiting_append();
     drop(client);
     smol::block_on(door.site.delete_topic("new.1")).unwrap();
     let (mut client, _) = door.returning("dev7");

@@ -11,6 +11,7 @@ use edge_site::{Record, Site, SiteConfig};
 use test_support::mqtt;
 pub(crate) use test_support::mqtt::frame;
 
+use super::backpressure::soon;
 use crate::{Bridge, BridgeConfig, ListenerConfig, RouteConfig, start};
 
 /// A running door with its site.
@@ -140,6 +141,12 @@ impl Door {
             version: 4,
             pkid: 0,
         }
+    }
+
+    /// Returns once an append waits for room in the queue of the site.
+    pub(crate) fn expect_a_waiting_append(&self) {
+        let waiters = || smol::block_on(self.site.status()).queue.waiters;
+        soon("an append waits for room", || waiters() > 0);
     }
 
     /// All records of a topic, committed by now.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use edge_site::LossCause;
 
+use super::backpressure::soon;
 use super::client::{Client, Door, frame, publish, route, subscribe, text};
 
 #[test]
@@ -212,18 +213,15 @@ fn a_slow_subscriber_loses_qos_0_and_it_is_counted() {
     for _ in 0..400 {
         device.throw(0x30, "flood", &filler);
     }
-    device.publish("else", "1");
-    let shed = door.bridge.stats().shed;
-    assert!(shed > 0);
+    // A PUBACK does not show that delivery has passed the flood, but the arrival of this does.
+    device.publish("flood", "last");
+    soon("some are shed", || door.bridge.stats().shed > 0);
     let mut got = 0;
-    slow.stream
-        .set_read_timeout(Some(Duration::from_millis(500)))
-        .unwrap();
-    while got + shed < 400 {
-        slow.message();
+    while slow.message().2 != "last" {
         got += 1;
     }
-    assert_eq!(got + door.bridge.stats().shed, 400);
+    let shed = door.bridge.stats().shed;
+    assert_eq!(got + shed, 400);
     // Stored and forwarded they are all the same: no message of the topic is lost.
     let lines = ledger(&door, &mut device);
     let slow = |line: &&(LossCause, String, u64)| line.0 == LossCause::SlowSubscriber;

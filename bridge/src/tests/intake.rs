@@ -250,10 +250,10 @@ fn what_was_acknowledged_is_there_after_a_restart() {
 }
 
 /// The queue of the site takes one append, and a relaxed one stays in it for a second.
-pub(super) fn door_with_a_short_queue() -> Door {
+pub(super) fn door_with_a_short_queue(relaxed_ms: u64) -> Door {
     let site_config = SiteConfig {
         queue_count_max: 1,
-        commit_interval_ms_relaxed: 1000,
+        commit_interval_ms_relaxed: relaxed_ms,
         ..SiteConfig::default()
     };
     let mut config = Door::config();
@@ -274,7 +274,7 @@ pub(super) fn door_with_a_short_queue() -> Door {
 /// A publish waits for its topic and those before it for room: both waits have their end.
 #[test]
 fn a_publish_to_a_new_topic_behind_a_full_queue_is_stored_and_acknowledged_in_order() {
-    let door = door_with_a_short_queue();
+    let door = door_with_a_short_queue(1000);
     let mut client = door.client("dev7");
     let mut filler = door.client("filler");
     filler.throw(0x30, "a", "takes the queue");
@@ -297,7 +297,7 @@ fn a_publish_to_a_new_topic_behind_a_full_queue_is_stored_and_acknowledged_in_or
 /// Three levels are three appends, and nobody but their connection wakes the second and third.
 #[test]
 fn what_waits_for_room_when_its_client_says_good_bye_is_stored() {
-    let door = door_with_a_short_queue();
+    let door = door_with_a_short_queue(1000);
     let mut client = door.client("dev7");
     let mut filler = door.client("filler");
     filler.throw(0x30, "a", "takes the queue");
@@ -321,7 +321,7 @@ fn what_waits_for_room_when_its_client_says_good_bye_is_stored() {
 /// behind the newest one.
 #[test]
 fn a_retained_message_is_acknowledged_from_the_disk_though_its_route_says_memory() {
-    let door = door_with_a_short_queue();
+    let door = door_with_a_short_queue(1000);
     let mut client = door.client_v5("dev7");
     client.send(&publish(5, 0x33, "fast/x", 9, b"1"));
     let ack = String::from_utf8_lossy(&client.packet()).into_owned();
@@ -337,7 +337,7 @@ fn a_retained_message_is_acknowledged_from_the_disk_though_its_route_says_memory
 /// The append was refused as a whole, and MQTT 5 clients throw away what is refused with a code.
 #[test]
 fn a_topic_that_is_deleted_takes_no_publish_to_another_one_with_it() {
-    let door = door_with_a_short_queue();
+    let door = door_with_a_short_queue(60_000);
     let mut client = door.client_v5("dev7");
     for topic in ["new/1", "a"] {
         client.publish(topic, "the topic is there");
@@ -348,8 +348,7 @@ fn a_topic_that_is_deleted_takes_no_publish_to_another_one_with_it() {
     let topics = ["a", "new/1", "a"].iter().zip(1..);
     let bytes = topics.map(|(topic, pkid)| publish(5, 0x32, topic, pkid, &[b'0' + pkid as u8]));
     client.send(&bytes.collect::<Vec<_>>().concat());
-    let doors = door.site.memory().doors().clone();
-    super::backpressure::soon("they wait for room", || doors.bytes() > 0);
+    door.expect_a_waiting_append();
     smol::block_on(door.site.delete_topic("new.1")).unwrap();
     let reasons: Vec<u8> = (0..3).map(|_| client.packet()[4]).collect();
     assert_eq!(reasons, [0, 0x87, 0]);
