@@ -74,11 +74,10 @@ impl Levels {
 
     fn of(&self, target: &str) -> LevelFilter {
         let name = released::name_of(target);
-        let fits = |module| is_within(&name, module) || is_within(target, module);
         let named = self
             .modules
             .iter()
-            .find(|(name, _)| fits(name))
+            .find(|(module, _)| is_within(&name, module))
             .map(|(_, level)| *level);
         named.unwrap_or_else(|| self.default.min(most_of(&name)))
     }

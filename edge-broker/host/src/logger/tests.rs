@@ -48,12 +48,24 @@ fn a_module_that_moved_follows_its_released_name() {
         ("edge_broker", "warn"),
         ("edge_broker::kafka", "debug"),
         ("edge_broker::peers::bringing", "trace"),
+        ("bridge::catch_up", "off"),
     ];
     let named = levels("info", &named);
     assert_eq!(named.of("kafka_door::client"), LevelFilter::Debug);
     assert_eq!(named.of("membership::backfill::keys"), LevelFilter::Trace);
+    assert_eq!(
+        named.of("bridge::delivery::catch_up::spool"),
+        LevelFilter::Off
+    );
     assert_eq!(named.of("membership::join"), LevelFilter::Warn);
     assert_eq!(levels("info", &[]).of("device_door"), LevelFilter::Info);
+}
+
+#[test]
+fn a_module_that_moved_does_not_follow_its_new_folder() {
+    let named = levels("info", &[("edge_broker::serve", "off")]);
+    assert_eq!(named.of("edge_broker::serve::banner"), LevelFilter::Off);
+    assert_eq!(named.of("edge_broker::serve::progress"), LevelFilter::Info);
 }
 
 #[test]
