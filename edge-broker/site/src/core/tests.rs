@@ -630,3 +630,45 @@ fn a_checkpoint_follows_a_slice_of_log() {
     let state = State::decode(&driver.checkpoints[1].data).unwrap();
     assert_eq!(state.applied_index, driver.checkpoints[1].index);
 }
+
+#[test]
+fn a_queued_operation_is_kept_if_raft_refuses_the_proposal_of_another_gateway() {
+    const OTHER: u64 = 8;
+    let mut config = config();
+    // The leader has room for a second frame, and Raft takes 12 MiB that are not committed.
+    config.site.raft_memory_bytes_max = 3 << 20;
+    config.site.compression = kafka_wire::Compression::None;
+    let mut driver = Driver::new(config);
+    driver.topics_done.clear();
+    driver.append(1, 10);
+    driver.core.handle_topic(driver.now, 2, ensure("other"));
+    let last_index = driver.core.indexes().0;
+
+    let record = Record {
+        value: Some(Bytes::from(vec![1; 1_000_000])),
+        ..Record::default()
+    };
+    let records = vec![(driver.tp(), record); 13];
+    let proposal = crate::model::proposal::Proposal {
+        store_id: OTHER,
+        boot_id: 2,
+        boot_ms: 1,
+        number: 1,
+        notes: vec![],
+        requests: vec![AppendRequest::records(records, AckLevel::Disk)],
+    };
+    let (after, parcel) = (0, proposal.encode());
+    let message = PeerMessage::HandIn { after, parcel };
+    driver.core.handle_message(driver.now, OTHER, message);
+    let answer = driver.core.poll_output();
+    assert!(matches!(
+        answer,
+        Some(Output::Send(OTHER, PeerMessage::Taken { number: 1, .. }))
+    ));
+    assert_eq!(driver.core.indexes().0, last_index, "Raft refused it");
+
+    driver.settle();
+    let outcome = driver.topics_done.pop().expect("the operation is answered");
+    assert_eq!(&*outcome.unwrap().unwrap().name, "other");
+    assert_eq!(driver.core.marks(driver.tp()).unwrap().committed_end, 14);
+}
