@@ -77,7 +77,7 @@ pub struct Store<D: Disk> {
 /// A checkpoint that could not be written is asked for again by the site, this much later.
 const CHECKPOINT_RETRY_MS: u64 = 1000;
 
-/// The findings of to go on from.
+/// The findings of recovery, to go on from.
 pub(crate) struct Start<D: Disk> {
     pub disk: D,
     pub catalog: Catalog,
