@@ -177,6 +177,9 @@ fn retained_messages_come_with_their_quality_and_properties_until_they_are_clear
         for (first, topic) in topics {
             device.say(first, topic, USER, "x");
         }
+        // The PUBACK and the PUBREC show that all three are stored.
+        assert_eq!(device.packet()[0], 0x40);
+        assert!(device.hears_within(5000), "no PUBREC");
         device.messages(0);
         late.ask_for("+/+", 2);
         let mut got = late.messages(3);
@@ -407,8 +410,8 @@ fn a_delayed_will_waits_no_longer_than_its_session() {
         let payload = [&[5, 17, 0, 0, 0, expiry_s][..], &text(b"dev7"), &will].concat();
         let mut client = door.socket_with(&connect(5, 0b110, 60, &payload));
         assert_eq!(client.packet()[3], 0);
-        drop(client);
         let begun = std::time::Instant::now();
+        drop(client);
         assert_eq!(watcher.payloads(1), ["gone"]);
         let waited_ms = begun.elapsed().as_millis();
         assert!(waited_ms >= at_least_ms, "{waited_ms} ms");

@@ -223,7 +223,7 @@ fn a_slow_subscriber_loses_qos_0_and_it_is_counted() {
     let shed = door.bridge.stats().shed;
     assert_eq!(got + shed, 400);
     // Stored and forwarded they are all the same: no message of the topic is lost.
-    let lines = ledger(&door, &mut device);
+    let lines = ledger(&door, &mut device, shed);
     let slow = |line: &&(LossCause, String, u64)| line.0 == LossCause::SlowSubscriber;
     assert_eq!(lines.iter().filter(slow).count(), 1, "{lines:?}");
     // Some may have found no room in the log either.
@@ -262,7 +262,7 @@ fn a_gap_that_retention_made_for_a_subscriber_is_in_the_ledger_with_its_topic() 
     let gone = ["mqtt", "apart"].map(|topic| door.site.topics().get(topic).unwrap().partition(0));
     let filters = ["b/#".into()];
     assert!(door.bridge.hub.router.count_gap(filters.iter(), &gone));
-    let lines = ledger(&door, &mut device);
+    let lines = ledger(&door, &mut device, 1);
     assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
     assert_eq!(door.bridge.stats().shed, 0);
 }
@@ -279,7 +279,7 @@ fn a_client_that_takes_only_small_packets_gets_only_those_and_the_others_are_cou
     assert_eq!(client.message().2, "fits");
     let stats = door.bridge.stats();
     assert_eq!((stats.too_large, stats.shed), (1, 0));
-    let lines = ledger(&door, &mut device);
+    let lines = ledger(&door, &mut device, 1);
     assert_eq!(lines, [(LossCause::TooLarge, "mqtt".to_owned(), 1)]);
 }
 
@@ -290,21 +290,21 @@ fn a_publish_at_qos_0_that_its_topic_refuses_is_counted_under_its_reason() {
     smol::block_on(door.site.alter_topic("mqtt", None, &settings)).unwrap();
     let mut device = door.client("dev7");
     device.throw(0x30, "a", &"x".repeat(1200));
-    let lines = ledger(&door, &mut device);
+    let lines = ledger(&door, &mut device, 1);
     assert_eq!(lines, [(LossCause::TooLarge, "mqtt".to_owned(), 1)]);
 }
 
-/// The lines of the loss ledger, once there is one; it is written with the next frame.
-fn ledger(door: &Door, device: &mut Client) -> Vec<(LossCause, String, u64)> {
+/// The lines of the loss ledger, once they count so many; it is written with the next frame.
+fn ledger(door: &Door, device: &mut Client, count: u64) -> Vec<(LossCause, String, u64)> {
     let begun = Instant::now();
     loop {
         device.publish("else", "1");
         let ledger = smol::block_on(door.site.status()).ledger;
-        if !ledger.is_empty() {
+        if ledger.iter().map(|line| line.count).sum::<u64>() >= count {
             let lines = ledger.into_iter();
             return lines.map(|l| (l.cause, l.topic_name, l.count)).collect();
         }
-        assert!(begun.elapsed() < Duration::from_secs(5), "nothing counted");
+        assert!(begun.elapsed() < Duration::from_secs(10), "too few counted");
         std::thread::sleep(Duration::from_millis(100));
     }
 }

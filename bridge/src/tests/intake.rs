@@ -2,7 +2,9 @@
 
 use edge_site::{AckLevel, SiteConfig, TopicWhenFull};
 
+use super::backpressure::soon;
 use super::client::{Door, connect, frame, publish, route, text};
+use super::order::quick_door;
 use crate::RouteConfig;
 
 fn headers(record: &edge_site::Record) -> Vec<(String, String)> {
@@ -210,19 +212,13 @@ fn a_good_bye_right_behind_its_message_loses_nothing() {
     client.send(&[&hello[..], &publish(4, 0x30, "new/a", 0, b"x"), &[0xe0, 0]].concat());
     client.expect(&[0x20, 2, 0, 0]);
     client.expect_closed();
-    for _ in 0..40 {
-        if door.records("mqtt").len() == 1 {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    panic!("the message is not in the log");
+    soon("the message is stored", || door.records("mqtt").len() == 1);
 }
 
 /// After a DISCONNECT nothing may come, and what is not acknowledged comes again (MQTT 5 §3.14.4).
 #[test]
 fn what_came_before_a_mistake_is_acknowledged_before_the_good_bye() {
-    let door = Door::open();
+    let door = quick_door(1);
     let mut client = door.client_v5("dev7");
     let second_connect = connect(5, 2, 60, &[&[0][..], &text(b"dev7")].concat());
     let bytes = [
@@ -249,7 +245,7 @@ fn what_was_acknowledged_is_there_after_a_restart() {
     assert_eq!(payloads(&door.records("mqtt")), expected);
 }
 
-/// The queue of the site takes one append, and a relaxed one stays in it for a second.
+/// The queue of the site takes one append, and a relaxed one stays in it for `relaxed_ms`.
 pub(super) fn door_with_a_short_queue(relaxed_ms: u64) -> Door {
     let site_config = SiteConfig {
         queue_count_max: 1,
@@ -306,15 +302,11 @@ fn what_waits_for_room_when_its_client_says_good_bye_is_stored() {
     let bytes = topics.map(|(topic, pkid)| publish(4, 0x32, topic, pkid, &[b'0' + pkid as u8]));
     client.send(&[bytes.collect::<Vec<_>>().concat(), vec![0xe0, 0]].concat());
     while client.try_packet().is_some() {}
-    for _ in 0..40 {
-        if payloads(&door.records("kept")) == ["3"] {
-            assert_eq!(payloads(&door.records("mqtt")), ["takes the queue", "1"]);
-            assert_eq!(payloads(&door.records("fast")), ["2"]);
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    panic!("the third message is not in the log");
+    soon("the third message is stored", || {
+        payloads(&door.records("kept")) == ["3"]
+    });
+    assert_eq!(payloads(&door.records("mqtt")), ["takes the queue", "1"]);
+    assert_eq!(payloads(&door.records("fast")), ["2"]);
 }
 
 /// The index of retained messages heard of no offset, and a later compaction put an older message
@@ -390,7 +382,7 @@ fn two_routes_with_two_levels_to_one_key_keep_the_order_of_its_messages() {
     for n in [1, 2, 3, 6, 7, 8] {
         client.expect(&[0x40, 2, 0, n]);
     }
-    super::backpressure::soon("all are stored", || door.records("one").len() == 8);
+    soon("all are stored", || door.records("one").len() == 8);
     let expected = ["1", "2", "3", "4", "5", "6", "7", "8"];
     assert_eq!(payloads(&door.records("one")), expected);
 }

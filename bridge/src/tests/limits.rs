@@ -43,9 +43,10 @@ fn half_open_connections_are_few_and_the_oldest_closes() {
             socket
         })
         .collect();
-    assert_eq!(door.bridge.stats().pre_auth, 4);
-    sockets[0].expect_closed();
+    soon("four have a seat", || door.bridge.stats().pre_auth == 4);
+    // It speaks before it has a seat, because a silent one keeps that for half a second only.
     sockets[7].send(&connect_v4("dev7", 60));
+    sockets[0].expect_closed();
     sockets[7].expect(&[0x20, 2, 0, 0]);
 }
 
@@ -94,8 +95,8 @@ fn clients_that_wait_for_their_refusal_are_few_too() {
 #[test]
 fn a_socket_without_connect_closes_in_time() {
     let door = Door::with(|config| config.mqtt.connect_timeout_s = 1);
-    let mut socket = door.socket_with(&[0x10]);
     let begun = Instant::now();
+    let mut socket = door.socket_with(&[0x10]);
     socket.expect_closed();
     assert!(begun.elapsed().as_millis() >= 900);
 }
@@ -248,13 +249,7 @@ fn a_message_larger_than_its_topic_takes_concerns_only_itself() {
     }
     assert_eq!(codes.last(), Some(&0xe0));
     assert_eq!(door.records("small").len(), 0);
-    for _ in 0..50 {
-        if door.records("mqtt").len() == 1 {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("the other message is missing");
+    soon("the other is stored", || door.records("mqtt").len() == 1);
 }
 
 #[test]

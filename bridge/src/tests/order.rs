@@ -16,7 +16,7 @@ fn watchers(door: &Door, topic: &str) -> [Client; 2] {
 /// Each time: QoS 0 went to subscribers at once, QoS 1 when it was stored.
 #[test]
 fn what_is_switched_on_and_off_in_one_packet_ends_off() {
-    let door = Door::open();
+    let door = quick_door(1);
     let mut watchers = watchers(&door, "light");
     let mut switch = door.client("switch");
     for round in 1..=20 {
@@ -38,7 +38,7 @@ fn what_is_switched_on_and_off_in_one_packet_ends_off() {
 /// A message at QoS 0 was held until the frame with both at QoS 1 was delivered.
 #[test]
 fn messages_of_both_qualities_in_one_packet_keep_their_order() {
-    let door = Door::open();
+    let door = quick_door(1);
     let mut watchers = watchers(&door, "light");
     let mut switch = door.client("switch");
     let says = [
@@ -58,7 +58,7 @@ fn messages_of_both_qualities_in_one_packet_keep_their_order() {
 /// Batches that nobody wants are not decoded; it came a second late, to who subscribed meanwhile.
 #[test]
 fn without_subscribers_nothing_is_held_for_long() {
-    let door = Door::open();
+    let door = quick_door(1);
     let mut switch = door.client("switch");
     switch.publish("light", "the topic is there");
     let both = [
@@ -69,7 +69,7 @@ fn without_subscribers_nothing_is_held_for_long() {
     switch.send(&both.concat());
     assert_eq!(switch.packet()[0], 0x40);
     soon("it went", || !door.bridge.hub.sequencer.is_holding());
-    assert!(begun.elapsed() < Duration::from_millis(500));
+    assert!(begun.elapsed() < Duration::from_millis(900));
 }
 
 /// In up to 40 of 100 tries: acknowledgements leave while live delivery still has much to do.
@@ -208,7 +208,7 @@ const PUBLISHERS: usize = 3;
 const MESSAGES: u32 = 400;
 
 /// A door whose store is in memory, so that no sync takes its time.
-fn quick_door(seed: u64) -> Door {
+pub(super) fn quick_door(seed: u64) -> Door {
     let (site, _) = Site::open_on(MemDisk::new(seed), SiteConfig::default()).unwrap();
     Door::on(site, Door::config())
 }

@@ -127,15 +127,18 @@ fn mqtt_5_is_told_that_it_was_taken_over() {
 /// MQTT 3.1.1: MQTT-3.1.2-8, MQTT-3.1.2-24. MQTT 5: MQTT-3.1.2-8, MQTT-3.1.2-22.
 #[test]
 fn a_silent_client_is_closed_after_one_and_a_half_keep_alives() {
-    let door = Door::open();
+    let door = super::order::quick_door(1);
     let mut watcher = watcher(&door);
     let payload = [text(b"dev7"), text(b"state"), text(b"gone")].concat();
+    // The keep-alive begins at some moment between these two.
+    let asked = std::time::Instant::now();
     let mut client = door.socket_with(&connect(4, 0x0e, 1, &payload));
     client.expect(&[0x20, 2, 0, 0]);
-    let begun = std::time::Instant::now();
+    let welcomed = std::time::Instant::now();
     client.expect_closed();
-    let silent_ms = begun.elapsed().as_millis();
-    assert!((1400..2500).contains(&silent_ms), "{silent_ms} ms");
+    let [most_ms, least_ms] = [asked, welcomed].map(|since| since.elapsed().as_millis());
+    assert!(most_ms >= 1400, "{most_ms} ms");
+    assert!(least_ms < 2500, "{least_ms} ms");
     assert_eq!(watcher.message().2, "gone");
 }
 

@@ -168,7 +168,7 @@ mod tests {
         let seats = [guests.enter(2), guests.enter(2)];
         let begun = Instant::now();
         let served = async {
-            smol::Timer::after(PATIENCE / 2).await;
+            smol::Timer::after(PATIENCE / 50).await;
             let [first, second] = seats;
             drop(first);
             second

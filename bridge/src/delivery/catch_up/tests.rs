@@ -31,7 +31,7 @@ fn flood(door: &Door) {
     }
     // A session leaves to live delivery the frames that this has not come to yet.
     let hub = &door.bridge.hub;
-    while hub.subscriptions.dispatching() < smol::block_on(hub.site.status()).committed_index {
+    while hub.subscriptions.dispatching() < hub.site.committed_index() {
         std::thread::sleep(Duration::from_millis(1));
     }
 }

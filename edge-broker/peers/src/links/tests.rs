@@ -338,6 +338,11 @@ fn a_full_lane_refuses_and_recovers_while_others_go_on() {
         let mut sent = 0;
         while gateway.links.send(9, Lane::Copy, piece.clone()) {
             sent += 1;
+            if sent == 4 {
+                // These fill the queue by themselves if the writer has not had its turn yet.
+                let room = gateway.links.ready(9, Lane::Copy);
+                door::within(Duration::from_secs(10), room).await;
+            }
             // The writer fills the window of the stream, and then the queue fills.
             Timer::after(Duration::from_millis(20)).await;
         }

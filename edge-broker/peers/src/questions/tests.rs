@@ -1,10 +1,15 @@
 //! Questions over loopback sockets.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use smol::block_on;
 
 use super::*;
 
 const LIMIT: Duration = Duration::from_secs(5);
+
+/// Counts the questions that said "wait" and have a place. Only one test asks those.
+static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 fn identity() -> Identity {
     Identity::open(tempfile::tempdir().unwrap().path()).unwrap()
@@ -15,6 +20,7 @@ fn identity() -> Identity {
 fn server(identity: &Identity) -> String {
     let desk = Desk::new(1, |key: Key, _, request: Bytes| async move {
         if request == "wait" {
+            WAITING.fetch_add(1, Ordering::Relaxed);
             smol::future::pending::<()>().await;
         }
         if request == "nothing" {
@@ -54,9 +60,9 @@ fn addresses_that_do_not_answer_are_told_apart_from_wrong_ones() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let silent = silent.local_addr().unwrap().to_string();
     let limit = Duration::from_millis(50);
-    let asked = |at| block_on(say(at, "hello", limit)).unwrap_err();
-    assert!(matches!(asked(&silent), AskError::Silent(_)));
-    assert!(matches!(asked("gateway"), AskError::Address(_)));
+    let asked = |at: &str, limit| block_on(say(at, "hello", limit)).unwrap_err();
+    assert!(matches!(asked(&silent, limit), AskError::Silent(_)));
+    assert!(matches!(asked("gateway", LIMIT), AskError::Address(_)));
 }
 
 #[test]
@@ -68,7 +74,11 @@ fn four_questions_take_all_places_and_a_fifth_hears_so() {
             smol::spawn(async move { say(&at, "wait", LIMIT).await })
         });
         let waiting: Vec<_> = waiting.collect();
-        smol::Timer::after(Duration::from_millis(500)).await;
+        let begun = Instant::now();
+        while WAITING.load(Ordering::Relaxed) < 4 {
+            assert!(begun.elapsed() < 4 * LIMIT, "fewer than four have a place");
+            smol::Timer::after(Duration::from_millis(5)).await;
+        }
         let refused = say(&at, "hello", LIMIT).await.unwrap_err();
         assert!(
             refused.to_string().contains("others are being answered"),
@@ -81,7 +91,9 @@ fn four_questions_take_all_places_and_a_fifth_hears_so() {
 #[test]
 fn an_address_that_asks_all_the_time_is_slowed_down() {
     let at = server(&identity());
-    let mut asked = (0..60).map(|_| block_on(say(&at, "hello", LIMIT)));
+    // All share one key: the allowance would grow back while sixty keys are written to the disk.
+    let own = identity();
+    let mut asked = (0..60).map(|_| block_on(ask(&at, None, &own, JOIN, "hello".into(), LIMIT)));
     let refused = asked.find_map(Result::err).unwrap();
     assert!(
         refused.to_string().contains("too many questions"),

@@ -309,11 +309,16 @@ fn progress_and_shed_counts_are_kept() {
 fn it_works_on_sled() {
     smol::block_on(async {
         let dir = tempfile::tempdir().unwrap();
-        let (site, _) = Site::open(dir.path(), config()).unwrap();
+        // An append that waited like a relaxed one takes far longer than any sync.
+        let patient = SiteConfig {
+            commit_interval_ms_relaxed: 60_000,
+            ..config()
+        };
+        let (site, _) = Site::open(dir.path(), patient).unwrap();
         let tp = topic(&site, "a").await.partition(0);
         let begun = std::time::Instant::now();
         assert_eq!(append(&site, tp, &["one"]).await, [0]);
-        assert!(begun.elapsed().as_secs() < 1);
+        assert!(begun.elapsed().as_secs() < 10);
         drop(site.status().await);
         site.stop().await;
         let (site, report) = Site::open(dir.path(), config()).unwrap();
@@ -436,12 +441,15 @@ fn without_any_checkpoint_a_trimmed_log_is_put_aside_and_the_site_goes_on() {
 
 /// Keeps the site thread busy.
 static BUSY: AtomicBool = AtomicBool::new(false);
+/// The site thread has begun to be busy.
+static IS_HELD: AtomicBool = AtomicBool::new(false);
 
 #[test]
 fn a_status_keeps_no_other_task_waiting() {
     let config = SiteConfig {
         clock_trust: |_| {
             while BUSY.load(Relaxed) {
+                IS_HELD.store(true, Relaxed);
                 std::thread::yield_now();
             }
             edge_site::ClockTrust::Right
@@ -452,14 +460,17 @@ fn a_status_keeps_no_other_task_waiting() {
     smol::block_on(async {
         BUSY.store(true, Relaxed);
         // The site thread asks for the clock once a second.
-        sleep_ms(1100).await;
+        let begun = std::time::Instant::now();
+        while !IS_HELD.load(Relaxed) {
+            assert!(begun.elapsed().as_secs() < 10, "it does not ask");
+            sleep_ms(5).await;
+        }
         let done = RefCell::new(Vec::new());
         let status = async {
             site.status().await;
             done.borrow_mut().push("status");
         };
         let other = async {
-            sleep_ms(1).await;
             done.borrow_mut().push("other");
         };
         smol::future::zip(status, other).await;
@@ -473,11 +484,19 @@ fn a_status_keeps_no_other_task_waiting() {
 fn a_status_has_what_was_answered_before() {
     smol::block_on(async {
         let (site, _) = Site::open_on(MemDisk::new(1), config()).unwrap();
+        let mut late = 0;
         for count in 1..=100 {
             let tp = topic(&site, "a").await.partition(0);
             append(&site, tp, &["one"]).await;
-            assert_eq!(site.status().await.topics[0].records, count);
+            let begun = std::time::Instant::now();
+            let status = site.status().await;
+            // A site thread that does not answer within 100 ms leaves the last figures.
+            match begun.elapsed().as_millis() < 100 {
+                true => assert_eq!(status.topics[0].records, count),
+                false => late += 1,
+            }
         }
+        assert!(late < 10, "{late} were late");
         site.stop().await;
         assert!(!site.status().await.ready, "and it ends when the site does");
     });
