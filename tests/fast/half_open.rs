@@ -4,28 +4,20 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 
 use test_support::gateway::Gateway;
 use test_support::mqtt::Hello;
-use test_support::{eventually, proved};
-
-/// Lets this process open so many sockets, if the system allows it.
-fn raise_file_limit(wanted: u64) -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    let allowed = limit.maximum.unwrap_or(wanted).min(wanted);
-    let raised = Rlimit {
-        current: Some(allowed),
-        maximum: limit.maximum,
-    };
-    let _ = setrlimit(Resource::Nofile, raised);
-    getrlimit(Resource::Nofile).current.unwrap_or(wanted)
-}
+use test_support::{eventually, proved, raise_file_limit, scratch_in_memory};
 
 #[test]
 fn ten_thousand_half_open_connections_leave_others_alone() {
-    let count = raise_file_limit(10_500).saturating_sub(500).min(10_000);
-    let mut gateway = Gateway::fresh();
+    raise_file_limit();
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let count = files.saturating_sub(500).min(10_000);
+    // One sync of a busy disk can take longer than an acknowledgement may.
+    let dir = scratch_in_memory();
+    let mut gateway = Gateway::start(dir.path());
     let mut device = gateway.connect(&Hello::v3("device"));
     device.publish_acked("before", b"x");
     let before = gateway.memory_bytes();

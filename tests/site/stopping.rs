@@ -64,7 +64,7 @@ fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
 
 #[test]
 fn the_leader_of_a_pair_without_a_referee_hands_over_before_it_stops() {
-    let network = Network::new();
+    let network = Network::in_memory();
     let [first, second] = site(&network, NO_REFEREE);
     let of_leader = pause_of_stop(first, &second);
     assert!(leads(&second));
@@ -78,7 +78,7 @@ fn the_leader_of_a_pair_without_a_referee_hands_over_before_it_stops() {
 
 #[test]
 fn the_leader_of_a_pair_with_a_referee_hands_over_before_it_stops() {
-    let network = Network::new();
+    let network = Network::in_memory();
     let referee = network.referee();
     let [first, second] = site(&network, &format!("referee = \"{}\"\n", referee.address));
     let pause = pause_of_stop(first, &second);
@@ -87,7 +87,7 @@ fn the_leader_of_a_pair_with_a_referee_hands_over_before_it_stops() {
 
 #[test]
 fn the_leader_of_three_hands_over_before_it_stops() {
-    let network = Network::new();
+    let network = Network::in_memory();
     let [first, second, _third] = site(&network, "");
     let pause = pause_of_stop(first, &second);
     proved!("a stop of one of three: {pause:.0?}");
@@ -121,6 +121,8 @@ fn a_pair_that_stops_together_keeps_its_leader() {
     let network = Network::new();
     let [first, second] = site(&network, NO_REFEREE);
     publish(&second, "1");
+    // A follower acknowledges from its own spool if the leader is slow.
+    has(&first, &["1"]);
     second.signal(Signal::TERM);
     first.stop();
     second.wait();
@@ -133,7 +135,7 @@ fn a_pair_that_stops_together_keeps_its_leader() {
 /// The place of its subscriber waited four seconds for a leader.
 #[test]
 fn a_gateway_whose_leader_is_gone_stops_without_waiting_for_it() {
-    let network = Network::new();
+    let network = Network::in_memory();
     let [first, second] = site(&network, NO_REFEREE);
     let mut reader = second.subscriber(&Hello::v3("reader").persistent(), "#", 1);
     publish(&second, "1");

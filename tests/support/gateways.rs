@@ -15,7 +15,7 @@ use crate::gateway::{Gateway, Setup, program};
 use crate::load::value;
 use crate::mqtt::{Client, Hello};
 use crate::process::Process;
-use crate::{eventually, scratch, wait_until};
+use crate::{eventually, scratch, scratch_in_memory, wait_until};
 
 /// How long a site may take to agree on something.
 pub const AGREED: Duration = Duration::from_secs(60);
@@ -39,10 +39,19 @@ pub struct Referee {
 impl Network {
     #[allow(clippy::new_without_default)]
     pub fn new() -> Network {
+        Network::on(scratch())
+    }
+
+    /// The same with its folders in memory, for time limits that one slow sync would break.
+    pub fn in_memory() -> Network {
+        Network::on(scratch_in_memory())
+    }
+
+    fn on(folder: tempfile::TempDir) -> Network {
         let (second, third) = (fastrand::u8(1..), fastrand::u8(..));
         Network {
             addresses: format!("127.{second}.{third}"),
-            folder: scratch(),
+            folder,
         }
     }
 
