@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, publish};
+use test_support::mqtt::{Client, Hello, SOON, publish};
 use test_support::{assert_contains, assert_contains_all, scratch};
 
 /// The password in what `user add` and `user password` print: a line of its own.
@@ -113,13 +113,13 @@ fn clients_log_in_by_name_and_password() {
     assert_eq!(codes("press-7", "wrong"), [4, 0x86]);
     assert_eq!(codes("press-8", &password), [4, 0x86]);
     assert_eq!(both().map(code), [5, 0x87]);
-    let said = gateway.said().join("\n");
-    let parts = [
+    for words in [
         "(user press-8) from",
         "there is no user of this name: see edge-broker user add",
         "the password is wrong: see edge-broker user password",
-    ];
-    assert_contains_all(&said, &parts);
+    ] {
+        gateway.wait_for_line(words, SOON);
+    }
 }
 
 #[test]

@@ -1,17 +1,18 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::UnixStream;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use firmware_client::wire::down::{Denial, Refusal};
 use firmware_client::{Event, Level};
 use kafka_wire::{Compression, Header};
 
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::mqtt::SOON;
+use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::sensor::{KEY_HEX, Sensor, serial_line};
 use test_support::{eventually, scratch};
@@ -228,32 +229,34 @@ fn a_program_on_this_machine_connects_by_a_socket_and_is_watched() {
     let config = format!("[device]\nsocket = \"@{name}\"");
     let gateway = Setup::on(dir.path()).config(&config).start();
     add(&gateway, "meter");
-    let mut watch = Command::new(env!("CARGO_BIN_EXE_edge-broker"));
-    watch
-        .args(["device", "watch", "meter", "--data"])
-        .arg(dir.path());
-    let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
-    let mut shown = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let words = ["device", "watch", "meter", "--data"];
+    let mut watch = Process::start(program().args(words).arg(dir.path()));
 
     let address = std::os::unix::net::SocketAddr::from_abstract_name(name).unwrap();
-    let connect = || UnixStream::connect_addr(&address).ok();
-    let line = eventually("the socket", Duration::from_secs(10), connect);
-    line.set_nonblocking(true).unwrap();
-    let mut sensor = Sensor::on("meter", line);
+    // The watcher does not say when it is ready, so the device connects anew until it is seen.
+    let mut sensor = eventually("a connection is watched", SOON, || {
+        let line = UnixStream::connect_addr(&address).ok()?;
+        line.set_nonblocking(true).unwrap();
+        let mut sensor = Sensor::on("meter", line);
+        sensor.client.connect(0);
+        sensor.drive_until(NOWHERE, |sensor| sensor.client.is_open());
+        shows(&watch.printed(), &["Challenge"]).then_some(sensor)
+    });
     let topic = sensor.client.topic("dev/meter/n").unwrap();
-    // The watcher may come a moment later.
-    std::thread::sleep(Duration::from_millis(500));
     sensor.publish(NOWHERE, topic, "71.3");
     sensor.drive_until(NOWHERE, |sensor| sensor.client.is_empty());
     assert_eq!(gateway.values("mqtt"), ["71.3"]);
-    for expected in ["Challenge", "Proof", "Publish", "Ack"] {
-        assert!(
-            shown.any(|line| line.unwrap().contains(expected)),
-            "{expected}"
-        );
-    }
-    watch.kill().unwrap();
-    watch.wait().unwrap();
+    watch.until("all frames", |lines| {
+        shows(lines, &["Challenge", "Proof", "Publish", "Ack"]).then_some(())
+    });
+}
+
+/// Whether the lines of `device watch` have these frames, in this order.
+fn shows(lines: &[String], frames: &[&str]) -> bool {
+    let mut lines = lines.iter();
+    frames
+        .iter()
+        .all(|frame| lines.any(|line| line.contains(*frame)))
 }
 
 /// A firmware update: the device comes back as another program, which subscribes to more.

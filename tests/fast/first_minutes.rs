@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::mqtt::{Client, End, Hello, Packet, SOON};
 use test_support::proved;
 
 /// One kind of client.
@@ -268,14 +268,18 @@ fn home_assistant_finds_what_was_discovered_and_who_is_gone() {
     for kind in [tasmota(), esphome(), zigbee2mqtt()] {
         drop(kind.first_minute(&gateway));
     }
-    std::thread::sleep(Duration::from_millis(300));
+    // A client that subscribes before the will is stored gets it live, without the retain flag.
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "tele/plug1/LWT", 1);
+    while watcher.receive().1 != b"Offline" {}
     for version in [4, 5] {
         let kind = home_assistant(version);
         let mut client = kind.first_minute(&gateway);
-        let got = settle(&mut client, kind.name);
-        let has = |topic: &str, payload: &str| {
-            got.iter()
-                .any(|(t, p, retain)| t == topic && p == payload.as_bytes() && *retain)
+        let mut has = |wanted: &str, text: &str| {
+            let is_it = |packet: &Packet| {
+                matches!(packet, Packet::Publish { topic, payload, retain: true, .. }
+                    if topic == wanted && payload == text.as_bytes())
+            };
+            client.try_wait(SOON, is_it).is_ok()
         };
         assert!(has(
             "homeassistant/sensor/greenhouse/temp/config",
@@ -285,10 +289,8 @@ fn home_assistant_finds_what_was_discovered_and_who_is_gone() {
             "homeassistant/sensor/0x00158d/battery/config",
             r#"{"name":"battery"}"#
         ));
-        assert!(
-            has("tele/plug1/LWT", "Offline"),
-            "the retained will: {got:?}"
-        );
+        assert!(has("tele/plug1/LWT", "Offline"), "the retained will");
+        let got = settle(&mut client, kind.name);
         let old = |g: &(String, Vec<u8>, bool)| g.0 == "homeassistant/sensor/0x00158d/old/config";
         assert!(
             !got.iter().any(|g| old(g) && g.2),

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello};
-use test_support::{assert_contains, eventually, scratch};
+use test_support::{assert_contains, eventually, scratch, wait_until};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,8 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
     assert!(is_rejected());
     reload("");
     says("log levels are info");
-    assert!(!is_rejected());
+    // The line is written before the alarm is cleared.
+    wait_until("the end of the alarm", PATIENCE, || !is_rejected());
 
     for signal in [Signal::USR1, Signal::USR2, Signal::XFSZ] {
         gateway.signal(signal);

@@ -47,9 +47,10 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
         longest_silence().filter(|silence| *silence >= HANGS)
     });
     assert!(gateway.stop().0.success());
-    let heard = heard.lock().unwrap();
-    let words = [heard.first(), heard.last()].map(|heard| heard.unwrap().1.as_str());
-    assert_eq!(words, ["READY=1", "STOPPING=1"]);
+    wait_until("STOPPING=1 is the last", Duration::from_secs(10), || {
+        heard.lock().unwrap().last().unwrap().1 == "STOPPING=1"
+    });
+    assert_eq!(heard.lock().unwrap()[0].1, "READY=1");
     let (every, silence) = (before.unwrap().as_millis(), silence.as_millis());
     proved!(
         "the watchdog hears of a gateway every {every} ms, and nothing for {silence} ms while a \

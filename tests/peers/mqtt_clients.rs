@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use test_support::gateway::Gateway;
 use test_support::mosquitto::Mosquitto;
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::{Client, Hello, SOON};
 use test_support::{proved, scratch, tools, wait_until};
 
 const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
@@ -32,6 +32,13 @@ fn publish(gateway: &Gateway, version: &str, args: &str) {
     );
 }
 
+/// Waits until so many subscriptions match a topic.
+fn await_subscribers(gateway: &Gateway, topic: &str, count: u64) {
+    wait_until("mosquitto_sub subscribes", SOON, || {
+        gateway.json(&format!("subscriptions --topic {topic}"))["total"] == count
+    });
+}
+
 #[test]
 fn mosquitto_publishes_a_thousand_lines_and_reads_them_back() {
     let gateway = Gateway::fresh();
@@ -40,14 +47,7 @@ fn mosquitto_publishes_a_thousand_lines_and_reads_them_back() {
         let args = format!("-q 1 -t {topic} -C 1000 -W 30 -F");
         let mut reader = mosquitto("mosquitto_sub", gateway.mqtt(), version, &args);
         let reader = reader.arg("%t %p").spawn().unwrap();
-        wait_until("mosquitto_sub subscribes", Duration::from_secs(10), || {
-            let said = gateway.get("/metrics").1;
-            let connected = said
-                .lines()
-                .find(|l| l.starts_with("edge_devices_connected "));
-            connected.is_some_and(|l| !l.ends_with(" 0"))
-        });
-        std::thread::sleep(Duration::from_millis(300));
+        await_subscribers(&gateway, &topic, 1);
         let args = format!("-q 1 -t {topic} -l");
         let writer = mosquitto("mosquitto_pub", gateway.mqtt(), version, &args).spawn();
         let mut writer = writer.unwrap();
@@ -84,7 +84,8 @@ fn mosquitto_retains_clears_and_leaves_a_will() {
         let with_will = "-t x --will-topic will/sub --will-payload gone --will-qos 1";
         let dying = mosquitto("mosquitto_sub", gateway.mqtt(), version, with_will).spawn();
         let mut dying = dying.unwrap();
-        std::thread::sleep(Duration::from_millis(500));
+        // The watcher is the other one.
+        await_subscribers(&gateway, "x", 2);
         dying.kill().unwrap();
         dying.wait().unwrap();
         assert_eq!(

@@ -50,6 +50,8 @@ fn a_new_card_takes_the_place_of_a_gateway() {
     let network = Network::new();
     let (first, second) = network.pair("");
     publish(&second, "1");
+    // A follower acknowledges from its own spool if the leader is slow.
+    has(&first, &["1"]);
     second.kill9();
     let third = network.start(3, "");
     join(

@@ -45,7 +45,8 @@ fn a_route_at_the_level_site_waits_for_the_second_disk() {
 
     let second = network.start(2, ROUTE);
     assert_eq!(level_within(&mut till, AGREED).as_deref(), Some("site"));
-    assert!(second.log("mqtt").iter().any(|one| one.value == "2"));
+    // A follower shows a message a moment after it has it on its disk.
+    has(&second, &["1", "2", "3"]);
 }
 
 #[test]

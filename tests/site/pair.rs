@@ -1,14 +1,11 @@
 //! Two gateways and a referee: each can be killed, and the other one goes on.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use test_support::eventually;
-use test_support::gateways::{AGREED, Network, has, publish, sees_lead};
+use test_support::gateways::{AGREED, Network, all_may_fail, has, publish, sees_lead};
 use test_support::mqtt::Hello;
 use test_support::proved;
-
-/// A site of two has told its referee within this time that both belong.
-const PAIRED: Duration = Duration::from_secs(5);
 
 #[test]
 fn either_gateway_of_a_pair_goes_on_alone() {
@@ -20,7 +17,8 @@ fn either_gateway_of_a_pair_goes_on_alone() {
     sees_lead(&second, "gw1");
 
     // Until the referee knows that both belong, only the first one may go on alone.
-    std::thread::sleep(PAIRED);
+    all_may_fail(&first, 2);
+    all_may_fail(&second, 2);
     first.kill9();
     let killed = Instant::now();
     publish(&second, "2");
@@ -29,7 +27,8 @@ fn either_gateway_of_a_pair_goes_on_alone() {
 
     let first = network.start(1, &settings);
     has(&first, &["1", "2"]);
-    std::thread::sleep(PAIRED);
+    all_may_fail(&second, 2);
+    all_may_fail(&first, 2);
     second.kill9();
     publish(&first, "3");
     sees_lead(&first, "gw1");

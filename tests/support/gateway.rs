@@ -165,8 +165,7 @@ impl Setup {
             if let Some(address) = ready(&process.printed()) {
                 break address;
             }
-            if let Some(status) = process.child.try_wait().expect("a child") {
-                std::thread::sleep(Duration::from_millis(100));
+            if let Some(status) = process.status() {
                 let said = process.printed();
                 return Err(Ended { status, said });
             }

@@ -198,7 +198,7 @@ impl Process {
     }
 
     /// The exit status. With it, all output has been read.
-    fn status(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn status(&mut self) -> Option<ExitStatus> {
         let status = self.child.try_wait().unwrap()?;
         for listener in self.listeners.drain(..) {
             listener.join().unwrap();
