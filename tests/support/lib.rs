@@ -84,7 +84,9 @@ pub fn scratch() -> tempfile::TempDir {
 /// The same in memory where the machine has such a place: for folders nobody cuts the power of.
 pub fn scratch_in_memory() -> tempfile::TempDir {
     let shm = Path::new("/dev/shm");
-    let root = if shm.is_dir() {
+    // A container has 64 MB there, which is less than a gateway leaves free on its disk.
+    let free = rustix::fs::statvfs(shm).map_or(0, |fs| fs.f_bavail * fs.f_frsize);
+    let root = if free >= 1 << 30 {
         shm.to_path_buf()
     } else {
         scratch_root()
