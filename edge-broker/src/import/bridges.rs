@@ -64,7 +64,8 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
         names.push(name);
     }
     if !blocks.is_empty() {
-        draft.differences.push(remarks::BACKLOG.to_owned());
+        let differences = [remarks::BACKLOG, remarks::CLIENT_ID];
+        draft.differences.extend(differences.map(str::to_owned));
     }
 }
 
@@ -229,6 +230,10 @@ impl Bridge<'_> {
             draft.miss(line, &format!("{}\n{remedy}", remarks::TURNS_OFF));
         }
         uplink.is_off = !obstacles.is_empty();
+        if let Some((_, keys)) = uplink.sections.first_mut().filter(|_| uplink.is_off) {
+            // It is turned on later, and would then skip the imported queue of its bridge.
+            keys.add("start", quoted("oldest"), None);
+        }
         draft.uplinks.push(uplink);
         remarks::add(draft, block);
     }

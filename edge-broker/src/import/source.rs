@@ -48,7 +48,10 @@ impl Line {
         let first = whole.split('\r').next().unwrap_or_default();
         let option = first.split([' ', '=', ':']).next().unwrap_or_default();
         let name = option.replace('\0', "").to_ascii_lowercase();
-        let is_secret = name.contains("pass") && !name.contains("file") || name == "bridge_psk";
+        let before_at = first.rsplit_once('@').map(|(before, _)| before);
+        let has_login = before_at.is_some_and(|it| it.contains(':') || name.starts_with("addr"));
+        let is_secret =
+            name.contains("pass") && !name.contains("file") || name == "bridge_psk" || has_login;
         match () {
             () if is_secret => format!("{option} …"),
             () if first.len() < whole.len() => format!("{first} …"),

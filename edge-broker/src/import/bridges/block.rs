@@ -33,6 +33,16 @@ pub fn option(line: &Line) -> &str {
     alias.map_or(&line.key, |(_, name)| name)
 }
 
+/// Whether a line `address` has a login, which Mosquitto does not take there either.
+pub fn has_login(line: &Line) -> bool {
+    words_of(line).any(|word| word.contains('@'))
+}
+
+fn words_of(line: &Line) -> impl Iterator<Item = &str> {
+    let words = line.value.split_ascii_whitespace();
+    words.take_while(|word| !word.starts_with('#'))
+}
+
 impl<'l> Block<'l> {
     /// The blocks, and the options of bridges that follow one but stand in another file.
     pub fn all(lines: &'l [Line]) -> (Vec<Block<'l>>, Vec<&'l Line>) {
@@ -90,11 +100,9 @@ impl<'l> Block<'l> {
 
     /// The host and the port of each address. The port is 1883 by default, also with TLS.
     fn addresses(&self) -> impl Iterator<Item = (&'l str, &'l str)> {
-        let text = self.line("address").map_or("", |line| &line.value);
-        let words = text.split_ascii_whitespace();
-        let words = words.take_while(|word| !word.starts_with('#'));
-        // Mosquitto takes no login in an address, and it must not be printed.
-        let words = words.filter(|word| !word.contains('@'));
+        // A password may have spaces, so no word of such a line may be printed.
+        let line = self.line("address").filter(|line| !has_login(line));
+        let words = line.into_iter().flat_map(words_of);
         words.map(|word| word.rsplit_once(':').unwrap_or((word, "1883")))
     }
 

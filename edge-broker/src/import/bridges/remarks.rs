@@ -1,7 +1,7 @@
 //! The options of a bridge that are not taken over as they are, and what to do about each. Pure,
 //! but for a look at the file with the private key.
 
-use super::block::{Block, option};
+use super::block::{Block, has_login, option};
 use super::topics::Topic;
 use crate::import::draft::Draft;
 use crate::import::source::Line;
@@ -45,8 +45,11 @@ pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
     });
     let mut lines = block.lines.iter().copied();
     let placeholder = lines.find(|it| it.value.contains("{site}") && !it.key.contains("pass"));
+    let login = block.line("address").filter(|line| has_login(line));
+    let lacks_address = block.urls().is_empty() && login.is_none();
     let found = [
-        (block.urls().is_empty().then_some(block.head), NO_ADDRESS),
+        (lacks_address.then_some(block.head), NO_ADDRESS),
+        (login, LOGIN),
         // An uplink without lines would send every message.
         (block.topics.is_empty().then_some(block.head), NO_TOPIC),
         (block.line("bridge_psk"), PSK),
@@ -115,6 +118,12 @@ pub const BACKLOG: &str = "\
 While an uplink is down, its messages wait in the log, also those at QoS 0, whatever cleansession
 and max_queued_messages say. Remove `qos = 0` from a line that must lose nothing in flight.";
 
+/// Said of every configuration with a bridge, too.
+pub const CLIENT_ID: &str = "\
+An uplink has the client id of its bridge, so that the session at the other broker goes on. Stop
+Mosquitto before the gateway starts, or each will close the other's connection. Without
+remote_clientid, the id has the name of this machine: give every site a client_id of its own.";
+
 /// The first sentence about a line that keeps an uplink off.
 pub const TURNS_OFF: &str = "The uplink of this bridge is off.";
 
@@ -141,6 +150,8 @@ const NO_VALUE: &str = "This option needs a value, and is left out. Correct it a
 const NO_FLAG: &str =
     "This is neither true nor false, so the default holds. Correct it and import again.";
 const NO_ADDRESS: &str = "It has no address of the form HOST:PORT. Add one and import again.";
+const LOGIN: &str = "\
+An address takes no login. Move it to remote_username and remote_password, and import again.";
 const NO_TOPIC: &str = "It has no valid line `topic`. Add one and import again.";
 const PSK: &str = "There are no pre-shared keys. Use a password over TLS, or a certificate.";
 const OCSP: &str = "The uplink would not ask whether the broker's certificate is revoked.";

@@ -49,6 +49,13 @@ fn a_bridge_with_the_defaults_of_mosquitto_keeps_them() {
 }
 
 #[test]
+fn the_import_says_that_mosquitto_has_the_same_client_id() {
+    let made = import("connection up\naddress a # of me@b\ntopic a\n", &[]);
+    assert_eq!(uplinks(&made).len(), 1, "{made}");
+    check(&made, &["[[uplink]]", "has the client id of its bridge"]);
+}
+
+#[test]
 fn each_option_with_a_counterpart_becomes_its_key() {
     let keys = only(
         "addresses a.example:8883 2001:db8::1:8884 b.example # spare\nround_robin true\n\
@@ -149,12 +156,17 @@ fn a_bridge_that_would_trust_or_send_more_is_off() {
         ("address a\ntopic # out 1 a b\n", "no valid line `topic`"),
         ("address a\ntopic {site}/#\n", "in the place of {site}"),
         ("topic a\n", "no address"),
+        ("address me:secret@a\ntopic a\n", "takes no login"),
         ("address a:70000\ntopic a\n", "mqtt needs a host, a port"),
     ];
     for (options, reason) in cases {
         let made = import(&format!("connection up\n{options}"), &[]);
         assert!(uplinks(&made).is_empty(), "{made}");
-        check(&made, &["# [[uplink]]", "need you", "is off", reason]);
+        let start = "# start = \"oldest\"";
+        check(
+            &made,
+            &["# [[uplink]]", start, "need you", "is off", reason],
+        );
     }
 }
 
@@ -198,6 +210,9 @@ fn no_password_is_printed_wherever_it_stands() {
         format!("remote_password hunter2\n{bridge}"),
         format!("{bridge}password hunter2\n").replace('\n', "\r"),
         "connection up\naddress mqtt://me:hunter2@a:1883\ntopic a\n".to_owned(),
+        format!("{bridge}addresses a b me:hunter2@c\n"),
+        format!("{bridge}address me:hunter2 x@c\nadress me:hunter2@c\n"),
+        format!("address me:hunter2@c\n{bridge}"),
     ];
     for text in texts {
         let made = import(&text, &[]);
