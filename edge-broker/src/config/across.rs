@@ -6,7 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use bridge::{ListenerConfig, RouteConfig, StartError};
+use bridge::{ListenerConfig, StartError};
 use door::{parse_address, resolve};
 use edge_site::AckLevel;
 use host::machine::Medium;
@@ -28,22 +28,11 @@ impl Config {
         problems
     }
 
-    /// Devices of such a route would wait for ever.
+    /// Devices of such a route would wait for ever, or be told of a delivery that never happens.
     fn levels(&self, place: &Place<'_>) -> Option<Problem> {
-        let central = self.uplinks.first().filter(|one| one.kafka().is_some());
-        let remedy = |route: &RouteConfig| match central {
-            None => Some("name the cluster in central.bootstrap".to_owned()),
-            // A name that is made from the MQTT topic is known only when a message comes.
-            Some(one) if route.topic.contains('{') || one.cursor().selects(&route.topic) => None,
-            Some(one) => Some(format!(
-                "add {} to {}",
-                route.topic,
-                one.label().key("topics")
-            )),
-        };
-        let routes = self.bridge.routes.iter().enumerate();
-        let mut routes = routes.filter(|(_, route)| route.ack == AckLevel::Central);
-        let (at, remedy) = routes.find_map(|(at, route)| Some((at, remedy(route)?)))?;
+        let mut routes = self.bridge.routes.iter();
+        let at = routes.position(|route| route.ack == AckLevel::Central)?;
+        let remedy = self.remedy_for_central_acks()?;
         let key = format!("route[{at}].ack");
         Some(place.problem(&key, format!("{key} is central: {remedy}")))
     }

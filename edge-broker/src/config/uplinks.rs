@@ -159,6 +159,34 @@ fn placed(position: usize, key: &str, reason: &str, place: &Place<'_>) -> Proble
 }
 
 impl Config {
+    /// Whether the ack level `central` can be granted.
+    pub fn acknowledges_central(&self) -> bool {
+        self.remedy_for_central_acks().is_none()
+    }
+
+    /// The change that the ack level `central` needs, if any. That level is read off a mark, so the
+    /// uplink must never pass a record: only `central` begins with the oldest one and runs beside
+    /// every version, and only with `hold` does a full store keep records for it.
+    pub(super) fn remedy_for_central_acks(&self) -> Option<String> {
+        let Some(first) = self.uplinks.first().filter(|one| one.kafka().is_some()) else {
+            return Some("name the cluster in central.bootstrap".into());
+        };
+        let (name, settings) = (first.name(), &first.settings);
+        let needs = [
+            (name != CENTRAL, r#"name = "central""#),
+            (!settings.hold, "hold = true"),
+            (
+                !settings.topics.iter().any(|it| it == "*"),
+                r#"topics = ["*"]"#,
+            ),
+        ];
+        let needs: Vec<_> = needs.iter().filter(|it| it.0).map(|it| it.1).collect();
+        (!needs.is_empty()).then(|| {
+            let keys = needs.join(" and ");
+            format!("the uplink {name} could pass a message by, so give it {keys}")
+        })
+    }
+
     /// Reads the files that the `[[uplink]]` sections name, and returns those that cannot be used.
     /// They do not keep a gateway from starting, because it reads them for each connection.
     pub fn unusable_files(&self) -> Vec<Problem> {

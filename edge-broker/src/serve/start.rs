@@ -79,7 +79,7 @@ async fn start_on_log(
     smol::spawn(kafka.forward_rules.clone().apply(site.clone())).detach();
     let devices = device_door::start(
         &config.device,
-        !central.bootstrap.is_empty(),
+        config.acknowledges_central(),
         &site,
         &bridge,
     );

@@ -141,3 +141,29 @@ fn a_mistake_is_named_with_its_line() {
         );
     }
 }
+
+#[test]
+fn the_level_central_needs_an_uplink_that_passes_no_record() {
+    let route = "[[route]]\nfilter = \"#\"\ntopic = \"plant\"\nack = \"central\"\n";
+    let uplink = |keys: &str| format!("[[uplink]]\nkafka = 'a:9092'\n{keys}\n");
+    let cases = [
+        ("name = 'lake'", r#"give it name = "central""#),
+        ("name = 'central'\nhold = false", "give it hold = true"),
+        (
+            "name = 'central'\ntopics = 'plant'",
+            r#"give it topics = ["*"]"#,
+        ),
+    ];
+    for (keys, remedy) in cases {
+        assert!(!read(&uplink(keys), &[]).unwrap().acknowledges_central());
+        let problems = read(&(uplink(keys) + route), &[]).unwrap_err().problems;
+        assert!(problems[0].message.ends_with(remedy), "{problems:?}");
+    }
+    let section = "[central]\nbootstrap = ['a:9092']\n".to_owned();
+    for text in [
+        uplink("name = 'central'"),
+        section + &uplink("name = 'lake'"),
+    ] {
+        assert!(read(&(text + route), &[]).unwrap().acknowledges_central());
+    }
+}
