@@ -127,7 +127,9 @@ impl<T> SiteCore<T> {
 
     fn phase_of(&self, config: &CursorConfig) -> CursorPhase {
         let state = &self.replica.state;
-        if state.cursors().knows(&config.name) {
+        if config.is_central() && state.cursors().lacks_central() {
+            CursorPhase::AwaitsLeader
+        } else if state.cursors().knows(&config.name) {
             CursorPhase::Active
         } else if state.level < Level::EIGHTH && self.consensus.has_peers() {
             CursorPhase::AwaitsUpdate

@@ -99,6 +99,16 @@ fn central_holds_nothing_once_it_has_left_the_configuration() {
 }
 
 #[test]
+fn central_awaits_a_leader_while_the_log_has_only_other_uplinks() {
+    let mut driver = Driver::new(with_uplinks(&["aws"]));
+    driver.store(3);
+    let mut driver = driver.restart(with_uplinks(&[CENTRAL, "aws"]));
+    assert_eq!(driver.cursors(), ["central AwaitsLeader 3", "aws Active 3"]);
+    driver.settle();
+    assert_eq!(driver.cursors(), ["central Active 3", "aws Active 3"]);
+}
+
+#[test]
 fn a_second_uplink_waits_for_the_level() {
     let mut config = with_uplinks(&[CENTRAL, "aws"]);
     config.site.level = Level::SEVENTH;

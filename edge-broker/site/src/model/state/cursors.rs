@@ -121,6 +121,11 @@ impl Cursors {
         name == CENTRAL || self.by_name.contains_key(name)
     }
 
+    /// Whether the log has other uplinks, and a leader has written them without `central`.
+    pub fn lacks_central(&self) -> bool {
+        self.is_central_dropped && self.others().next().is_some()
+    }
+
     pub fn has_room(&self) -> bool {
         self.others().count() < CURSORS_MAX
     }
