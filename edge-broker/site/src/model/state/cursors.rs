@@ -277,7 +277,7 @@ impl State {
         let all_skipped = cursors.others().filter(|it| it.takes(topic)).all(skipped);
         match all_skipped && !cursors.is_in_site_ledger(topic) {
             true => Some(start),
-            false => delivery.released,
+            false => delivery.least.or(delivery.released),
         }
     }
 

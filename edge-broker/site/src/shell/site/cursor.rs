@@ -75,8 +75,7 @@ impl Site {
     }
 
     /// The first offset of a partition that an uplink still needs, or that all of them have
-    /// skipped; none if its topic is not forwarded. An uplink that does not hold counts only if no
-    /// other one does.
+    /// skipped; none if its topic is not forwarded. An uplink that does not hold counts, too.
     pub fn first_undelivered(&self, tp: TopicPartition) -> Option<i64> {
         let of_all = self.shared().cursor_marks.first_undelivered(tp);
         of_all.or_else(|| self.marks(tp)?.forwarded)

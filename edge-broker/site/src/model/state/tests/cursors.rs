@@ -99,6 +99,17 @@ fn records_that_every_uplink_has_skipped_are_undelivered() {
 }
 
 #[test]
+fn records_that_only_an_uplink_without_hold_lacks_are_undelivered() {
+    let mut passed = uplink("passed");
+    passed.hold = false;
+    let mut world = World::with(&[uplink(CENTRAL), passed]);
+    world.batch(1, 0, 10);
+    world.progress(CENTRAL, 7);
+    world.progress("passed", 2);
+    assert_eq!(world.state.first_undelivered(tp(1)), Some(2));
+}
+
+#[test]
 fn each_uplink_counts_its_own_losses() {
     let mut elsewhere = uplink("elsewhere");
     elsewhere.topics = vec!["b*".into()];
