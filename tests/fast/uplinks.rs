@@ -123,6 +123,7 @@ fn an_uplink_that_leaves_the_file_is_an_alarm_until_it_is_forgotten() {
     assert_contains(&refusal, "did you mean cloud?");
     assert_contains(&gateway.refusal(&["uplink", "forget", "cloud"]), "--yes");
     assert_eq!(gateway.json("uplink forget cloud --yes")["waiting"], 2);
+    gateway.expect_counted("unsubscribed", 2);
     wait_until("the alarm ends", TIME, || {
         gateway.alarm("uplink.missing").is_none()
     });

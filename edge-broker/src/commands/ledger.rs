@@ -100,7 +100,9 @@ fn remedy(cause: &str) -> &'static str {
             "Let the client ask for a longer session, up to mqtt.session_expiry_s_max."
         }
         "session_deleted" => "Look at edge-broker sessions before kick --forget or device revoke.",
-        "unsubscribed" => "Keep one member subscribed until the group has no messages waiting.",
+        "unsubscribed" => {
+            "Give up a shared subscription or an uplink only when no messages wait for it."
+        }
         "control_characters" => "Correct the topic in the publisher. The log names it.",
         "retained_full" => {
             "Clear retained messages that nobody needs, or raise mqtt.retained_index_bytes_max."

@@ -47,7 +47,7 @@ pub enum LossCause {
     SessionExpired,
     /// It waited for a session that the operator deleted.
     SessionDeleted,
-    /// It waited for a subscription that its last subscriber ended.
+    /// It waited for a subscription that its last subscriber ended, or for a forgotten uplink.
     Unsubscribed,
     /// Its topic has control characters, so MQTT subscribers do not get it. It is stored.
     ControlCharacters,
@@ -110,7 +110,7 @@ impl LossCause {
             }
             LossCause::SessionExpired => "waited for a session that expired",
             LossCause::SessionDeleted => "waited for a session that was deleted",
-            LossCause::Unsubscribed => "waited for a subscription that was ended",
+            LossCause::Unsubscribed => "waited for a subscription or an uplink that was ended",
             LossCause::ControlCharacters => {
                 "withheld from MQTT subscribers, their topic has control characters"
             }

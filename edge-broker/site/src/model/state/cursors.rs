@@ -356,11 +356,23 @@ impl State {
                 }
             }
             CursorChange::Forgotten => {
-                if let Some(cursor) = self.ledger.cursors.by_name.remove(name) {
-                    self.ledger.absorb(&cursor.ledger);
-                }
+                self.forget_cursor(name);
                 out.cursors_changed = true;
             }
+        }
+    }
+
+    /// Removes a cursor. Its losses and its backlog go to the site's ledger.
+    fn forget_cursor(&mut self, name: &str) {
+        let Some(cursor) = self.ledger.cursors.by_name.remove(name) else {
+            return;
+        };
+        self.ledger.absorb(&cursor.ledger);
+        let (cause, now_ms) = (LossCause::Unsubscribed, self.site_time_ms);
+        for (&id, topic) in self.topics.iter().filter(|(_, topic)| cursor.takes(topic)) {
+            let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
+            let counts = all.map(|(tp, it)| it.records_between(cursor.mark(tp, it), it.end));
+            (self.ledger).add(cause, Some(id), &topic.name, counts.sum(), now_ms);
         }
     }
 
