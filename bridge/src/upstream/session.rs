@@ -261,17 +261,21 @@ impl Session {
         }
         self.outputs
             .extend(self.inbox.poll_store().map(Output::Store));
-        let (is_retained_due, filters) = (self.retained.is_some(), &self.subscriptions.known);
-        if (is_retained_due, filters) != (self.checkpoint.is_retained_due, &self.checkpoint.filters)
-        {
-            self.checkpoint = Checkpoint {
-                is_retained_due,
-                filters: filters.clone(),
-            };
-            self.outputs
-                .push_back(Output::Checkpoint(self.checkpoint.clone()));
-        }
+        self.poll_checkpoint();
         std::mem::take(&mut self.outputs)
+    }
+
+    /// Hands out the checkpoint if it has changed.
+    fn poll_checkpoint(&mut self) {
+        let (kept, subscriptions) = (&mut self.checkpoint, &self.subscriptions);
+        let flags = (self.retained.is_some(), subscriptions.is_unconfirmed);
+        if flags != (kept.is_retained_due, kept.is_unconfirmed)
+            || subscriptions.known != kept.filters
+        {
+            (kept.is_retained_due, kept.is_unconfirmed) = flags;
+            kept.filters.clone_from(&subscriptions.known);
+            self.outputs.push_back(Output::Checkpoint(kept.clone()));
+        }
     }
 
     /// The time at which `poll_outputs` must be called again, if nothing happens before.

@@ -40,8 +40,9 @@ pub(super) struct Subscriptions {
     pub(super) are_echoes_off: bool,
     /// The subscriptions that match echoes are to be made again behind the backlog.
     is_deferred: bool,
-    /// One of those is new, and has not brought its retained messages yet.
-    lacks_retained: bool,
+    /// One of those is new, and the broker has not confirmed the request that brings its retained
+    /// messages. The session there may lack it, although its filter is known.
+    pub(super) is_unconfirmed: bool,
 }
 
 enum Request {
@@ -54,6 +55,7 @@ impl Subscriptions {
         Subscriptions {
             all,
             known: checkpoint.filters.clone(),
+            is_unconfirmed: checkpoint.is_unconfirmed,
             ..Subscriptions::default()
         }
     }
@@ -64,7 +66,7 @@ impl Subscriptions {
 
     /// Whether a retained message on a topic that the uplink also sends may be out of date.
     pub(super) fn distrusts_retained(&self, dialect: Dialect) -> bool {
-        self.is_deferred && self.lacks_retained && dialect != Dialect::V5
+        self.is_deferred && self.is_unconfirmed && dialect != Dialect::V5
     }
 
     fn places(&self, echoes: bool) -> Vec<usize> {
@@ -88,14 +90,13 @@ impl Subscriptions {
         let (plain, echoing) = (self.places(false), self.places(true));
         let filter = |at: &usize| self.all[*at].filter.clone();
         let wanted: Vec<_> = plain.iter().chain(&echoing).map(filter).collect();
-        self.lacks_retained |= echoing.iter().any(|at| !self.known.contains(&filter(at)));
-        self.is_deferred = !echoing.is_empty() && (has_backlog || self.lacks_retained && is_v5);
+        self.is_unconfirmed |= echoing.iter().any(|at| !self.known.contains(&filter(at)));
+        self.is_deferred = !echoing.is_empty() && (has_backlog || self.is_unconfirmed && is_v5);
         self.keep_only(wanted, connection, window);
         self.subscribe(&plain, RetainHandling::IfNew, connection, window);
         if !self.is_deferred {
-            self.lacks_retained = false;
             self.subscribe(&echoing, RetainHandling::IfNew, connection, window);
-        } else if self.lacks_retained || is_v5 {
+        } else if self.is_unconfirmed || is_v5 {
             self.subscribe(&echoing, RetainHandling::Never, connection, window);
         }
     }
@@ -121,7 +122,7 @@ impl Subscriptions {
     ) {
         if self.is_deferred && !has_backlog {
             self.is_deferred = false;
-            if std::mem::take(&mut self.lacks_retained) || connection.dialect != Dialect::V5 {
+            if self.is_unconfirmed || connection.dialect != Dialect::V5 {
                 self.subscribe(
                     &self.places(true),
                     RetainHandling::Always,
@@ -178,7 +179,8 @@ impl Subscriptions {
                     }
                 }
             }
-            None => {}
+            None => return,
         }
+        self.is_unconfirmed &= self.is_deferred || !self.is_settled();
     }
 }

@@ -504,6 +504,31 @@ fn the_brokers_retained_messages_are_asked_for_only_behind_a_clearing_that_waite
 }
 
 #[test]
+fn a_subscription_is_sent_again_until_the_broker_has_confirmed_it() {
+    let moments = || (0..500).step_by(10);
+    let ends: [fn(&mut World); 2] = [World::cut, World::restart];
+    for (ms, end) in moments().flat_map(|ms| ends.map(|end| (ms, end))) {
+        for version in [MqttVersion::V5, MqttVersion::V311] {
+            let mut world = World::new(1, both_ways);
+            (world.config.version, world.delay_ms) = (Some(version), 50);
+            world.restart();
+            world.publish_all(&["a"]);
+            world.run(ms);
+            end(&mut world);
+            world.run(10_000);
+            let history = &world.broker.history;
+            assert!(history[0].starts_with("subscribe"), "{ms} {history:?}");
+            let has_retained = history.iter().any(|it| it == "subscribe # Always");
+            assert!(
+                has_retained || version != MqttVersion::V5,
+                "{ms} {history:?}"
+            );
+            assert!(!world.session.checkpoint.is_unconfirmed);
+        }
+    }
+}
+
+#[test]
 fn a_message_that_is_too_large_is_read_past_acknowledged_and_counted() {
     let mut world = World::new(1, |config| config.r#in = taking(&["#"]));
     world

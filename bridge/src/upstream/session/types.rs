@@ -123,6 +123,8 @@ pub(super) enum Outcome {
 pub(in crate::upstream) struct Checkpoint {
     /// The broker has lost its session, and has not got all retained messages since.
     pub(super) is_retained_due: bool,
+    /// The broker has not confirmed a subscription to topics that the uplink also sends.
+    pub(super) is_unconfirmed: bool,
     /// The filters that the session may be subscribed to.
     pub(super) filters: Vec<Bytes>,
 }
@@ -134,7 +136,7 @@ impl Checkpoint {
     /// The stored form: a byte of flags, then each filter with a NUL after it.
     pub(in crate::upstream) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
-        bytes.put_u8(u8::from(self.is_retained_due));
+        bytes.put_u8(u8::from(self.is_retained_due) | u8::from(self.is_unconfirmed) << 1);
         for filter in &self.filters {
             if bytes.len() + filter.len() < CHECKPOINT_BYTES_MAX {
                 bytes.put_slice(filter);
@@ -151,6 +153,7 @@ impl Checkpoint {
             .filter(|text| !text.is_empty());
         Checkpoint {
             is_retained_due: flags & 1 != 0,
+            is_unconfirmed: flags & 2 != 0,
             filters: filters.map(Bytes::copy_from_slice).collect(),
         }
     }
