@@ -24,29 +24,70 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Returns when each message is stored, or counted as lost. That may take as long as the disk is
 /// full.
 pub(super) async fn store(shared: &Shared, messages: Vec<Publish>) {
-    let mut messages = admit(shared, messages).await;
-    loop {
-        let mut again = Vec::new();
-        for (publish, error) in store_once(shared, messages).await {
-            let cause = match &error {
-                TopicError::Refused(why)
-                    if why.is_retriable() && publish.qos != QoS::AtMostOnce =>
-                {
-                    shared.warn("held", || format!("messages from the broker wait: {error}"));
-                    again.push(publish);
-                    continue;
-                }
-                TopicError::Refused(why) => cause_of(why),
-                _ => LossCause::QueueLimit,
-            };
-            lose(shared, &publish, cause, &error.to_string());
+    let mut rest = admit(shared, messages).await;
+    while !rest.is_empty() {
+        // The oldest refused message is tried alone, so that later ones are not stored in each try.
+        let mut oldest = try_to_store(shared, rest).await;
+        rest = oldest.split_off(oldest.len().min(1));
+        while !oldest.is_empty() {
+            smol::Timer::after(RETRY).await;
+            oldest = try_to_store(shared, oldest).await;
         }
-        if again.is_empty() {
-            return;
-        }
-        smol::Timer::after(RETRY).await;
-        messages = again;
     }
+}
+
+/// The result of one try for one message.
+#[derive(Clone, Copy)]
+enum Tried {
+    Stored,
+    Lost,
+    Postponed,
+}
+
+/// Returns the messages that have to be handed in again.
+async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
+    let outcomes = store_once(shared, &messages).await;
+    let tried = messages
+        .into_iter()
+        .zip(outcomes)
+        .map(|(publish, outcome)| {
+            let tried =
+                outcome.map_or_else(|error| judge(shared, &publish, &error), |()| Tried::Stored);
+            (publish, tried)
+        });
+    to_repeat(tried)
+}
+
+/// Decides what becomes of a refused message, and counts it if it is lost.
+fn judge(shared: &Shared, publish: &Publish, error: &TopicError) -> Tried {
+    let cause = match error {
+        TopicError::Refused(why) if why.is_retriable() && publish.qos != QoS::AtMostOnce => {
+            shared.warn("held", || format!("messages from the broker wait: {error}"));
+            return Tried::Postponed;
+        }
+        TopicError::Refused(why) => cause_of(why),
+        _ => LossCause::QueueLimit,
+    };
+    lose(shared, publish, cause, &error.to_string());
+    Tried::Lost
+}
+
+/// The postponed messages, and those of their topics that have overtaken them. These are stored
+/// once more, so that the newest message of a topic is its last one. At QoS 0 that matters only for
+/// a retained message.
+fn to_repeat(tried: impl Iterator<Item = (Publish, Tried)>) -> Vec<Publish> {
+    let mut postponed = HashSet::new();
+    let repeated = tried.filter(|(publish, tried)| match tried {
+        Tried::Postponed => {
+            postponed.insert(publish.topic.clone());
+            true
+        }
+        Tried::Stored => {
+            (publish.qos != QoS::AtMostOnce || publish.retain) && postponed.contains(&publish.topic)
+        }
+        Tried::Lost => false,
+    });
+    repeated.map(|(publish, _)| publish).collect()
 }
 
 /// Leaves out the messages that no client could publish here, and retained ones that are unchanged.
@@ -121,22 +162,17 @@ async fn is_unchanged(hub: &Hub, publish: &Publish) -> bool {
     }
 }
 
-/// Hands all messages in before it waits for one, so that they share a commit. Returns those that
-/// were refused.
-async fn store_once(shared: &Shared, messages: Vec<Publish>) -> Vec<(Publish, TopicError)> {
+/// Hands all messages in before it waits for one, so that they share a commit.
+async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), TopicError>> {
     let mut handed_in = Vec::with_capacity(messages.len());
-    for publish in &messages {
+    for publish in messages {
         handed_in.push(deliver_and_hand_in(shared, publish).await);
     }
-    let mut refused = Vec::new();
-    for (publish, handed_in) in messages.into_iter().zip(handed_in) {
-        let error = match handed_in {
-            Ok(handed_in) => handed_in.stored().await.err(),
-            Err(error) => Some(error),
-        };
-        refused.extend(error.map(|error| (publish, error)));
+    let mut outcomes = Vec::with_capacity(messages.len());
+    for handed_in in handed_in {
+        outcomes.push(async { handed_in?.stored().await.map(drop) }.await);
     }
-    refused
+    outcomes
 }
 
 /// Subscribers get a message at QoS 0 from memory, and a retained one as it enters the index.
@@ -159,4 +195,35 @@ fn lose(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {
     shared.warn(cause.as_str(), || {
         format!("a message for {topic} from the broker is dropped: {why}")
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Publish, QoS, Tried, to_repeat};
+
+    #[test]
+    fn a_message_that_overtook_a_postponed_one_is_stored_again_behind_it() {
+        let (once, never) = (QoS::AtLeastOnce, QoS::AtMostOnce);
+        let tried = [
+            ("a", once, true, Tried::Stored),
+            ("a", once, true, Tried::Postponed),
+            ("b", once, true, Tried::Stored),
+            ("a", once, false, Tried::Stored),
+            ("a", once, true, Tried::Lost),
+            ("a", never, false, Tried::Stored),
+            ("a", never, true, Tried::Stored),
+        ];
+        let tried = (0..).zip(tried).map(|(pkid, (topic, qos, retain, tried))| {
+            let publish = Publish {
+                topic: topic.into(),
+                qos,
+                retain,
+                pkid,
+                ..Publish::default()
+            };
+            (publish, tried)
+        });
+        let repeated = to_repeat(tried).into_iter().map(|publish| publish.pkid);
+        assert_eq!(Vec::from_iter(repeated), [1, 3, 6]);
+    }
 }
