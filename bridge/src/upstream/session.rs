@@ -74,6 +74,8 @@ pub(super) struct Session {
     throttled: Option<(Ms, String)>,
     subscriptions: Subscriptions,
     inbox: Inbox,
+    /// A broker has accepted a session that it was asked to keep.
+    had_session: bool,
     /// The checkpoint that the shell has been given.
     checkpoint: Checkpoint,
     outputs: VecDeque<Output>,
@@ -106,6 +108,7 @@ impl Session {
             throttled: None,
             subscriptions: Subscriptions::new(settings.mapping.subscriptions(), &checkpoint),
             inbox,
+            had_session: checkpoint.had_session,
             checkpoint,
             outputs: VecDeque::new(),
             said: SaidLately::new(LOG_REPEAT_MS),
@@ -267,14 +270,17 @@ impl Session {
 
     /// Hands out the checkpoint if it has changed.
     fn poll_checkpoint(&mut self) {
-        let (kept, subscriptions) = (&mut self.checkpoint, &self.subscriptions);
-        let flags = (self.retained.is_some(), subscriptions.is_unconfirmed);
-        if flags != (kept.is_retained_due, kept.is_unconfirmed)
-            || subscriptions.known != kept.filters
-        {
-            (kept.is_retained_due, kept.is_unconfirmed) = flags;
-            kept.filters.clone_from(&subscriptions.known);
-            self.outputs.push_back(Output::Checkpoint(kept.clone()));
+        let mut checkpoint = Checkpoint {
+            is_retained_due: self.retained.is_some(),
+            is_unconfirmed: self.subscriptions.is_unconfirmed,
+            had_session: self.had_session,
+            filters: Vec::new(),
+        };
+        let (kept, filters) = (&self.checkpoint, &self.subscriptions.known);
+        if (checkpoint.flags(), filters) != (kept.flags(), &kept.filters) {
+            checkpoint.filters.clone_from(filters);
+            self.checkpoint = checkpoint.clone();
+            self.outputs.push_back(Output::Checkpoint(checkpoint));
         }
     }
 

@@ -20,7 +20,13 @@ impl Session {
         // A broker may ignore No Local. The message itself then says that it is from here.
         if may_echo && mapping.has_circled(&publish) {
             self.inbox.add(packet, None, now);
-            return;
+            return self.warn("echo", now, || {
+                format!(
+                    "a message for {} from the broker is dropped as an echo, because it names this \
+                     site in edge-via; if another site has sent it, give each its own site.name",
+                    name(&received.topic)
+                )
+            });
         }
         publish.qos = publish.qos.min(QoS::AtLeastOnce);
         let dialect = self.reconnect.dialect();

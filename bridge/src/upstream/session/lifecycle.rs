@@ -87,15 +87,34 @@ impl Session {
             return self.fail(error, now);
         }
         if !connack.session_present {
-            self.subscriptions.known.clear();
-            let is_due = self.settings.limits.retain && !connack.properties.refuses_retain;
-            self.retained_passes += 1;
-            self.retained = is_due.then(|| RetainedSet::new(self.retained_passes));
+            self.begin_anew(connack, now);
         }
+        self.had_session = !self.settings.config.clean_session;
         match self.reconnect.confirm_dialect(now) {
             true => self.set_up(connack, now),
             false => self.close(true),
         }
+    }
+
+    /// The broker has no session for the uplink.
+    fn begin_anew(&mut self, connack: &ServerConnAck, now: Ms) {
+        if self.had_session && !self.settings.config.clean_session {
+            let address = self.address().to_string();
+            let result = match self.subscriptions.known.is_empty() {
+                true => "and perhaps also messages that it had acknowledged",
+                false => "so messages for the in lines may be missing",
+            };
+            self.warn("session", now, || {
+                format!(
+                    "{address} has lost the uplink's session, {result}; check that the broker \
+                     stores sessions on disk, and for long enough"
+                )
+            });
+        }
+        self.subscriptions.known.clear();
+        let is_due = self.settings.limits.retain && !connack.properties.refuses_retain;
+        self.retained_passes += 1;
+        self.retained = is_due.then(|| RetainedSet::new(self.retained_passes));
     }
 
     /// Subscribes, and says that the uplink is connected.

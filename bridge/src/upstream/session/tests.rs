@@ -54,6 +54,11 @@ impl World {
             .state
     }
 
+    /// A warning that was just logged may not be logged again.
+    fn has_warned(&mut self, kind: &'static str) -> bool {
+        !self.session.said.may_say(self.now, b"", kind)
+    }
+
     fn letter_payloads(&self) -> Vec<&str> {
         self.letters.keys().map(String::as_str).collect()
     }
@@ -574,4 +579,21 @@ fn an_echo_is_dropped_also_if_the_broker_ignores_no_local() {
     world.broker.enqueue("t", "mine");
     world.run(1000);
     assert_eq!((world.stored.len(), world.broker.queue.len()), (1, 0));
+    assert!(world.has_warned("echo"));
+}
+
+#[test]
+fn a_lost_session_is_a_warning_unless_none_was_to_be_kept() {
+    for (is_lost, is_clean) in [(false, false), (true, false), (true, true)] {
+        let mut world = World::new(1, |config| config.clean_session = is_clean);
+        world.run(1000);
+        assert!(
+            !world.has_warned("session"),
+            "the first connection has none"
+        );
+        world.broker.has_session = !is_lost;
+        world.restart();
+        world.run(1000);
+        assert_eq!(world.has_warned("session"), is_lost && !is_clean);
+    }
 }

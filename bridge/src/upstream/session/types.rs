@@ -125,6 +125,8 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) is_retained_due: bool,
     /// The broker has not confirmed a subscription to topics that the uplink also sends.
     pub(super) is_unconfirmed: bool,
+    /// A broker has accepted a session that it was asked to keep.
+    pub(super) had_session: bool,
     /// The filters that the session may be subscribed to.
     pub(super) filters: Vec<Bytes>,
 }
@@ -133,10 +135,16 @@ pub(in crate::upstream) struct Checkpoint {
 const CHECKPOINT_BYTES_MAX: usize = 60_000;
 
 impl Checkpoint {
+    /// Its flags in the order of their stored bits.
+    pub(super) fn flags(&self) -> [bool; 3] {
+        [self.is_retained_due, self.is_unconfirmed, self.had_session]
+    }
+
     /// The stored form: a byte of flags, then each filter with a NUL after it.
     pub(in crate::upstream) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
-        bytes.put_u8(u8::from(self.is_retained_due) | u8::from(self.is_unconfirmed) << 1);
+        let flags = (0..).zip(self.flags()).map(|(bit, on)| u8::from(on) << bit);
+        bytes.put_u8(flags.sum());
         for filter in &self.filters {
             if bytes.len() + filter.len() < CHECKPOINT_BYTES_MAX {
                 bytes.put_slice(filter);
@@ -154,6 +162,7 @@ impl Checkpoint {
         Checkpoint {
             is_retained_due: flags & 1 != 0,
             is_unconfirmed: flags & 2 != 0,
+            had_session: flags & 4 != 0,
             filters: filters.map(Bytes::copy_from_slice).collect(),
         }
     }
