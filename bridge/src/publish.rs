@@ -151,7 +151,7 @@ pub(crate) enum Audience<'a> {
         unless_away: bool,
     },
     /// All of them. An uplink brought it in, and its broker forgets it with the acknowledgement, so
-    /// it is on disk by then whatever its route says.
+    /// it is at least on disk by then, whatever its route says.
     OfUplink,
     /// The clients with these ids, with a NUL between them. It is not retained then.
     Only(&'a [u8]),
@@ -180,9 +180,10 @@ pub(crate) async fn hand_in(
     if let Audience::Only(clients) = audience {
         record = record.only_for(clients);
     }
-    // Nobody could send it again: it does not wait for other gateways, nor for central.
     let level = match audience {
-        Audience::OfUplink => AckLevel::Disk,
+        Audience::OfUplink if publish.qos == QoS::AtMostOnce => AckLevel::Disk,
+        Audience::OfUplink => target.ack.max(AckLevel::Disk),
+        // Nobody could send it again: it does not wait for other gateways, nor for central.
         _ => level_of(target.ack.min(AckLevel::Disk), publish.retain),
     };
     let bytes = record.bytes();
@@ -215,6 +216,7 @@ pub(crate) async fn hand_in(
     Ok(HandedIn {
         topic: target.topic,
         partition: target.partition.partition,
+        level,
         appends,
     })
 }
@@ -234,6 +236,8 @@ async fn append(
 pub(crate) struct HandedIn {
     topic: Arc<Topic>,
     partition: u32,
+    /// The level at which it may be acknowledged.
+    pub(crate) level: AckLevel,
     /// The last one has its record; a retained record may have gone apart.
     appends: Vec<(Ticket, InLine)>,
 }

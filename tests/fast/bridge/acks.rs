@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use test_support::bridged::{Upstream, dead_letters, publish_numbers};
 use test_support::gateway::{Gateway, Setup};
+use test_support::process::PATIENCE;
+use test_support::{reserved_address, wait_until};
 
 use super::stand_in::{LENIENT, Service, StandIn};
 
@@ -48,4 +50,32 @@ fn no_puback_counts_for_another_message_when_packet_ids_wrap() {
     });
     assert!(stand_in.record().losses >= 2);
     assert_eq!(dead_letters(&gateway, 0), []);
+}
+
+#[test]
+fn an_incoming_message_is_acknowledged_at_the_level_of_its_route() {
+    let (stand_in, central) = (
+        StandIn::start(LENIENT, None),
+        reserved_address().to_string(),
+    );
+    let config = format!(
+        "[central]\nbootstrap = ['{central}']\nretry_ms_max = 500\ndrain_jitter_s = 0\n\
+         [[route]]\nfilter = 'order'\ntopic = 'orders'\nack = 'central'\n\
+         [[uplink]]\nname = 'up'\nmqtt = 'mqtt://{}'\n\
+         [[uplink.out]]\nfilter = 'marker'\n[[uplink.in]]\nfilter = 'order'\n",
+        stand_in.address
+    );
+    let gateway = Setup::fresh().config(&config).start();
+    stand_in.wait_for("the subscription", |record| !record.filters.is_empty());
+    stand_in.send("order", b"1");
+    wait_until("the order is stored", PATIENCE, || {
+        gateway.log_now("orders").is_some_and(|log| log.len() == 1)
+    });
+    // A PUBACK for the disk would be ahead of the marker.
+    gateway.command("publish --mqtt marker x");
+    stand_in.wait_for("the marker", |record| !record.messages.is_empty());
+    assert_eq!(stand_in.record().acks, 0);
+    let central = Setup::fresh().args(&["--kafka", &central]).start();
+    stand_in.wait_for("the PUBACK", |record| record.acks == 1);
+    assert_eq!(central.values("orders"), ["1"]);
 }

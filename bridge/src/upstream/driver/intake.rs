@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use door::filter_matches;
 use door::rights::is_own;
-use edge_site::{LossCause, TopicError, Unpacked};
+use edge_site::{AckLevel, LossCause, TopicError, Unpacked};
 
 use super::Shared;
 use crate::codec::packet::{Publish, PublishProperties, QoS};
@@ -162,15 +162,27 @@ async fn is_unchanged(hub: &Hub, publish: &Publish) -> bool {
     }
 }
 
-/// Hands all messages in before it waits for one, so that they share a commit.
+/// Hands all messages in before it waits for one, so that they share a commit. Returns when they
+/// have reached the ack levels of their routes.
 async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), TopicError>> {
     let mut handed_in = Vec::with_capacity(messages.len());
     for publish in messages {
         handed_in.push(deliver_and_hand_in(shared, publish).await);
     }
-    let mut outcomes = Vec::with_capacity(messages.len());
-    for handed_in in handed_in {
-        outcomes.push(async { handed_in?.stored().await.map(drop) }.await);
+    let (mut outcomes, mut goals) = (Vec::with_capacity(messages.len()), Vec::new());
+    for (at, handed_in) in handed_in.into_iter().enumerate() {
+        let level = handed_in.as_ref().map_or(AckLevel::Disk, |it| it.level);
+        let stored = async { handed_in?.stored().await }.await;
+        outcomes.push(stored.map(|stored| {
+            if level > AckLevel::Disk {
+                let mut goal = shared.hub.site.goal();
+                goal.add(0, stored.topic.partition(stored.partition), level);
+                goals.push((at, shared.hub.site.reach(goal, stored.appended)));
+            }
+        }));
+    }
+    for (at, reached) in goals {
+        outcomes[at] = reached.await.map(drop).map_err(TopicError::Refused);
     }
     outcomes
 }
