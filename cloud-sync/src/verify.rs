@@ -190,7 +190,7 @@ impl Run<'_> {
             verified.counts += report.findings.counts;
             verified.partitions.push(report);
         }
-        self.adopt(adopted).await?;
+        adopt(self.cursor, adopted).await?;
         Ok(verified)
     }
 
@@ -275,22 +275,45 @@ impl Run<'_> {
         findings.counts.not_compared += local.undecodable;
         Ok(findings)
     }
+}
 
-    /// Moves marks. A plan from before the backup is about records that are now behind its mark.
-    async fn adopt(&self, marks: Vec<(TopicPartition, i64)>) -> Result<(), Problem> {
-        if marks.is_empty() {
-            return Ok(());
-        }
-        let refused = |error| {
-            let message = format!("the marks cannot be moved: {error}");
-            Problem::new(
-                message,
-                "check that the disk takes writes, and run it again",
-            )
-        };
-        let term = self.cursor.plans().await.map_err(refused)?.term;
-        let plans = marks.iter().map(|(tp, _)| (*tp, None)).collect();
-        let moved = self.cursor.plan(term, marks, plans, true);
-        moved.await.map_err(refused)
+/// Moves marks. The plans stay, because their batches may reach beyond the adopted records, and the
+/// forwarder can find those at central only by their numbers.
+async fn adopt(cursor: &Cursor, marks: Vec<(TopicPartition, i64)>) -> Result<(), Problem> {
+    if marks.is_empty() {
+        return Ok(());
+    }
+    let refused = |error| {
+        let message = format!("the marks cannot be moved: {error}");
+        Problem::new(
+            message,
+            "check that the disk takes writes, and run it again",
+        )
+    };
+    let term = cursor.plans().await.map_err(refused)?.term;
+    let moved = cursor.plan(term, marks, Vec::new(), true);
+    moved.await.map_err(refused)
+}
+
+#[cfg(test)]
+mod tests {
+    use edge_site::{AckLevel, AppendRequest, CENTRAL, PartitionPlan, Record, SiteConfig};
+    use test_support::site::Gateways;
+
+    #[test]
+    fn adoption_keeps_the_plan_of_a_partition() {
+        let gateways = Gateways::open(1, &SiteConfig::default());
+        let site = &gateways.sites[gateways.leader()];
+        smol::block_on(async {
+            let tp = site.ensure_topic("t").await.unwrap().partition(0);
+            let records = AppendRequest::records(vec![(tp, Record::default()); 4], AckLevel::Disk);
+            site.append(records).await.unwrap().await.unwrap();
+            let cursor = site.cursor(CENTRAL);
+            let plan = PartitionPlan::new(vec![(0, 2), (2, 4)], "p".into());
+            let (term, plans) = (cursor.plans().await.unwrap().term, vec![(tp, Some(plan))]);
+            cursor.plan(term, vec![], plans, true).await.unwrap();
+            assert!(super::adopt(&cursor, vec![(tp, 2)]).await.is_ok());
+            assert!(cursor.plans().await.unwrap().plans.contains_key(&tp));
+        });
     }
 }
