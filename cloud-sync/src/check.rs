@@ -21,6 +21,7 @@ use crate::{
     control::turns::Address,
     describe::{Cluster, Grants, describe},
     error::{ConnectError, Stage},
+    forwarder::outcome::forbids_idempotence,
     mapping::TopicTemplate,
     status::Guarantee,
 };
@@ -30,6 +31,8 @@ const DIALS_MAX: usize = 8;
 /// Topics in one question about creating them.
 const CREATIONS_MAX: usize = 100;
 const CREATE_TIMEOUT_MS: i32 = 20_000;
+/// The name of a step.
+const PRODUCER_ID: &str = "producer id";
 
 /// A topic of the site that the uplink would forward.
 #[derive(Debug, Clone)]
@@ -147,8 +150,8 @@ impl Checker<'_> {
         let cluster = describe(any, &names).await?;
         let grants = Grants::learn(any, self.config).await?;
         let mut brokers = self.brokers(&cluster).await;
-        let is_reachable = !brokers.is_empty();
-        let is_idempotent = self.producer_id(any, &grants).await?;
+        let producer = self.producer_id(any, &grants).await?;
+        let can_send = !brokers.is_empty() && producer != Outcome::Failed;
         let controller = brokers.get_mut(&cluster.controller).unwrap_or(any);
         let mut creations = self.creations(controller, &cluster, &topics).await?;
         let mut checks = Vec::new();
@@ -161,8 +164,8 @@ impl Checker<'_> {
         }
         let is_blocked = !checks.is_empty() && checks.iter().all(|(is_blocked, _)| *is_blocked);
         let lacks_read = checks.iter().any(|(_, lacks_read)| *lacks_read);
-        let guarantee = self.guarantee(is_idempotent, lacks_read);
-        self.check.guarantee = (is_reachable && !is_blocked).then_some(guarantee);
+        let guarantee = self.guarantee(producer == Outcome::Ok, lacks_read);
+        self.check.guarantee = (can_send && !is_blocked).then_some(guarantee);
         Ok(())
     }
 
@@ -213,33 +216,28 @@ impl Checker<'_> {
         connections
     }
 
-    /// Asks for a producer id; returns whether the cluster allows idempotent producers.
+    /// Asks for a producer id. After a warning the forwarder sends without one, and after a failure
+    /// it sends nothing.
     async fn producer_id(
         &mut self,
         any: &mut Connection,
         grants: &Grants,
-    ) -> Result<bool, ConnectError> {
-        const NAME: &str = "producer id";
+    ) -> Result<Outcome, ConnectError> {
         let request = InitProducerIdRequest::default()
             .with_transaction_timeout_ms(i32::MAX)
             .with_producer_id(-1)
             .with_producer_epoch(-1);
         let step = match call(any, 4, &request, |answer| answer.error_code).await {
-            Ok(_) => Step::ok(NAME, "the cluster allows idempotent producers"),
+            Ok(_) => Step::ok(PRODUCER_ID, "the cluster allows idempotent producers"),
             Err(CallError::Connect(error)) => return Err(error),
-            Err(CallError::Refused(_, code)) if code.retriable() => {
-                Step::failed(NAME, format!("the cluster cannot give one now: {code}"))
-                    .fix("look at the brokers and their logs, and check again")
-            }
             Err(CallError::Refused(_, code)) => {
-                let step = Step::warning(NAME, format!("refused, so retries can repeat: {code}"));
                 let fixes = grants.for_producer_id(code);
-                fixes.into_iter().fold(step, Step::fix)
+                fixes.into_iter().fold(without_producer_id(code), Step::fix)
             }
         };
-        let is_given = step.outcome == Outcome::Ok;
+        let outcome = step.outcome;
         self.check.push(step);
-        Ok(is_given)
+        Ok(outcome)
     }
 
     /// Asks whether central would create the topics that it lacks. It only validates the request.
@@ -292,6 +290,21 @@ impl Checker<'_> {
     }
 }
 
+/// Judges the refusal of a producer id as the forwarder does.
+fn without_producer_id(code: ErrorCode) -> Step {
+    match forbids_idempotence(code.0) {
+        true => Step::warning(
+            PRODUCER_ID,
+            format!("refused, so retries can repeat: {code}"),
+        ),
+        false => Step::failed(
+            PRODUCER_ID,
+            format!("the cluster cannot give one now: {code}"),
+        )
+        .fix("look at the brokers and their logs, and check again"),
+    }
+}
+
 /// A CreateTopics that creates nothing.
 fn validation(topics: &[&(String, &CheckedTopic)], version: i16) -> CreateTopicsRequest {
     let creatable = |(name, local): &&(String, &CheckedTopic)| {
@@ -305,4 +318,21 @@ fn validation(topics: &[&(String, &CheckedTopic)], version: i16) -> CreateTopics
         .with_topics(topics.iter().map(creatable).collect())
         .with_timeout_ms(CREATE_TIMEOUT_MS)
         .with_validate_only(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ErrorCode, Outcome, without_producer_id};
+
+    #[test]
+    fn only_a_refusal_after_which_the_forwarder_goes_on_is_a_warning() {
+        for (code, outcome) in [
+            (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, Outcome::Warning),
+            (ErrorCode::UNSUPPORTED_VERSION, Outcome::Warning),
+            (ErrorCode::COORDINATOR_NOT_AVAILABLE, Outcome::Failed),
+            (ErrorCode::UNKNOWN_SERVER_ERROR, Outcome::Failed),
+        ] {
+            assert_eq!(without_producer_id(code).outcome, outcome, "{code}");
+        }
+    }
 }
