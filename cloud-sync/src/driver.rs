@@ -358,7 +358,11 @@ impl Driver {
                 link,
                 number,
                 findings,
-            } => core.handle_findings(link, number, findings, now),
+                throttle_ms,
+            } => {
+                core.handle_throttle(link, throttle_ms, now);
+                core.handle_findings(link, number, findings, now);
+            }
             Event::Planned(number, written) => core.handle_planned(number, written),
             Event::DeadLettered {
                 tp,

@@ -28,6 +28,7 @@ pub(crate) enum Event {
         link: LinkId,
         number: u64,
         findings: Vec<Finding>,
+        throttle_ms: Ms,
     },
     /// The write of plans with this number is committed, or cannot be made.
     Planned(u64, Result<(), Cause>),

@@ -195,6 +195,7 @@ impl Wire<'_> {
                 link: self.link,
                 number,
                 findings: vec![Finding::Refused(UNSUPPORTED_VERSION); inquiry.subjects.len()],
+                throttle_ms: 0,
             };
             let _ = self.events.send(event).await;
             return Ok(None);
@@ -209,27 +210,33 @@ impl Wire<'_> {
         match &expected.answer {
             Answer::Produced(parts) => {
                 let (correlation, response) = parse_response::<WireProduce>(self.version, frame)?;
-                let throttle_ms = response.throttle_time_ms.max(0) as Ms;
-                self.traffic
-                    .expect_silence(Duration::from_millis(throttle_ms));
                 let event = Event::Answered {
                     link,
                     number,
-                    throttle_ms,
+                    throttle_ms: self.take_throttle(response.throttle_time_ms),
                     answers: in_order(response, parts),
                 };
                 Ok((correlation, event))
             }
             Answer::Found(inquiry, version) => {
-                let (correlation, findings) = inquiry::findings(inquiry, *version, frame)?;
+                let (correlation, throttle_time_ms, findings) =
+                    inquiry::findings(inquiry, *version, frame)?;
                 let event = Event::Found {
                     link,
                     number,
                     findings,
+                    throttle_ms: self.take_throttle(throttle_time_ms),
                 };
                 Ok((correlation, event))
             }
         }
+    }
+
+    /// A broker that throttles reads nothing for so long, which is no sign of a dead link.
+    fn take_throttle(&self, throttle_time_ms: i32) -> Ms {
+        let throttle_ms = throttle_time_ms.max(0) as Ms;
+        (self.traffic).expect_silence(Duration::from_millis(throttle_ms));
+        throttle_ms
     }
 }
 

@@ -1,7 +1,8 @@
 //! Puts the questions of [`super::doubt`] to the leaders of the partitions.
 //!
 //! An inquiry travels on the link that carries the partition's records, so it needs no connection
-//! of its own. A link has one at a time, for all its partitions that have the same question.
+//! of its own. A link has one at a time, for all its partitions that have the same question. It
+//! waits like any other request, and the bytes that it reads back count against the same rate.
 
 use edge_site::{TopicId, TopicPartition};
 use kafka_wire::protocol::KafkaUuid;
@@ -28,9 +29,8 @@ pub(super) struct Open {
 impl Forwarder {
     /// Asks the broker of a link, if partitions of its lane have a question.
     pub(super) fn schedule_inquiry(&mut self, id: LinkId, now: Ms) {
-        let link = self.links.get(&id);
-        let is_ready = link.is_some_and(|link| link.is_up() && link.drain_at <= now);
-        if !is_ready || self.inquiries.contains_key(&id) {
+        let is_wanted = self.agenda.has(Some(id), Need::Ask) && !self.inquiries.contains_key(&id);
+        if !is_wanted || !self.may_send(id, now) {
             return;
         }
         let Some((question, partitions)) = self.next_inquiry(id, now) else {
@@ -53,9 +53,30 @@ impl Forwarder {
         self.outputs.push_back(Output::Inquire(Inquiry {
             link: id,
             number,
-            question,
+            question: self.paced(id, question),
             subjects,
         }));
+    }
+
+    /// Limits a Fetch to the window of its link, and to one second of the configured rate.
+    fn paced(&self, id: LinkId, mut question: Question) -> Question {
+        if let Question::Batches { bytes_max, .. } = &mut question {
+            let window = self
+                .links
+                .get(&id)
+                .map(|link| link.read_pace.window_bytes());
+            let rate = usize::try_from(self.settings.bytes_per_s_max).ok();
+            let limits = window.into_iter().chain(rate.filter(|rate| *rate > 0));
+            *bytes_max = limits.fold(*bytes_max, usize::min);
+        }
+        question
+    }
+
+    /// Takes the `throttle_time_ms` of the answer to an inquiry.
+    pub fn handle_throttle(&mut self, id: LinkId, throttle_ms: Ms, now: Ms) {
+        if let Some(link) = self.links.get_mut(&id) {
+            link.throttle(throttle_ms, now);
+        }
     }
 
     /// The question of the partition that was answered longest ago, and all that have the same.
@@ -101,6 +122,12 @@ impl Forwarder {
             return;
         };
         let budget_bytes = self.settings.read_back_bytes_max;
+        if let ([Finding::Batches(_, bytes @ 1..)], Some(link)) =
+            (&findings[..], self.links.get_mut(&id))
+        {
+            self.tokens.level -= *bytes as i64;
+            (link.read_pace).learn(*bytes, now - open.asked_at, budget_bytes);
+        }
         for (tp, finding) in open.partitions.into_iter().zip(findings) {
             let partition = self.partitions.get_mut(&tp);
             let Some(partition) = partition.filter(|p| p.proof.asked == Some(number)) else {

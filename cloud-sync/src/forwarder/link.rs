@@ -33,6 +33,8 @@ pub(crate) struct Link {
     /// When the oldest record that waits for company was seen.
     pub lingering_since: Option<Ms>,
     pub pace: Pace,
+    /// The same for reading back, because the other direction may have another speed.
+    pub read_pace: Pace,
     /// When the newest answer came.
     pub answered_at: Ms,
 }
@@ -87,6 +89,7 @@ impl Link {
             throttled_ms: 0,
             lingering_since: None,
             pace: Pace::new(),
+            read_pace: Pace::new(),
             answered_at: 0,
         }
     }
@@ -143,6 +146,7 @@ impl Link {
     /// The connection is gone, or did not come about; the requests that have no answer.
     pub fn disconnected(&mut self, not_before: Ms) -> Vec<InFlight> {
         self.pace.restart();
+        self.read_pace.restart();
         match std::mem::replace(&mut self.state, LinkState::Down { not_before }) {
             LinkState::Up { in_flight } => in_flight,
             _ => Vec::new(),

@@ -223,7 +223,8 @@ impl Forwarder {
         }
     }
 
-    fn may_send(&mut self, id: LinkId, now: Ms) -> bool {
+    /// Whether a link takes a request now, given its quota, its window and the configured rate.
+    pub(super) fn may_send(&mut self, id: LinkId, now: Ms) -> bool {
         let Some(link) = self.links.get(&id).filter(|link| link.is_up()) else {
             return false;
         };

@@ -7,6 +7,7 @@ mod brokers;
 mod clock;
 mod identity;
 mod policies;
+mod reading_back;
 mod refusals;
 mod scale;
 
@@ -110,6 +111,8 @@ struct Bench {
     elsewhere: bool,
     /// The answer of a read whose topic was deleted.
     gone: bool,
+    /// Inquiries go to `others`, and the test answers them.
+    keeps_inquiries: bool,
 }
 
 fn tp(topic: u128, partition: u32) -> TopicPartition {
@@ -235,7 +238,7 @@ impl Bench {
                 }
                 Output::Send(request) => self.sent.push((self.now, request)),
                 Output::Plan(write) => self.core.handle_planned(write.number, Ok(())),
-                Output::Inquire(it) => {
+                Output::Inquire(it) if !self.keeps_inquiries => {
                     let ends = it.subjects.iter().map(|_| Finding::End(0)).collect();
                     self.core
                         .handle_findings(it.link, it.number, ends, self.now);

@@ -104,27 +104,26 @@ fn fetch(topics: Topics, from: i64, bytes_max: i32) -> FetchRequest {
         .with_topics(topics.collect())
 }
 
-/// The correlation id of an answer, and a finding for each subject.
+/// The correlation id of an answer, its `throttle_time_ms`, and a finding for each subject.
+type Answer = (i32, i32, Vec<Finding>);
+
+/// Reads the answer to an inquiry.
 pub(super) fn findings(
     inquiry: &Inquiry,
     version: i16,
     frame: Bytes,
-) -> Result<(i32, Vec<Finding>), ProtocolError> {
+) -> Result<Answer, ProtocolError> {
     match inquiry.question {
         Question::Producers => producers(&inquiry.subjects, version, frame),
         Question::End => ends(&inquiry.subjects, version, frame),
         Question::Batches { .. } => {
             let (correlation, answer) = parse_response::<FetchRequest>(version, frame)?;
-            Ok((correlation, vec![batches(&answer)]))
+            Ok((correlation, answer.throttle_time_ms, vec![batches(&answer)]))
         }
     }
 }
 
-fn producers(
-    subjects: &[Subject],
-    version: i16,
-    frame: Bytes,
-) -> Result<(i32, Vec<Finding>), ProtocolError> {
+fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
     let (correlation, answer) = parse_response::<DescribeProducersRequest>(version, frame)?;
     let told = answer.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -140,14 +139,10 @@ fn producers(
         let ours = producers.find(|one| one.producer_id == subject.producer_id);
         Finding::Producer(ours.map(|one| (one.producer_epoch as i16, one.last_sequence)))
     });
-    Ok((correlation, findings))
+    Ok((correlation, answer.throttle_time_ms, findings))
 }
 
-fn ends(
-    subjects: &[Subject],
-    version: i16,
-    frame: Bytes,
-) -> Result<(i32, Vec<Finding>), ProtocolError> {
+fn ends(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
     let (correlation, answer) = parse_response::<ListOffsetsRequest>(version, frame)?;
     let told = answer.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -159,7 +154,7 @@ fn ends(
         })
     });
     let findings = in_order(subjects, told, |_, one| Finding::End(one.offset.max(0)));
-    Ok((correlation, findings))
+    Ok((correlation, answer.throttle_time_ms, findings))
 }
 
 /// A finding for each subject, from the code and the answer of each topic and partition.
