@@ -98,6 +98,7 @@ fn reason(cause: Cause) -> String {
         Cause::NoWrites => "the disk takes no writes",
         Cause::Level => "a gateway of the site has an older version",
         Cause::PlanTooLarge => "the batches under way are too many to be written down",
+        Cause::PlanUnreadable => "a later version has written down the batches that were under way",
     };
     text.to_owned()
 }
@@ -108,7 +109,7 @@ fn remedy(label: &Label, cause: Cause) -> String {
         Cause::Budget => return format!("raise {}", label.key("read_back_bytes_max")),
         Cause::NoIdempotence => "grant the user IdempotentWrite on the cluster",
         Cause::NoWrites => "free space on the disk, or replace the card",
-        Cause::Level => "update all gateways of the site",
+        Cause::Level | Cause::PlanUnreadable => "update all gateways of the site",
         _ => "nothing is lost, and `edge-broker verify` shows whether any are there twice",
     };
     text.to_owned()

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use edge_site::{CommittedPlans, CursorWatch, PartitionPlan, PlanError};
+use edge_site::{CommittedPlans, CursorWatch, PartitionPlan, PlanError, TopicPartition};
 use smol::{
     channel::{Receiver, Sender},
     future::FutureExt,
@@ -16,7 +16,7 @@ use crate::{
     event::Event,
     forwarder::{
         Forwarder,
-        types::{Cause, Plan, PlanWrite},
+        types::{Cause, PerhapsTwice, Plan, PlanWrite},
     },
     packing::PackThread,
 };
@@ -62,12 +62,7 @@ impl Driver {
         let plans = committed.plans.iter().filter_map(|(tp, stored)| {
             let plan = Plan::from_bytes(&stored.bytes);
             if plan.is_none() {
-                let (name, batches) = (self.cursor.name(), &stored.batches);
-                log::warn!(
-                    "a plan of {name} is from a later version, so the records at the offsets \
-                     {batches:?} of partition {} may arrive twice",
-                    tp.partition
-                );
+                self.count_unreadable(*tp, stored);
             }
             Some((*tp, plan?))
         });
@@ -76,6 +71,27 @@ impl Driver {
         let mut watch = self.cursor.watch();
         self.take_changes(watch.take());
         self.spawn(tell_changes(watch, self.events.clone()));
+    }
+
+    /// The batches of a plan that cannot be read are sent anew, although central may have them.
+    fn count_unreadable(&self, tp: TopicPartition, stored: &PartitionPlan) {
+        let (topics, shared) = (self.site.topics(), &self.shared);
+        let mark = self.cursor.marks(tp).and_then(|marks| marks.forwarded);
+        let (Some(topic), Some(mark)) = (topics.by_id(tp.topic), mark) else {
+            return;
+        };
+        let open = stored.batches.iter().filter(|(_, next)| *next > mark);
+        let mut end = None;
+        for offsets in open.map(|&(from, next)| from.max(mark)..next) {
+            let records = PerhapsTwice {
+                records: (offsets.end - offsets.start) as u64,
+                cause: Cause::PlanUnreadable,
+                continues: end.replace(offsets.end) == Some(offsets.start),
+                offsets,
+            };
+            let place = format!("{}[{}]", topic.name, tp.partition);
+            door::lock(&shared.perhaps_twice).add(&shared.label, place, records, shared.now());
+        }
     }
 
     /// Whether the term goes on. After a new election the plans may be those of another gateway.

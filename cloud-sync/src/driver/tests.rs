@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 
-use edge_site::SiteConfig;
+use edge_site::{AckLevel, AppendRequest, CENTRAL, PartitionPlan, Record, SiteConfig};
 use test_support::site::{self, Gateways};
 
 use super::*;
@@ -91,4 +91,25 @@ fn the_gateway_that_leads_forwards_and_stops_at_once_when_it_does_not() {
     stream.set_read_timeout(Some(site::PATIENCE)).unwrap();
     // Its questions, and then the end.
     while stream.read(&mut [0; 1024]).unwrap() > 0 {}
+}
+
+#[test]
+fn the_batches_of_a_plan_that_cannot_be_read_are_counted_and_named() {
+    let gateways = Gateways::open(1, &SiteConfig::default());
+    let site = &gateways.sites[gateways.leader()];
+    smol::block_on(async {
+        let tp = site.ensure_topic("t").await.unwrap().partition(0);
+        let records = AppendRequest::records(vec![(tp, Record::default()); 9], AckLevel::Disk);
+        site.append(records).await.unwrap().await.unwrap();
+        let cursor = site.cursor(CENTRAL);
+        let plan = PartitionPlan::new(vec![(0, 2), (2, 4), (4, 7)], vec![99].into());
+        let (term, plans) = (cursor.plans().await.unwrap().term, vec![(tp, Some(plan))]);
+        cursor.plan(term, vec![(tp, 2)], plans, true).await.unwrap();
+    });
+    let (forwarder, central) = forward(site);
+    visitor(&central);
+    let report = forwarder.report();
+    assert_eq!(report.perhaps_twice, 5);
+    let named = "5 records of t[0] at offsets 2 to 6 may arrive twice";
+    assert!(report.alarms.iter().any(|it| it.message.contains(named)));
 }

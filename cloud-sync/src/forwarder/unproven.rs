@@ -37,6 +37,8 @@ pub(crate) enum Cause {
     Level,
     /// The plan could not be written, because it exceeds what the site keeps.
     PlanTooLarge,
+    /// The plan of a predecessor cannot be read.
+    PlanUnreadable,
 }
 
 /// Records of one partition that may be at central twice.
