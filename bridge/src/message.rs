@@ -21,6 +21,7 @@ use edge_site::{
     Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
 use routes::TOPIC_HEADER as TOPIC;
+use uplink::dead_letter::{ERROR_HEADER, SOURCE_HEADER};
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 
@@ -125,7 +126,7 @@ pub(crate) const STAMP: &[u8] = b"mqtt.site_time";
 /// The names of our headers begin with this.
 const OURS: &[u8] = b"mqtt.";
 /// The headers that a record may get on its way to central, or to the dead letters.
-const OF_FORWARDER: [&[u8]; 2] = [b"edge-src", b"edge-error"];
+const OF_FORWARDER: [&[u8]; 2] = [SOURCE_HEADER.as_bytes(), ERROR_HEADER.as_bytes()];
 /// Stands before the name of a user property that could be taken for ours.
 const ESCAPE: &[u8] = b"user.";
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use edge_site::{Compression, Header, Mend, Record, RecordBatch, mended_ms};
 use kafka_wire::{BATCH_HEADER_BYTES, BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX, Merger};
 use smol::channel::{Receiver, Sender, bounded};
+use uplink::dead_letter::SOURCE_HEADER;
 
 use crate::forwarder::types::{Chunk, Packed, ReadRequest, Unreadable};
 
@@ -365,7 +366,7 @@ impl<'a> Packer<'a> {
     fn with_source(&self, mut record: Record, offset: i64) -> Record {
         if let Some(source) = &self.packing.source {
             record.headers.push(Header {
-                key: "edge-src".into(),
+                key: SOURCE_HEADER.into(),
                 value: Some(format!("{source}/{}/{offset}", self.request.tp.partition).into()),
             });
         }

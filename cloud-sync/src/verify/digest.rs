@@ -8,11 +8,9 @@ use std::{
 };
 
 use edge_site::{Mend, RecordBatch, RecordView, Unpacked, mended_ms};
+use uplink::dead_letter::SOURCE_HEADER;
 
 use super::compare::Digest;
-
-/// The header that `central.source_headers` adds as the last one, and that dead letters have.
-pub(super) const SOURCE_HEADER: &[u8] = b"edge-src";
 
 /// Hashes the records of one partition, with keys that no producer can know.
 #[derive(Debug, Clone)]
@@ -111,7 +109,7 @@ impl Digester {
     }
 
     fn source_offset(&self, (name, value): (&[u8], Option<&[u8]>)) -> Option<i64> {
-        let value = value.filter(|_| name == SOURCE_HEADER)?;
+        let value = value.filter(|_| name == SOURCE_HEADER.as_bytes())?;
         let offset = value.strip_prefix(self.source.as_bytes())?;
         str::from_utf8(offset).ok()?.parse().ok()
     }

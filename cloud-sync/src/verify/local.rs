@@ -9,11 +9,11 @@ use std::{
 use edge_site::{
     CENTRAL, LETTERS, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked,
 };
-use uplink::dead_letter::UPLINK_HEADER;
+use uplink::dead_letter::{SOURCE_HEADER, UPLINK_HEADER};
 
 use super::{
     compare::Digest,
-    digest::{Digester, SOURCE_HEADER},
+    digest::Digester,
     findings::{Problem, Runs},
     survey::Job,
 };
@@ -198,10 +198,10 @@ fn origin(
     uplink: &str,
     periods: &Periods,
 ) -> Option<(TopicPartition, i64)> {
-    let header = |wanted: &[u8]| {
+    let header = |wanted: &str| {
         let (_, value) = letter
             .headers()
-            .filter(|(name, _)| *name == wanted)
+            .filter(|(name, _)| *name == wanted.as_bytes())
             .last()?;
         str::from_utf8(value?).ok()
     };
@@ -210,5 +210,5 @@ fn origin(
     let (slash, _) = source.rmatch_indices('/').nth(1)?;
     let (tp, from) = periods.get(&source[slash + 1..])?;
     let offset = offset.parse().ok().filter(|offset| offset >= from)?;
-    (header(UPLINK_HEADER.as_bytes()).unwrap_or(CENTRAL) == uplink).then_some((*tp, offset))
+    (header(UPLINK_HEADER).unwrap_or(CENTRAL) == uplink).then_some((*tp, offset))
 }

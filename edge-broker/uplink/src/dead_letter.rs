@@ -17,9 +17,10 @@ use crate::Label;
 
 /// The local topic.
 const TOPIC: &str = edge_site::LETTERS;
-/// Headers of a letter: why the server refused it, and `site/topic/partition/offset`.
-const ERROR: &str = "edge-error";
-const SOURCE: &str = "edge-src";
+/// The header that says why the server refused a letter.
+pub const ERROR_HEADER: &str = "edge-error";
+/// The header with `site/topic/partition/offset`, also of records under `central.source_headers`.
+pub const SOURCE_HEADER: &str = "edge-src";
 /// The header with the name of the uplink. Letters of older versions lack it, and are `central`'s.
 pub const UPLINK_HEADER: &str = "edge-uplink";
 /// Size of its largest record: as much as any topic may have, because all of them end here.
@@ -97,7 +98,11 @@ pub async fn letter_at(site: &Site, tp: TopicPartition, offset: i64) -> Option<S
     };
     let uplink = label(UPLINK_HEADER).filter(|name| name != Label::central().name());
     let uplink = uplink.map_or_else(String::new, |name| format!(" for {name}"));
-    Some(format!("{}{uplink}: {}", label(SOURCE)?, label(ERROR)?))
+    Some(format!(
+        "{}{uplink}: {}",
+        label(SOURCE_HEADER)?,
+        label(ERROR_HEADER)?
+    ))
 }
 
 struct Found {
@@ -156,8 +161,8 @@ fn raw(batch: &RecordBatch) -> Record {
 fn letter(record: Record, label: &Label, place: &str, reason: &str, bytes_max: usize) -> Record {
     let labelled = |mut record: Record, reason: &str| {
         let headers = [
-            (ERROR, reason),
-            (SOURCE, place),
+            (ERROR_HEADER, reason),
+            (SOURCE_HEADER, place),
             (UPLINK_HEADER, label.name()),
         ];
         record.headers.extend(headers.map(|(key, value)| Header {
