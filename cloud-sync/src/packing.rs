@@ -220,15 +220,8 @@ impl<'a> Packer<'a> {
         let newest_ms = batch.max_timestamp_ms();
         let about =
             |mend: &&Mend| mend.from < next && first < mend.to && mend.stamped_from_ms <= newest_ms;
-        self.mends_of(batch).iter().filter(about).any(such)
-    }
-
-    /// Mends are for the clock of a gateway: a Kafka client stamps by its own.
-    fn mends_of(&self, batch: &RecordBatch) -> &'a [Mend] {
-        match batch.is_of_client() && !batch.header().is_log_append_time() {
-            true => &[],
-            false => &self.packing.mends,
-        }
+        let mends = mends_of(batch, &self.packing.mends);
+        mends.iter().filter(about).any(such)
     }
 
     /// Merges neighbours; what comes out too large for central is merged in smaller steps.
@@ -305,9 +298,7 @@ impl<'a> Packer<'a> {
                 continue;
             }
             fresh = false;
-            let mut record = self.with_source(record, offset);
-            record.timestamp_ms = mended_ms(self.mends_of(batch), offset, record.timestamp_ms);
-            self.add(building, offset, &record);
+            self.add(building, offset, &self.as_sent(batch, offset, record));
             if self.stops() {
                 return Ok(next);
             }
@@ -363,7 +354,10 @@ impl<'a> Packer<'a> {
         builder.build(0, -1).bytes().len() > self.request.batch_bytes_max
     }
 
-    fn with_source(&self, mut record: Record, offset: i64) -> Record {
+    /// A record of a batch with its mended stamp, and with its source if that is wanted.
+    fn as_sent(&self, batch: &RecordBatch, offset: i64, mut record: Record) -> Record {
+        let mends = mends_of(batch, &self.packing.mends);
+        record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
         if let Some(source) = &self.packing.source {
             record.headers.push(Header {
                 key: SOURCE_HEADER.into(),
@@ -389,6 +383,15 @@ impl<'a> Packer<'a> {
         self.packed_bytes += chunk.bytes();
         self.packed.chunks.push(chunk);
         self.pos = next;
+    }
+}
+
+/// The mends that count for a batch. They are for the clock of a gateway, and a Kafka client stamps
+/// by its own.
+pub(crate) fn mends_of<'m>(batch: &RecordBatch, mends: &'m [Mend]) -> &'m [Mend] {
+    match batch.is_of_client() && !batch.header().is_log_append_time() {
+        true => &[],
+        false => mends,
     }
 }
 

@@ -3,7 +3,7 @@
 //! Its bytes may differ from the first time, for example by mended stamps. Its records must not,
 //! and the forwarder checks that by their count: records only ever disappear from a range.
 
-use edge_site::{RecordBatch, mended_ms};
+use edge_site::RecordBatch;
 use kafka_wire::{BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX};
 
 use super::{Packer, extend_runs};
@@ -48,10 +48,7 @@ impl Packer<'_> {
                     && offset < next
                     && !self.request.skip.contains(&offset)
                 {
-                    let mut record = self.with_source(record, offset);
-                    let mends = self.mends_of(batch);
-                    record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
-                    builder.push(&record);
+                    builder.push(&self.as_sent(batch, offset, record));
                     extend_runs(&mut runs, offset, 1);
                 }
                 // The rest of a stored batch may be the part that cannot be decoded.

@@ -11,6 +11,7 @@ use edge_site::{Mend, RecordBatch, RecordView, Unpacked, mended_ms};
 use uplink::dead_letter::SOURCE_HEADER;
 
 use super::compare::Digest;
+use crate::packing::mends_of;
 
 /// Hashes the records of one partition, with keys that no producer can know.
 #[derive(Debug, Clone)]
@@ -66,9 +67,7 @@ impl Digester {
 
     fn add(&self, batch: &RecordBatch, offsets: &Range<i64>, mends: &[Mend], to: &mut Digests) {
         let is_restamped = batch.header().is_log_append_time();
-        // The forwarder leaves the timestamps of Kafka clients alone.
-        let is_of_client = batch.is_of_client() && !is_restamped;
-        let mends = if is_of_client { &[] } else { mends };
+        let mends = mends_of(batch, mends);
         let unpacked = Unpacked::new(batch, offsets.start);
         for (offset, record) in unpacked.records().filter(|(at, _)| *at < offsets.end) {
             let Ok(record) = record else {
