@@ -251,7 +251,8 @@ impl<'a> Packer<'a> {
             if batch.bytes().len() <= self.bytes_max(&batch) {
                 let next = of_this.last().map_or(self.pos, RecordBatch::next_offset);
                 self.push(next, runs, Some(batch));
-            } else if bytes_max > taken_bytes_max {
+            } else if of_this.len() > 1 && bytes_max > taken_bytes_max {
+                // A source alone would only be compressed to the same size again.
                 self.merge_to(&of_this, taken_bytes_max);
             } else {
                 of_this.iter().for_each(|source| self.rebuild(source));
@@ -308,9 +309,14 @@ impl<'a> Packer<'a> {
 
     fn add(&mut self, building: &mut Building, offset: i64, record: &Record) {
         let bytes = record.bytes() - BATCH_HEADER_BYTES;
-        if record.bytes() > self.request.batch_bytes_max && self.is_oversized(record) {
+        if record.bytes() > self.request.batch_bytes_max {
             // Alone in its range, so that what is ahead of it can go without it.
             self.flush(building, offset);
+            building.builder.push(record);
+            let alone = building.builder.build(0, -1);
+            if alone.bytes().len() <= self.request.batch_bytes_max {
+                return self.push(offset + 1, vec![(offset, 1)], Some(alone));
+            }
             self.push(offset + 1, Vec::new(), None);
             return self.packed.oversized.push((offset, bytes));
         }
@@ -345,13 +351,6 @@ impl<'a> Packer<'a> {
         self.packed
             .unreadable
             .push(Unreadable { from, next, reason });
-    }
-
-    /// Whether a record alone is more than central takes, compressed as it would be sent.
-    fn is_oversized(&self, record: &Record) -> bool {
-        let mut builder = BatchBuilder::new(self.packing.compression);
-        builder.push(record);
-        builder.build(0, -1).bytes().len() > self.request.batch_bytes_max
     }
 
     /// A record of a batch with its mended stamp, and with its source if that is wanted.

@@ -471,3 +471,16 @@ fn a_read_that_is_cut_brings_few_batches_so_that_the_next_ones_may_be_larger() {
     assert!(packed.chunks.len() <= 3, "{}", packed.chunks.len());
     check(&packed, 0, packed.chunks.len() as i64, &[], 50);
 }
+
+#[test]
+fn a_record_that_fits_only_when_it_is_compressed_goes_alone() {
+    let request = ReadRequest {
+        chunk_bytes_max: 1_000,
+        batch_bytes_max: 1_000,
+        taken_bytes_max: 1_000,
+        ..request(1)
+    };
+    let packed = run(&stored(0, &[4], 5_000), &request);
+    check(&packed, 1, 4, &[], 5_000);
+    assert_eq!((packed.chunks.len(), packed.oversized.len()), (3, 0));
+}
