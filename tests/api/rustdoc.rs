@@ -133,9 +133,11 @@ impl<'l> Item<'l> {
     }
 
     /// The names of its traits, without those that every type has by a blanket implementation.
+    /// rustdoc also lists `impl From<This> for Other` here, which is a trait of the other type.
     pub fn traits(self) -> impl Iterator<Item = &'l str> {
         let blocks = self.items("/impls").into_iter().map(Item::inner);
         let own = blocks.filter(|it| it["blanket_impl"].is_null() && it["is_negative"] == false);
+        let own = own.filter(move |it| it["for"]["resolved_path"]["id"] == self.json["id"]);
         own.filter_map(|it| it["trait"]["path"].as_str()?.rsplit("::").next())
     }
 
