@@ -3,24 +3,24 @@
 
 alarms! {
     CentralUnreachable = "central.unreachable",
-        "The central Kafka cluster does not answer.", "None.",
+        "The server of an uplink does not answer.", "None.",
         "Repair the uplink. `status` estimates how long the disk space will last.";
     CentralDegraded = "central.degraded",
-        "The cluster answers, but some of its brokers or topics accept nothing.", "None.",
+        "An uplink's server answers, but some of its brokers or topics accept nothing.", "None.",
         "Repair the brokers or topics that `status` names.";
     CentralAuth = "central.auth",
-        "Central rejects the gateway's login, or the password file cannot be used.", "None.",
-        "Check `[central.sasl]`, and grant the user its rights in Kafka.";
+        "An uplink's server rejects the login, or the password file cannot be used.", "None.",
+        "Check the uplink's user and password, and grant the user its rights there.";
     CentralTls = "central.tls",
-        "The TLS handshake with central fails.", "None.",
+        "The TLS handshake with an uplink's server fails.", "None.",
         "Correct the certificate, host name or date that the alarm names.";
     CentralQuota = "central.quota",
-        "A quota at central delays forwarding.", "None; the messages wait.",
+        "A quota at an uplink's server delays forwarding.", "None; the messages wait.",
         "Raise the quota there, or set the uplink's `bytes_per_s_max` or `messages_per_s_max` \
          below it.";
     CentralRetention = "central.retention",
-        "Messages were sent that are so old that central may delete them at once.", "None.",
-        "Raise `retention.ms` at central, and then run `edge-broker central retry TOPIC`.";
+        "Messages were sent that are so old that Kafka may delete them at once.", "None.",
+        "Raise `retention.ms` there, and then run `edge-broker central retry TOPIC`.";
     UplinkMissing = "uplink.missing",
         "The log keeps messages for an uplink that is not in the configuration.", "None.",
         "Put its `[[uplink]]` back, or give it up with `edge-broker uplink forget NAME`.";
@@ -29,10 +29,10 @@ alarms! {
          or because the log has 16 uplinks already.",
         "None.", "Update all gateways, give them the same uplinks, or forget one that is missing.";
     TopicParked = "topic.parked",
-        "Central rejects a topic or one of its partitions.", "None.",
+        "An uplink's server rejects a topic or one of its partitions.", "None.",
         "Remove the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
     LettersUnseen = "letters.unseen",
-        "Central permanently rejected individual messages, which are now in `_dead_letter`.",
+        "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",
         "Read them with `edge-broker tail _dead_letter`, and clear the alarm with `edge-broker \
          central letters --seen`.";
@@ -52,7 +52,7 @@ alarms! {
     CentralPerhapsTwice = "central.perhaps_twice",
         "In the last 15 minutes, messages were sent [without \
          proof](forwarding.md#when-there-is-no-proof) that they arrive only once.",
-        "None. Consumers at central may see those messages twice.",
+        "None. Consumers upstream may see those messages twice.",
         "Remove the cause that the alarm names. The alarm ends by itself.";
     MessagesDropped = "messages.dropped",
         "Acknowledged messages were dropped in the last 15 minutes, for a cause that you did not \
@@ -61,16 +61,16 @@ alarms! {
         "`edge-broker ledger` names [each cause and its remedy](ledger.md#causes). The alarm ends \
          by itself.";
     LinkBudget = "link.budget",
-        "The uplink has used more than `central.link_gb_per_month_max` this month, or will at \
+        "An uplink has used more than its `link_gb_per_month_max` this month, or will at \
          this rate.",
         "None; forwarding continues.",
-        "Raise `central.linger_ms`, forward fewer topics, or raise the budget.";
+        "Forward fewer topics, raise `linger_ms` of an uplink to Kafka, or raise the budget.";
     StorageFilling = "storage.filling",
         "Messages that must be kept take 80 % of `storage.bytes_max`. These are messages that \
-         central lacks, and those of topics with `when_full = \"refuse\"`.",
-        "None.", "Raise the limit, shorten the retention, or let central catch up.";
+         an uplink lacks, and those of topics with `when_full = \"refuse\"`.",
+        "None.", "Raise the limit, shorten the retention, or let the uplinks catch up.";
     StorageFull = "storage.full",
-        "There is no space left, so messages are refused, or dropped before central has them.",
+        "There is no space left, so messages are refused, or dropped before an uplink has them.",
         "Messages for topics with `when_full = \"refuse\"` are held, and other topics lose their \
          oldest messages. If other files fill the disk, all messages are held.",
         "Free space on the disk, or act as for `storage.filling`.";
@@ -79,7 +79,7 @@ alarms! {
          share](concepts.md#the-share-of-compacted-topics) of the log.",
         "Messages with a new key are held, and Kafka producers get KAFKA_STORAGE_ERROR. New \
          topics are [not retained](mqtt.md#retained-messages).",
-        "Delete keys or topics, let central catch up, or raise `storage.bytes_max` or \
+        "Delete keys or topics, let the uplinks catch up, or raise `storage.bytes_max` or \
          `storage.compacted_percent_max`.";
     StoragePoisoned = "storage.poisoned",
         "A write or sync to the disk failed.", "Messages are held.",
@@ -102,7 +102,7 @@ alarms! {
         "Give the gateway a time source. [Timestamps are corrected](forwarding.md#timestamps) \
          once the clock is set.";
     ClockRefused = "clock.refused",
-        "Central rejects messages because the gateway's clock is wrong.",
+        "A Kafka cluster rejects messages because the gateway's clock is wrong.",
         "None; the messages wait.", "Set the clock. The timestamps are then corrected.";
     ConfigRejected = "config.rejected",
         "The configuration file has mistakes, so a reload changed nothing.", "None.",

@@ -72,7 +72,7 @@ pub(super) fn topic(entry: &LedgerEntry) -> String {
 fn remedy(cause: &str) -> &'static str {
     match cause {
         "retention" => {
-            "Raise retention.ms or retention.bytes of the topic, or let central catch up sooner."
+            "Raise retention.ms or retention.bytes of the topic, or let the uplinks catch up."
         }
         "storage_full" => "Raise storage.bytes_max, or set storage.when_full to refuse.",
         "qos0_overload" => "Publish at QoS 1, or raise memory.bytes_max.",
@@ -83,7 +83,7 @@ fn remedy(cause: &str) -> &'static str {
             "Publish with a longer message expiry interval if late messages are still useful."
         }
         "disk_loss" => "Replace the disk. edge-broker status lists the lost offsets.",
-        "topic_deleted" => "Let central catch up before you delete a topic or its records.",
+        "topic_deleted" => "Let the uplinks catch up before you delete a topic or its records.",
         "undecodable" => "Check the producer that wrote the batch.",
         "too_large" => {
             "Raise max.message.bytes of the topic, or the packet size that the subscriber accepts."

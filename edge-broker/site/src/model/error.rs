@@ -86,7 +86,7 @@ impl fmt::Display for Refused {
                     }
                     RETAINED_INDEX => "no more topics can be retained; clear some, or raise",
                     MEMORY => "the gateway has no memory to keep more; delete something, or raise",
-                    _ => "the store is full; lower retention, let central catch up, or raise",
+                    _ => "the store is full; lower retention, let the uplinks catch up, or raise",
                 };
                 write!(f, "{what}: {limit}")
             }

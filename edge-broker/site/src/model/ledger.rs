@@ -12,7 +12,7 @@ use crate::model::state::Cursors;
 /// Why records went without having been delivered. The order is the stored form: append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LossCause {
-    /// `retention.ms` or `retention.bytes` passed before central had it.
+    /// `retention.ms` or `retention.bytes` passed before an uplink had it.
     Retention,
     /// The store was full: the topic says drop-oldest, or a QoS 0 message found no room.
     StorageFull,
@@ -91,13 +91,13 @@ impl LossCause {
     /// The cause in words for people.
     pub fn words(self) -> &'static str {
         match self {
-            LossCause::Retention => "went by retention before central had them",
+            LossCause::Retention => "went by retention before an uplink had them",
             LossCause::StorageFull => "dropped, the store was full",
             LossCause::QosZeroOverload => "QoS 0, shed under load",
             LossCause::QueueLimit => "shed at the limit of a queue",
             LossCause::Expired => "expired",
             LossCause::DiskLoss => "lost by the disk",
-            LossCause::TopicDeleted => "deleted with their topic before central had them",
+            LossCause::TopicDeleted => "deleted with their topic before an uplink had them",
             LossCause::Undecodable => "cannot be decoded by anybody",
             LossCause::TooLarge => "too large",
             LossCause::SubscriberGap => "gaps, retention passed a slow subscriber",

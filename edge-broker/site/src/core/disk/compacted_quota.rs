@@ -197,7 +197,7 @@ impl Disk {
              is {share} MB: {refused} are refused"
         );
         let fix = format!(
-            "delete keys or topics (edge-broker topic list), let central catch up, or raise \
+            "delete keys or topics (edge-broker topic list), let the uplinks catch up, or raise \
              storage.bytes_max or {COMPACTED_PERCENT_MAX}"
         );
         out.raise(now, ALARM, text, &fix);

@@ -8,7 +8,7 @@ use crate::core::retention::{Plan, Situation, plan};
 use crate::core::{Outbox, Output, Replica, Room, compaction};
 use crate::model::Now;
 
-pub const STORE_FULL_FIX: &str = "lower retention, let central catch up, or raise \
+pub const STORE_FULL_FIX: &str = "lower retention, let the uplinks catch up, or raise \
                                   storage.bytes_max while the filesystem has room";
 
 pub const FILESYSTEM_FULL_FIX: &str =
@@ -112,7 +112,7 @@ impl Disk {
             let percent = kept * 100 / bytes_max;
             let days = self.days_left(now);
             let text = format!("{percent} % of storage.bytes_max used by what must stay{days}");
-            let fix = "raise storage.bytes_max, lower retention, or let central catch up";
+            let fix = "raise storage.bytes_max, lower retention, or let the uplinks catch up";
             out.raise(now, AlarmCode::StorageFilling, text, fix);
         } else {
             out.clear(AlarmCode::StorageFilling);
