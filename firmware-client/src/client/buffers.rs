@@ -96,7 +96,10 @@ impl<const N: usize> Inbox<N> {
     }
 }
 
-/// Encoded frames on their way to the line, as many as fit.
+/// One burst: encoded frames on their way to the line, as many as fit.
+///
+/// The first byte stays zero and is sent in front of them. It ends whatever else was on the line,
+/// such as debug text or a frame that was cut short, which would otherwise spoil the first frame.
 #[repr(C)]
 pub(super) struct Outgoing<const N: usize> {
     end: usize,
@@ -122,16 +125,9 @@ impl<const N: usize> Outgoing<N> {
     }
 
     pub(super) fn clear(&mut self) {
-        self.end = 0;
-        self.sent = 0;
-    }
-
-    /// Adds a zero, which ends whatever the line cut short.
-    pub(super) fn end_frame(&mut self) {
-        if let Some(byte) = self.bytes.get_mut(self.end) {
-            *byte = 0;
-            self.end += 1;
-        }
+        // The zero is not due before there is a frame.
+        self.end = 1;
+        self.sent = 1;
     }
 
     /// Begins a frame behind the others.
@@ -144,7 +140,10 @@ impl<const N: usize> Outgoing<N> {
 
     /// Keeps the frame of this length. False: it did not fit.
     pub(super) fn end(&mut self, len: Option<usize>) -> bool {
-        self.end += len.unwrap_or_default();
+        if let Some(len) = len {
+            self.end += len;
+            self.sent = 0;
+        }
         len.is_some()
     }
 }

@@ -10,7 +10,7 @@ use crate::wire::down::{Denial, Welcome};
 use crate::wire::up::{Hello, PROOF_HEAD};
 use crate::wire::{Level, VERSION};
 
-/// Most bytes around the filters in PROOF, on the line.
+/// Most bytes around the filters in PROOF, on the line and with the zero in front.
 pub(super) const PROOF_BYTES: usize = 51;
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
@@ -40,7 +40,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             .for_each(|topic| topic.is_named = false);
     }
 
-    /// Says HELLO if it is due. A zero in front ends whatever was cut short.
+    /// Says HELLO if it is due.
     pub(super) fn fill_hello<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         if self.until(self.timers.repeat_at) > 0 {
             return;
@@ -51,7 +51,6 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             nonce: self.nonce,
             name: self.device.name,
         };
-        out.end_frame();
         let mut frame = out.begin(&self.link, false);
         hello.write(&mut frame);
         let len = self.link.finish(frame, false);

@@ -7,7 +7,8 @@ use crate::outbox::{Entry, Outbox};
 use crate::wire::AGE_UNKNOWN;
 use crate::wire::up::{BYE_HEAD, PING_HEAD, PublishHead, over_head, write_got, write_skip};
 
-/// Most bytes around topic, key and payload of a message, without what COBS adds each 254 bytes.
+/// Most bytes around topic, key and payload of a message, with the zero in front of the burst, and
+/// without what COBS adds each 254 bytes.
 pub(super) const PUBLISH_BYTES: usize = 26;
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {

@@ -9,12 +9,15 @@
 
 use std::vec::Vec;
 
-use super::{Output, Rules, Session};
+use super::{Counters, Output, Rules, Session};
 use crate::hash::hmac;
 use crate::wire::Down;
 
 /// Rounds that a silent device is left out, at most.
 const SKIPPED_MAX: u32 = 32;
+
+/// Bytes of a turn in which a device says nothing but OVER.
+const OVER_BYTES: usize = 9;
 
 /// Settings of a line.
 #[derive(Clone, Copy, Debug)]
@@ -104,7 +107,7 @@ impl Line {
         *end = (*end).max(now_ms + self.rules.answer_ms);
         if let Some(place) = self.devices.get_mut(*at) {
             place.skipped = 0;
-            self.is_busy |= bytes.len() > 8;
+            self.is_busy |= bytes.len() > OVER_BYTES;
             place.session.handle_bytes(now_ms, bytes);
         }
         self.handle_tick(now_ms);
@@ -144,7 +147,9 @@ impl Line {
             }
             place.session.take_over();
             place.session.say(&Down::Poll);
-            let bytes = place.session.take_bytes();
+            let mut bytes = place.session.take_bytes();
+            // A zero ends whatever else the devices have heard on the line.
+            bytes.insert(0, 0);
             // Ten bits for each byte.
             let sending_ms = bytes.len() as u64 * 10_000 / u64::from(self.rules.baud.max(1)) + 1;
             self.turn = Some((at, now_ms + sending_ms + self.rules.answer_ms));
@@ -169,6 +174,11 @@ impl Line {
     pub fn poll_output(&mut self) -> Option<(u8, Output)> {
         let output = |place: &mut Place| Some((place.address, place.session.poll_output()?));
         self.devices.iter_mut().find_map(output)
+    }
+
+    /// Sums of each session.
+    pub fn counters(&self) -> impl Iterator<Item = Counters> {
+        self.devices.iter().map(|place| place.session.counters())
     }
 
     /// Bytes for the line.

@@ -537,7 +537,7 @@ fn a_watched_session_hides_nothing() {
     pair.publish(b"1", Level::Disk);
     pair.publish(b"2", Level::Disk);
     let mut bytes = pair.up();
-    bytes[5] ^= 1;
+    bytes[6] ^= 1;
     pair.session.handle_bytes(0, &bytes);
     pair.run();
     let texts = pair.outputs.iter().filter_map(|output| match output {

@@ -28,8 +28,35 @@ fn answer(line: &mut Line, messages: &mut Vec<(u8, Vec<u8>)>) {
     }
 }
 
+fn behind_noise(burst: &[u8]) -> Vec<u8> {
+    let noise = burst.first().map(|_| 0xff);
+    noise.iter().chain(burst).copied().collect()
+}
+
+#[test]
+fn a_round_without_news_is_followed_by_a_pause() {
+    let name = "meter-7";
+    let mut client = Client::new(Device { name, key: KEY }, [7; 8]);
+    client.set_address(7);
+    let mut line = Line::new(LineRules::default(), &[7], [1; 8], 0);
+    let mut turns = 0;
+    for now_ms in 0..1000 {
+        line.handle_tick(now_ms);
+        let down = line.take_bytes();
+        turns += usize::from(!down.is_empty());
+        client.receive(&down, now_ms);
+        let bytes = client.transmit(now_ms).to_vec();
+        client.sent(bytes.len());
+        line.handle_bytes(now_ms, &bytes);
+        client.command_done();
+        answer(&mut line, &mut Vec::new());
+    }
+    assert!(client.is_open() && turns < 60, "{turns} turns");
+}
+
 /// Three devices on one wire, and an address at which there is none. Nobody speaks while
-/// another one does, and everybody gets through.
+/// another one does, and everybody gets through, although a stray byte comes before each burst, as
+/// when a transceiver of RS-485 turns round.
 #[test]
 fn three_devices_share_a_line() {
     let names: Vec<String> = (7..10).map(|at| std::format!("meter-{at}")).collect();
@@ -52,7 +79,7 @@ fn three_devices_share_a_line() {
             }
         }
         line.handle_tick(now_ms);
-        let down = line.take_bytes();
+        let down = behind_noise(&line.take_bytes());
         clients
             .iter_mut()
             .for_each(|client| client.receive(&down, now_ms));
@@ -61,7 +88,7 @@ fn three_devices_share_a_line() {
             let bytes = client.transmit(now_ms).to_vec();
             client.sent(bytes.len());
             speakers += usize::from(!bytes.is_empty());
-            line.handle_bytes(now_ms, &bytes);
+            line.handle_bytes(now_ms, &behind_noise(&bytes));
             if let Some(command) = client.command() {
                 commands.push(command.payload.to_vec());
                 client.command_done();
