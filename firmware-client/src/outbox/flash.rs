@@ -27,8 +27,9 @@ use crate::wire::crc::crc32c;
 
 /// Bytes in front of each record: length, flags, topic, number, time, checksum.
 const HEAD: usize = 2 + 1 + 1 + 4 + 4 + 4;
-/// Bytes that are read and written at once. The driver's units have to divide it.
-const CHUNK: usize = 32;
+/// Fewest and most bytes that are read and written at once.
+const CHUNK_MIN: usize = 32;
+const CHUNK_MAX: usize = 512;
 /// Bytes of START and META: boot value, last command, shift, first number, whether it is known.
 const META_BYTES: usize = 8 + 4 + 4 + 4 + 1;
 
@@ -45,6 +46,10 @@ const START: u8 = 0x80;
 /// It also counts starts, so that nonces differ even if `random` repeats. A full outbox uses up to
 /// half of the sector for notes for that, 31 starts in 4 KiB; then only `random` makes them differ
 /// until messages are acknowledged.
+///
+/// The driver gets buffers in RAM that are aligned to 32 bytes, and may read and write in units of
+/// up to 512 bytes. With a unit above 32 bytes, each record takes whole units, so fewer notes fit
+/// than said above, and a sector is as many erase blocks as hold eight units.
 pub struct Flash<F, const WORDS: usize = 8> {
     flash: F,
     kept: Kept,
@@ -90,12 +95,34 @@ impl Record {
     }
 }
 
+/// A buffer for the driver. DMA needs whole words, or whole lines of a Cortex-M7's cache.
+#[repr(align(32))]
+struct Aligned<const N: usize>([u8; N]);
+
 impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
+    /// Bytes that are read and written at once. Each record begins at a multiple of it.
+    const CHUNK: usize = CHUNK_MIN
+        .next_multiple_of(F::WRITE_SIZE)
+        .next_multiple_of(F::READ_SIZE);
+
+    /// Bytes that are erased at once.
+    const SECTOR: u32 = match Self::CHUNK {
+        CHUNK_MIN => F::ERASE_SIZE as u32,
+        chunk => (8 * chunk).next_multiple_of(F::ERASE_SIZE) as u32,
+    };
+
     /// An outbox that begins with what the flash has. Nothing is read before the first use.
     pub const fn new(flash: F) -> Self {
         const {
-            assert!(CHUNK.is_multiple_of(F::WRITE_SIZE) && CHUNK.is_multiple_of(F::READ_SIZE));
-            assert!(F::ERASE_SIZE.is_multiple_of(CHUNK) && WORDS > 0);
+            assert!(
+                Self::CHUNK <= CHUNK_MAX && Self::CHUNK.is_multiple_of(F::WRITE_SIZE),
+                "READ_SIZE and WRITE_SIZE of the driver have to be powers of two, up to 512"
+            );
+            assert!(
+                Self::SECTOR.is_multiple_of(Self::CHUNK as u32),
+                "ERASE_SIZE of the driver has to be a multiple of 32, READ_SIZE and WRITE_SIZE"
+            );
+            assert!(WORDS > 0);
         }
         Self {
             flash,
@@ -134,17 +161,17 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 
     fn sectors(&self) -> u32 {
-        (self.flash.capacity() / F::ERASE_SIZE) as u32
+        (self.flash.capacity() / Self::SECTOR as usize) as u32
     }
 
     /// Start of the sector of this place.
     fn sector(at: u32) -> u32 {
-        at - at % F::ERASE_SIZE as u32
+        at - at % Self::SECTOR
     }
 
     fn sector_behind(&self, at: u32) -> u32 {
-        let behind = Self::sector(at) + F::ERASE_SIZE as u32;
-        if behind / F::ERASE_SIZE as u32 >= self.sectors() {
+        let behind = Self::sector(at) + Self::SECTOR;
+        if behind / Self::SECTOR >= self.sectors() {
             0
         } else {
             behind
@@ -153,37 +180,57 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Bytes that a record takes.
     fn size(len: usize) -> u32 {
-        (HEAD + len).next_multiple_of(CHUNK) as u32
+        (HEAD + len).next_multiple_of(Self::CHUNK) as u32
+    }
+
+    /// Lends `work` a chunk. Only a driver with large units pays for a large one on the stack.
+    fn with_chunk(work: impl FnOnce(&mut [u8]) -> Option<()>) -> Option<()> {
+        if const { Self::CHUNK == CHUNK_MIN } {
+            work(&mut Aligned([0; CHUNK_MIN]).0)
+        } else {
+            work(Aligned([0; CHUNK_MAX]).0.get_mut(..Self::CHUNK)?)
+        }
     }
 
     /// Hands all bytes from `at` on to `take`, in pieces.
     fn read_all(&mut self, at: u32, len: usize, mut take: impl FnMut(&[u8])) -> Option<()> {
-        let mut chunk = [0; CHUNK];
-        let mut done = 0;
-        while done < len {
-            self.flash.read(at + done as u32, &mut chunk).ok()?;
-            take(chunk.get(..len - done).unwrap_or(&chunk));
-            done += CHUNK;
-        }
-        Some(())
+        Self::with_chunk(|chunk| {
+            let mut done = 0;
+            while done < len {
+                self.flash.read(at + done as u32, chunk).ok()?;
+                take(chunk.get(..len - done).unwrap_or(chunk));
+                done += Self::CHUNK;
+            }
+            Some(())
+        })
+    }
+
+    /// Fills `into` from the record at this place, without its first `skip` bytes.
+    fn read_into(&mut self, at: u32, mut skip: usize, into: &mut [u8]) -> Option<()> {
+        let len = skip + into.len();
+        let mut places = into.iter_mut();
+        self.read_all(at, len, |bytes| {
+            let bytes = bytes.iter().skip(core::mem::take(&mut skip));
+            bytes.zip(&mut places).for_each(|(from, to)| *to = *from);
+        })
     }
 
     /// The record at this place, if it is whole.
     fn record(&mut self, at: u32) -> Option<Record> {
-        let mut chunk = [0; CHUNK];
-        self.flash.read(at, &mut chunk).ok()?;
-        let [l0, l1, flags, topic, ..] = chunk;
+        let mut head = [0; HEAD];
+        self.read_into(at, 0, &mut head)?;
+        let [l0, l1, flags, topic, ..] = head;
         let len = usize::from(u16::from_le_bytes([l0, l1]));
-        if at + Self::size(len) > Self::sector(at) + F::ERASE_SIZE as u32 {
+        if at + Self::size(len) > Self::sector(at) + Self::SECTOR {
             return None;
         }
-        let mut crc = crc32c(0, chunk.get(..HEAD - 4)?);
+        let mut crc = crc32c(0, head.get(..HEAD - 4)?);
         let mut skip = HEAD;
         self.read_all(at, HEAD + len, |bytes| {
             crc = crc32c(crc, bytes.get(skip..).unwrap_or_default());
             skip = 0;
         })?;
-        let (number, time) = (word(&chunk, 4), word(&chunk, 8));
+        let (number, time) = (word(&head, 4), word(&head, 8));
         let record = Record {
             at,
             flags,
@@ -192,7 +239,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             time,
             len,
         };
-        (crc == word(&chunk, 12)).then_some(record)
+        (crc == word(&head, 12)).then_some(record)
     }
 
     /// The first whole record from this place on.
@@ -213,7 +260,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// The first whole record behind this one.
     fn walk_on(&mut self, record: &Record) -> Option<Record> {
         let behind = record.at + Self::size(record.len);
-        if behind < Self::sector(record.at) + F::ERASE_SIZE as u32 {
+        if behind < Self::sector(record.at) + Self::SECTOR {
             return self.walk(behind);
         }
         let is_newest = Self::sector(record.at) == self.newest;
@@ -242,16 +289,16 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             .chain(pieces.iter().copied().flatten());
         let (mut at, end) = (self.end, self.end + Self::size(head.len));
         // If a write fails, nothing more is written to this sector.
-        self.end = self.newest + F::ERASE_SIZE as u32;
-        while at < end {
-            let mut chunk = [0xff; CHUNK];
-            chunk
-                .iter_mut()
-                .zip(&mut bytes)
-                .for_each(|(to, from)| *to = *from);
-            self.flash.write(at, &chunk).map_err(|_| Full)?;
-            at += CHUNK as u32;
-        }
+        self.end = self.newest + Self::SECTOR;
+        let written = Self::with_chunk(|chunk| {
+            while at < end {
+                chunk.fill_with(|| bytes.next().copied().unwrap_or(0xff));
+                self.flash.write(at, chunk).ok()?;
+                at += Self::CHUNK as u32;
+            }
+            Some(())
+        });
+        written.ok_or(Full)?;
         self.end = end;
         Ok(())
     }
@@ -274,18 +321,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// Takes over what START or META says.
     fn read_meta(&mut self, record: &Record) {
         self.starts = record.time;
-        let mut bytes = [0; HEAD + META_BYTES];
-        let mut places = bytes.iter_mut();
-        let read = self.read_all(record.at, HEAD + META_BYTES, |chunk| {
-            places
-                .by_ref()
-                .zip(chunk)
-                .for_each(|(to, from)| *to = *from);
-        });
-        let Some(bytes) = read.and_then(|()| bytes.last_chunk::<META_BYTES>()) else {
-            return;
-        };
-        let (Some(boot), [.., is_known]) = (bytes.first_chunk(), bytes) else {
+        let bytes = &mut [0; META_BYTES];
+        let read = self.read_into(record.at, HEAD, bytes);
+        let (Some(()), Some(boot), [.., is_known]) = (read, bytes.first_chunk(), &*bytes) else {
             return;
         };
         let (received, is_known) = (word(bytes, 8), *is_known != 0);
@@ -300,7 +338,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Makes room for a record, in the next sector if need be. `and_free` more sectors stay free.
     fn make_room(&mut self, len: usize, and_free: u32) -> Result<(), Full> {
-        let size = F::ERASE_SIZE as u32;
+        let size = Self::SECTOR;
         let fits = self.end + Self::size(len) <= self.newest + size;
         if fits && and_free == 0 {
             return Ok(());
@@ -335,21 +373,18 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// Makes room to count a start. Half of the sector for notes is left to commands.
     fn make_room_for_start(&mut self) -> bool {
         self.make_room(META_BYTES, 1).is_ok()
-            || self.make_room(META_BYTES, 0).is_ok()
-                && self.end - self.newest < F::ERASE_SIZE as u32 / 2
+            || self.make_room(META_BYTES, 0).is_ok() && self.end - self.newest < Self::SECTOR / 2
     }
 
     fn begin_sector(&mut self, at: u32) -> Result<(), Full> {
-        self.flash
-            .erase(at, at + F::ERASE_SIZE as u32)
-            .map_err(|_| Full)?;
+        self.flash.erase(at, at + Self::SECTOR).map_err(|_| Full)?;
         let before = self.newest;
         (self.newest, self.end) = (at, at);
         let begun = self.write_meta(START, self.sequence + 1);
         match begun {
             Ok(()) => self.sequence += 1,
             // The next try takes this sector again: the one behind it may have the only START.
-            Err(Full) => (self.newest, self.end) = (before, before + F::ERASE_SIZE as u32),
+            Err(Full) => (self.newest, self.end) = (before, before + Self::SECTOR),
         }
         begun
     }
@@ -365,7 +400,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Finds the newest sector, and the oldest one that belongs to it.
     fn find_ends(&mut self) -> Option<u32> {
-        let size = F::ERASE_SIZE as u32;
+        let size = Self::SECTOR;
         let mut newest: Option<Record> = None;
         for sector in 0..self.sectors() {
             let start = self
@@ -527,16 +562,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
 
     fn read(&mut self, number: u32, into: &mut [u8]) -> Option<usize> {
         let record = self.search(number.saturating_sub(self.shift))?;
-        let mut places = into.get_mut(..record.len)?.iter_mut();
-        let mut skip = HEAD;
-        self.read_all(record.at, HEAD + record.len, |bytes| {
-            let bytes = bytes.get(skip..).unwrap_or_default();
-            places
-                .by_ref()
-                .zip(bytes)
-                .for_each(|(to, from)| *to = *from);
-            skip = 0;
-        })?;
+        self.read_into(record.at, HEAD, into.get_mut(..record.len)?)?;
         Some(record.len)
     }
 

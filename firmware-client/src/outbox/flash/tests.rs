@@ -16,7 +16,8 @@ use super::*;
 const SECTOR: usize = 512;
 const SECTORS: usize = 4;
 
-struct Simulated {
+/// It reads, writes and erases in these units, and only by way of aligned buffers.
+struct Simulated<const READ: usize = 4, const WRITE: usize = 8, const ERASE: usize = SECTOR> {
     bytes: Vec<u8>,
     erased: Vec<u32>,
     /// Bytes that can be written or erased until the power fails.
@@ -33,16 +34,22 @@ impl NorFlashError for NoPower {
     }
 }
 
-impl ErrorType for Simulated {
+impl<const R: usize, const W: usize, const E: usize> ErrorType for Simulated<R, W, E> {
     type Error = NoPower;
 }
 
 impl Simulated {
     fn new() -> Self {
+        Self::of_bytes(SECTOR * SECTORS)
+    }
+}
+
+impl<const R: usize, const W: usize, const E: usize> Simulated<R, W, E> {
+    fn of_bytes(len: usize) -> Self {
         let power = Rc::new(Cell::new(usize::MAX));
         Self {
-            bytes: std::vec![0x5a; SECTOR * SECTORS],
-            erased: [0; SECTORS].into(),
+            bytes: std::vec![0x5a; len],
+            erased: std::vec![0; len / E],
             power,
             noise: 1,
         }
@@ -77,11 +84,16 @@ impl Simulated {
     }
 }
 
-impl ReadNorFlash for Simulated {
-    const READ_SIZE: usize = 4;
+fn check_access(unit: usize, at: u32, bytes: &[u8]) {
+    assert!((at as usize).is_multiple_of(unit) && bytes.len().is_multiple_of(unit));
+    assert!(bytes.as_ptr().addr().is_multiple_of(32), "not aligned");
+}
+
+impl<const R: usize, const W: usize, const E: usize> ReadNorFlash for Simulated<R, W, E> {
+    const READ_SIZE: usize = R;
 
     fn read(&mut self, at: u32, bytes: &mut [u8]) -> Result<(), NoPower> {
-        assert!(at.is_multiple_of(4) && bytes.len().is_multiple_of(4));
+        check_access(R, at, bytes);
         bytes.copy_from_slice(&self.bytes[at as usize..][..bytes.len()]);
         Ok(())
     }
@@ -91,18 +103,18 @@ impl ReadNorFlash for Simulated {
     }
 }
 
-impl NorFlash for Simulated {
-    const WRITE_SIZE: usize = 8;
-    const ERASE_SIZE: usize = SECTOR;
+impl<const R: usize, const W: usize, const E: usize> NorFlash for Simulated<R, W, E> {
+    const WRITE_SIZE: usize = W;
+    const ERASE_SIZE: usize = E;
 
     fn erase(&mut self, from: u32, to: u32) -> Result<(), NoPower> {
-        assert!((to - from) as usize == SECTOR && from.is_multiple_of(SECTOR as u32));
-        self.erased[from as usize / SECTOR] += 1;
-        self.change(from, SECTOR, |_, _| 0xff)
+        assert!(from.is_multiple_of(E as u32) && to.is_multiple_of(E as u32));
+        self.erased[from as usize / E] += 1;
+        self.change(from, (to - from) as usize, |_, _| 0xff)
     }
 
     fn write(&mut self, at: u32, bytes: &[u8]) -> Result<(), NoPower> {
-        assert!(at.is_multiple_of(8) && bytes.len().is_multiple_of(8));
+        check_access(W, at, bytes);
         let old = &self.bytes[at as usize..][..bytes.len()];
         assert!(
             self.power.get() == 0 || old.iter().all(|b| *b == 0xff),
@@ -114,7 +126,7 @@ impl NorFlash for Simulated {
 
 type Tested = Flash<Simulated, 2>;
 
-fn push(outbox: &mut Tested, payload: &[u8]) -> Result<u32, Full> {
+fn push(outbox: &mut impl Outbox, payload: &[u8]) -> Result<u32, Full> {
     let number = outbox.next_number();
     let (level, queued_ms) = (Level::Disk, Some(5));
     outbox.push(
@@ -130,13 +142,13 @@ fn push(outbox: &mut Tested, payload: &[u8]) -> Result<u32, Full> {
     Ok(number)
 }
 
-fn read(outbox: &mut Tested, number: u32) -> Vec<u8> {
+fn read(outbox: &mut impl Outbox, number: u32) -> Vec<u8> {
     let mut bytes = [0; 200];
     let len = outbox.read(number, &mut bytes).unwrap();
     bytes[..len].to_vec()
 }
 
-fn all(outbox: &mut Tested) -> Vec<(u32, Vec<u8>)> {
+fn all(outbox: &mut impl Outbox) -> Vec<(u32, Vec<u8>)> {
     let (mut at, mut found) = (0, Vec::new());
     while let Some(entry) = outbox.find(at) {
         found.push((entry.number, read(outbox, entry.number)));
@@ -267,10 +279,23 @@ fn a_full_outbox_says_so_and_sectors_wear_equally() {
     );
 }
 
-/// Random work with power cuts: all that was taken and not freed is there, in order, and unchanged.
 #[test]
 fn nothing_is_lost_when_the_power_fails() {
-    for seed in 0..3000u64 {
+    cut_power::<4, 8, SECTOR>(3000, SECTOR * SECTORS);
+}
+
+/// Pages of 64 bytes in small rows, serial flash in pages of 256, and pages that are erased singly.
+#[test]
+fn drivers_with_large_units_lose_nothing_either() {
+    cut_power::<1, 64, 256>(100, 2048);
+    cut_power::<4, 256, 4096>(20, 16_384);
+    cut_power::<16, 512, 512>(20, 16_384);
+    cut_power::<128, 4, 1024>(50, 4096);
+}
+
+/// Random work with power cuts: all that was taken and not freed is there, in order, and unchanged.
+fn cut_power<const R: usize, const W: usize, const E: usize>(seeds: u64, flash_bytes: usize) {
+    for seed in 0..seeds {
         let mut dice = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         let mut roll = |end: u64| {
             dice ^= dice << 13;
@@ -278,13 +303,13 @@ fn nothing_is_lost_when_the_power_fails() {
             dice ^= dice << 17;
             (dice >> 11) % end
         };
-        let flash = Simulated::new();
+        let flash = Simulated::<R, W, E>::of_bytes(flash_bytes);
         let power = flash.power.clone();
-        let mut outbox = Tested::new(flash);
+        let mut outbox = Flash::<_, 2>::new(flash);
         outbox.start([1; 8]);
         let mut waiting: VecDeque<(u32, Vec<u8>)> = VecDeque::new();
         for _ in 0..6 {
-            power.set(roll(3000) as usize);
+            power.set(roll(flash_bytes as u64 * 3 / 2) as usize);
             while power.get() > 0 {
                 let payload = std::vec![roll(256) as u8; roll(90) as usize];
                 match push(&mut outbox, &payload) {
@@ -300,7 +325,7 @@ fn nothing_is_lost_when_the_power_fails() {
                 }
             }
             power.set(usize::MAX);
-            outbox = Tested::new(outbox.into_inner());
+            outbox = Flash::new(outbox.into_inner());
             assert_eq!(outbox.start([2; 8]).boot, [1; 8], "seed {seed}");
             let found = all(&mut outbox);
             // Freed messages may be there again; the gateway knows them.
