@@ -60,8 +60,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Topics that each device may use, unless `device add --allow` said otherwise.
     let (counter, all) = (format!("dev/{name}/counter"), format!("dev/{name}/#"));
     let mut client = Client::new(Device { name, key }, random().to_le_bytes());
-    let counter = client.topic(&counter).map_err(|_| "no room for a topic")?;
-    client.subscribe(&all).map_err(|_| "no room for a filter")?;
+    let counter = client.topic(&counter)?;
+    client.subscribe(&all)?;
 
     let start = Instant::now();
     let mut line = connect(gateway)?;

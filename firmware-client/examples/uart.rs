@@ -4,7 +4,7 @@
 #![allow(clippy::print_stdout)]
 
 use embedded_io::{Read, ReadReady, Write};
-use firmware_client::{Client, Device, Event, Level};
+use firmware_client::{Client, Device, Event, Level, LineError};
 
 /// Paste what `edge-broker device add press-7` prints.
 const KEY: [u8; 16] = [7; 16];
@@ -33,22 +33,26 @@ fn device<U: Read + ReadReady + Write>(mut uart: U, clock: fn() -> u64, random: 
             // outbox is full, this measurement is left out.
             let _ = client.publish(temperature, b"", b"21.5", Level::Disk, now_ms);
         }
-        if client.drive(&mut uart, now_ms).is_err() {
-            return;
+        match client.drive(&mut uart, now_ms) {
+            Ok(()) => {}
+            // A framing error or an overrun costs one frame, which is sent again.
+            Err(LineError::Driver(error)) => println!("noise on the line: {error}"),
+            // Only the stand-in below ever closes.
+            Err(LineError::Closed) => return,
         }
         if let Some(command) = client.command() {
             println!("valve: {:?}", command.payload);
             client.command_done();
         }
         if let Some(Event::Refused(number, reason)) = client.event() {
-            println!("message {number} was refused: {reason:?}");
+            println!("message {number} was refused: {reason}");
         }
         // Sleep here until the UART has bytes, or until `measure_at` or `next_wakeup`.
         let _wakeup = client.next_wakeup(now_ms);
     }
 }
 
-/// A line that prints what the device says, and breaks after the first HELLO.
+/// A line that begins with a framing error, prints what the device says, and closes after HELLO.
 struct Printed(bool);
 
 impl embedded_io::ErrorType for Printed {
@@ -58,9 +62,9 @@ impl embedded_io::ErrorType for Printed {
 impl ReadReady for Printed {
     fn read_ready(&mut self) -> Result<bool, Self::Error> {
         if self.0 {
-            Err(embedded_io::ErrorKind::BrokenPipe)
+            Ok(true)
         } else {
-            Ok(false)
+            Err(embedded_io::ErrorKind::InvalidData)
         }
     }
 }

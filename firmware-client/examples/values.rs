@@ -28,8 +28,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (name, key) = ("press-7", key.ok_or("usage: values KEY [ADDRESS]")?);
     let random = RandomState::new().hash_one(0).to_le_bytes();
     let mut client = Client::new(Device { name, key }, random);
-    let topic = client.topic("dev/press-7/reading").expect("it fits");
-    client.subscribe("dev/press-7/valve").expect("it fits");
+    let topic = client.topic("dev/press-7/reading")?;
+    client.subscribe("dev/press-7/valve")?;
 
     let address = std::env::args().nth(2);
     let mut line = TcpStream::connect(address.as_deref().unwrap_or("localhost:7883"))?;

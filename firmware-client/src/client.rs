@@ -21,6 +21,8 @@ mod session;
 #[cfg(feature = "postcard")]
 mod value;
 
+use core::fmt;
+
 use buffers::{Inbox, Outgoing};
 use session::Session;
 
@@ -72,6 +74,24 @@ pub enum PublishError {
     /// No more topics or filters can be registered, or the name is too long.
     TooMany,
 }
+
+impl fmt::Display for PublishError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Full => "the outbox is full: call drive, then try again",
+            Self::TooLarge => {
+                "the topic, filter, key or payload does not fit into a frame: shorten it, or raise \
+                 FRAME"
+            }
+            Self::TooMany => {
+                "the topic is not registered, or there are more than TOPICS topics or four \
+                 filters: call Client::topic, raise TOPICS, or join filters with + and #"
+            }
+        })
+    }
+}
+
+impl core::error::Error for PublishError {}
 
 /// News for the application. The four newest are kept for `Client::event`.
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
@@ -320,7 +340,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     /// next `publish`.
     pub fn next_wakeup(&mut self, now_ms: u64) -> Option<u64> {
         if !self.outgoing.unsent().is_empty() {
-            return Some(now_ms);
+            return Some(now_ms + u64::from(self.session.is_stalled) * drive::STALL_MS);
         }
         self.session.now_ms = now_ms;
         let wait = self.session.until_wakeup()?;

@@ -14,6 +14,7 @@ mod line;
 mod open;
 mod receiving;
 
+use core::fmt;
 use std::collections::VecDeque;
 use std::string::String;
 use std::sync::Arc;
@@ -148,6 +149,18 @@ pub enum CommandError {
     /// The device carried out a command with this id or a higher one: see `Output::Opened`.
     Old,
 }
+
+impl fmt::Display for CommandError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Busy => "another command waits for the device: try again after Output::Done",
+            Self::TooLarge => "the command does not fit into a frame of the device: shorten it",
+            Self::Old => "the device has had this id: use one above `received` of Output::Opened",
+        })
+    }
+}
+
+impl core::error::Error for CommandError {}
 
 /// Sums since the session was made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

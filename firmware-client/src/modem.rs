@@ -7,9 +7,9 @@
 //!                 ◀─ +QIURC: "recv",0,24, then 24 bytes
 //! ```
 //!
-//! `Modem` sits between the UART and the client and never waits. Network registration and the APN
-//! are the application's work. If the connection fails or breaks, it is opened again; when the
-//! client is idle, it is closed.
+//! `Modem` sits between the UART and the client and never waits for an answer. Network registration
+//! and the APN are the application's work. If the connection fails or breaks, it is opened again;
+//! when the client is idle, it is closed.
 
 use embedded_io::{Read, ReadReady, Write};
 use heapless::Vec;
@@ -97,7 +97,8 @@ impl<'a> Modem<'a> {
         }
     }
 
-    /// Takes the bytes of the modem and says what is due. It never waits for bytes.
+    /// Takes the bytes of the modem and says what is due. It never waits for bytes to come, but
+    /// the UART's `write` may wait for room. After an error of the UART, call it again.
     pub fn drive<U, O: Outbox, const F: usize, const T: usize>(
         &mut self,
         uart: &mut U,

@@ -3,6 +3,8 @@
 //! The client numbers them, sends them in order and frees them in any order. `Ram` keeps them in
 //! memory and loses them at a reset, `Flash` keeps them over a power cut.
 
+use core::fmt;
+
 use crate::wire::Level;
 
 #[cfg(feature = "flash")]
@@ -42,6 +44,14 @@ pub struct Entry {
 /// The outbox has no room until something is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
+
+impl fmt::Display for Full {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the outbox is full until the gateway acknowledges a message")
+    }
+}
+
+impl core::error::Error for Full {}
 
 /// Place for messages. Numbers grow by one with each `push`.
 pub trait Outbox {

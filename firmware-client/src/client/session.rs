@@ -114,6 +114,8 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) is_doubted: bool,
     /// Whether GOT is due.
     pub(super) owes_got: bool,
+    /// Whether the timer of `drive_async` ended before the line took all bytes.
+    pub(super) is_stalled: bool,
     #[cfg(feature = "seal")]
     pub(super) is_sealed_only: bool,
     pub(super) marks: Marks,
@@ -192,6 +194,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             marks: Marks::NEW,
             window: WINDOW_FIRST,
             owes_got: false,
+            is_stalled: false,
             skipping_to: None,
             received: 0,
             time_at_zero: None,

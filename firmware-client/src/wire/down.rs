@@ -1,5 +1,7 @@
 //! Packets from the gateway to the device.
 
+use core::fmt;
+
 use super::fields::Reader;
 use super::{Frame, Level};
 
@@ -126,6 +128,32 @@ pub enum Denial {
     /// Try later.
     Busy = 4,
 }
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotPermitted => "the device may not write to this topic: see device add --allow",
+            Self::TooLarge => "the message is larger than its topic at the gateway takes",
+            Self::BadTopic => "no topic can have this name",
+            Self::Store => "the gateway cannot store the message: its log names the cause",
+        })
+    }
+}
+
+impl core::error::Error for Refusal {}
+
+impl fmt::Display for Denial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unknown => "the gateway does not know this name, or has another key for it",
+            Self::Version => "the gateway does not speak this version of the protocol",
+            Self::NotSealed => "only one end seals: compare the feature seal with device.seal",
+            Self::Busy => "the gateway is busy: the client tries again",
+        })
+    }
+}
+
+impl core::error::Error for Denial {}
 
 impl Refusal {
     fn from_byte(byte: u8) -> Self {

@@ -49,7 +49,7 @@ fn main() -> ! {
     let mut due_ms = 0;
     loop {
         let now_ms = clock::now_ms();
-        // A UART has no errors.
+        // An error of a UART is noise, and the frame that it hit is sent again.
         let _ = client.drive(&mut uart, now_ms);
         if let Some(command) = client.command() {
             // First the work, then the answer: after a reset in between, the command comes again.

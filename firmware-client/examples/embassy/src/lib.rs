@@ -4,9 +4,11 @@
 
 #![no_std]
 
+use core::pin::pin;
+
 use embassy_net::tcp::TcpSocket;
 use embassy_net::{IpAddress, Stack};
-use embassy_time::{Instant, Timer};
+use embassy_time::{Duration, Instant, Timer, with_deadline};
 use firmware_client::client::Topic;
 use firmware_client::{Client, Device, Level};
 
@@ -14,8 +16,11 @@ use firmware_client::{Client, Device, Level};
 const KEY: [u8; 16] = [7; 16];
 const GATEWAY: (IpAddress, u16) = (IpAddress::v4(192, 168, 1, 10), 7883);
 const MEASURE_MS: u64 = 1000;
+/// Without a timeout, a socket waits for ever for a gateway that has lost its power. It has to be
+/// longer than the client's keep-alive of 30 s.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Runs for ever; a broken connection is made again.
+/// Runs for ever; a broken connection is made again, and the device measures meanwhile.
 pub async fn device(stack: Stack<'_>, random: [u8; 8]) {
     let device = Device {
         name: "press-7",
@@ -28,43 +33,69 @@ pub async fn device(stack: Stack<'_>, random: [u8; 8]) {
     let Ok(()) = client.subscribe("dev/press-7/valve") else {
         return;
     };
+    let mut sensor = Sensor {
+        client,
+        temperature,
+        measure_at: now_ms(),
+    };
 
     let (mut incoming, mut outgoing) = ([0; 512], [0; 512]);
     let [mut dice, ..] = random;
-    let mut measure_at = now_ms();
     loop {
         let mut socket = TcpSocket::new(stack, &mut incoming, &mut outgoing);
-        if socket.connect(GATEWAY).await.is_ok() {
-            client.connect(now_ms());
-            while turn(&mut client, &mut socket, temperature, &mut measure_at).await {}
+        socket.set_timeout(Some(SOCKET_TIMEOUT));
+        if sensor.measure_during(socket.connect(GATEWAY)).await.is_ok() {
+            sensor.client.connect(now_ms());
+            while sensor.turn(&mut socket).await {}
         }
         // 1 to 9 s, so that not all devices come back at once after a power cut.
         dice = dice.wrapping_mul(5).wrapping_add(1);
-        Timer::after_millis(1000 + u64::from(dice) * 32).await;
+        let pause = Timer::after_millis(1000 + u64::from(dice) * 32);
+        sensor.measure_during(pause).await;
     }
 }
 
-/// Measures if it is time, then waits for bytes or for the next thing to do. False: the line broke.
-async fn turn(
-    client: &mut Client<'_>,
-    socket: &mut TcpSocket<'_>,
+struct Sensor {
+    client: Client<'static>,
     temperature: Topic,
-    measure_at: &mut u64,
-) -> bool {
-    let now = now_ms();
-    if now >= *measure_at {
-        *measure_at = now + MEASURE_MS;
-        // If the outbox is full, this measurement is left out.
-        let _ = client.publish(temperature, b"", b"21.5", Level::Disk, now);
+    measure_at: u64,
+}
+
+impl Sensor {
+    /// Measures if it is time.
+    fn measure(&mut self) {
+        let (topic, now) = (self.temperature, now_ms());
+        if now >= self.measure_at {
+            self.measure_at = now + MEASURE_MS;
+            // If the outbox is full, this measurement is left out.
+            let _ = self.client.publish(topic, b"", b"21.5", Level::Disk, now);
+        }
     }
-    let wakeup = client.next_wakeup(now).unwrap_or(u64::MAX);
-    let timer = Timer::after_millis(wakeup.min(*measure_at) - now);
-    let driven = client.drive_async(socket, now_ms, timer).await;
-    if let Some(_command) = client.command() {
-        // Carry it out here.
-        client.command_done();
+
+    /// Waits for `work`, and goes on measuring into the outbox.
+    async fn measure_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            self.measure();
+            let deadline = Instant::from_millis(self.measure_at);
+            if let Ok(output) = with_deadline(deadline, work.as_mut()).await {
+                return output;
+            }
+        }
     }
-    driven.is_ok()
+
+    /// Measures, then waits for bytes or for the next thing to do. False: the line broke.
+    async fn turn(&mut self, socket: &mut TcpSocket<'_>) -> bool {
+        self.measure();
+        let wakeup = self.client.next_wakeup(now_ms()).unwrap_or(u64::MAX);
+        let timer = Timer::at(Instant::from_millis(wakeup.min(self.measure_at)));
+        let driven = self.client.drive_async(socket, now_ms, timer).await;
+        if let Some(_command) = self.client.command() {
+            // Carry it out here.
+            self.client.command_done();
+        }
+        driven.is_ok()
+    }
 }
 
 fn now_ms() -> u64 {
