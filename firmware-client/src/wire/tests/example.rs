@@ -117,6 +117,24 @@ fn packets() -> Vec<(&'static str, String)> {
     packets
 }
 
+/// Somebody who has only the document and a library for HMAC arrives at the same proof.
+#[test]
+fn the_document_spells_out_the_input_of_a_proof() {
+    use hmac::{Hmac, KeyInit, Mac};
+    let document = include_str!("../../../PROTOCOL.md");
+    let (_, rest) = document.split_once("is the HMAC of").unwrap();
+    let digits: String = rest.split("```").nth(1).unwrap()["text".len()..]
+        .lines()
+        .filter_map(|line| line.split_whitespace().next())
+        .collect();
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+    let input: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
+    let mac = Hmac::<sha2::Sha256>::new_from_slice(KEY).unwrap();
+    let mac = mac.chain_update(input).finalize().into_bytes();
+    let proof: String = mac[..16].iter().map(|b| std::format!("{b:02x}")).collect();
+    assert!(packets()[1].1.contains(&proof), "{proof}");
+}
+
 #[test]
 fn the_example_in_the_document_is_right() {
     let document = include_str!("../../../PROTOCOL.md");
