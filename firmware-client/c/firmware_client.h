@@ -23,11 +23,14 @@ enum fw_level { FW_MEMORY = 0, FW_DISK = 1, FW_SITE = 2, FW_CENTRAL = 3 };
 #define FW_FULL (-1)
 /* The line broke: connect again, then call fw_connect. */
 #define FW_CLOSED (-2)
+/* An argument is outside of the range that its function names. */
+#define FW_INVALID (-3)
 
 typedef struct {
     void *context;
     /* Read and write return the number of bytes, 0 if there are none or no room for now, and
-     * something negative if the line broke. They do not wait. */
+     * something negative if the line broke. They do not wait. After a framing error or an
+     * overrun of a UART, return 0: the frame that was hit is sent again. */
     ptrdiff_t (*read)(void *context, uint8_t *bytes, size_t size);
     ptrdiff_t (*write)(void *context, const uint8_t *bytes, size_t size);
     /* Carries out a command. May be NULL. */
@@ -38,6 +41,35 @@ typedef struct {
 /* Makes a client. random: 8 random bytes, new at each start. Returns 0 or FW_FULL.
  * Sealing needs fresh bytes: if they repeat, somebody on the line can read sealed messages. */
 int fw_init(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8]);
+
+/* NOR flash that the client has for itself. Offsets count from its start, and erased bytes are 0xff. */
+typedef struct {
+    void *context;
+    /* They return 0, or something else if they failed. bytes is in RAM and aligned to 32. */
+    int (*read)(void *context, uint32_t offset, uint8_t *bytes, size_t size);
+    int (*write)(void *context, uint32_t offset, const uint8_t *bytes, size_t size);
+    /* size may be several of the chip's erase blocks. */
+    int (*erase)(void *context, uint32_t offset, size_t size);
+    /* Bytes in all, and the chip's units. Offsets and sizes of reads are multiples of write_size, too. */
+    uint32_t size, write_size, erase_size;
+} fw_flash;
+
+/* Like fw_init, with an outbox of up to 256 messages that outlives a power cut. It needs the feature
+ * flash. *flash is copied, and the first fw_drive or fw_publish finds the messages that it has kept.
+ *
+ * The library writes FW_WRITE_BYTES and erases FW_ERASE_BYTES at once: 32 and 4096, unless these
+ * variables of the environment said otherwise when it was built. Returns FW_INVALID unless the chip's
+ * units divide them, and size is at least twice FW_ERASE_BYTES and 16 times FW_WRITE_BYTES. */
+int fw_init_flash(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8],
+                  const fw_flash *flash);
+
+/* Sets the address on a line with many devices, before the first fw_drive. The device then speaks only
+ * when the gateway gives it the turn. Returns 0, or FW_INVALID unless address is 1 to 254. */
+int fw_set_address(fw_client *client, int address);
+
+/* Talks only to a gateway that seals the session. Call it before the first fw_drive. It needs the
+ * feature seal. */
+void fw_require_sealed(fw_client *client);
 
 /* Registers a topic and returns its number, or FW_FULL. */
 int fw_topic(fw_client *client, const char *name);
@@ -67,7 +99,8 @@ enum fw_denial {
     FW_NOT_DENIED = 0,
     FW_UNKNOWN = 1,    /* the gateway does not know the name, or has another key for it */
     FW_VERSION = 2,    /* the gateway does not speak this version */
-    FW_NOT_SEALED = 3, /* the gateway seals its frames: build this library with the feature seal */
+    FW_NOT_SEALED = 3, /* the gateway seals its frames: build this library with the feature seal;
+                        * or it does not, after fw_require_sealed */
     FW_BUSY = 4
 };
 int fw_denied(const fw_client *client);

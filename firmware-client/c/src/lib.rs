@@ -4,18 +4,26 @@
 
 #![cfg_attr(target_os = "none", no_std)]
 
+#[cfg(feature = "flash")]
+mod flash;
+
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::slice;
 
 use firmware_client::client::Topic;
-use firmware_client::{Client, Device, Event, Level};
+use firmware_client::{Client, Device, Event, Level, Ram};
+
+#[cfg(feature = "flash")]
+use flash::Store;
+#[cfg(not(feature = "flash"))]
+type Store = Ram<1024>;
 
 /// Size of `fw_client` in the header.
 const CLIENT_BYTES: usize = 2304;
 
 /// A client of fixed size in memory that the C program gives.
 pub struct Fixed {
-    client: Client<'static>,
+    client: Client<'static, Store>,
     /// Messages that were refused for ever.
     refused: u32,
     /// Why there is no session, as a number of the header; 0 if nobody said so.
@@ -43,6 +51,7 @@ const _: () = assert!(size_of::<Fixed>() <= CLIENT_BYTES && align_of::<Fixed>() 
 
 const FULL: c_int = -1;
 const CLOSED: c_int = -2;
+const INVALID: c_int = -3;
 
 /// Callbacks of the C program.
 #[repr(C)]
@@ -73,18 +82,61 @@ pub unsafe extern "C" fn fw_init(
     key: *const [u8; 16],
     random: *const [u8; 8],
 ) -> c_int {
+    let outbox = Ram::new();
+    #[cfg(feature = "flash")]
+    let outbox = Store::Ram(outbox);
+    // SAFETY: as above.
+    unsafe { init(client, name, key, random, outbox) }
+}
+
+/// Makes a client with this outbox.
+///
+/// # Safety
+/// As for `fw_init`.
+unsafe fn init(
+    client: *mut Fixed,
+    name: *const c_char,
+    key: *const [u8; 16],
+    random: *const [u8; 8],
+    outbox: Store,
+) -> c_int {
     // SAFETY: as above.
     unsafe {
         let Some(name) = text(name).filter(|name| firmware_client::client::is_name(name)) else {
             return FULL;
         };
         client.write(Fixed {
-            client: Client::new(Device { name, key: *key }, *random),
+            client: Client::with_outbox(Device { name, key: *key }, *random, outbox),
             refused: 0,
             denied: 0,
         });
     }
     0
+}
+
+/// Sets the address on a line with many devices.
+///
+/// # Safety
+/// `client` comes from `fw_init`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn fw_set_address(client: *mut Fixed, address: c_int) -> c_int {
+    let Ok(address @ 1..=254) = u8::try_from(address) else {
+        return INVALID;
+    };
+    // SAFETY: as above.
+    unsafe { &mut (*client).client }.set_address(address);
+    0
+}
+
+/// Refuses sessions that are not sealed.
+///
+/// # Safety
+/// `client` comes from `fw_init`.
+#[cfg(feature = "seal")]
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn fw_require_sealed(client: *mut Fixed) {
+    // SAFETY: as above.
+    unsafe { &mut (*client).client }.require_sealed();
 }
 
 /// Registers a topic.

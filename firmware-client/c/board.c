@@ -1,0 +1,85 @@
+/* A stand-in for a board on an RS-485 line, with its outbox in flash. Standard input is its UART,
+ * which must not block, and a file is its flash. It is the device press-7 at address 7.
+ * usage: board FLASH queue MESSAGE…   queues the messages, and loses its power
+ *        board FLASH send             sends what the flash has
+ *        board FLASH sealed           the same, but only in a sealed session */
+#include <assert.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "firmware_client.h"
+
+enum { FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8 };
+
+static const uint8_t KEY[16] = {7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7};
+
+static uint64_t now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+static int read_flash(void *file, uint32_t offset, uint8_t *bytes, size_t size) {
+    return pread(*(int *)file, bytes, size, offset) != (ssize_t)size;
+}
+
+static int write_flash(void *file, uint32_t offset, const uint8_t *bytes, size_t size) {
+    assert(offset % WORD_BYTES == 0 && size % WORD_BYTES == 0);
+    return pwrite(*(int *)file, bytes, size, offset) != (ssize_t)size;
+}
+
+static int erase_flash(void *file, uint32_t offset, size_t size) {
+    uint8_t page[PAGE_BYTES];
+    memset(page, 0xff, sizeof page);
+    for (size_t done = 0; done < size; done += PAGE_BYTES)
+        if (write_flash(file, offset + (uint32_t)done, page, sizeof page) != 0) return -1;
+    return 0;
+}
+
+/* An error of a UART is noise, and no reason to stop. */
+static ptrdiff_t read_uart(void *context, uint8_t *bytes, size_t size) {
+    (void)context;
+    ssize_t len = read(STDIN_FILENO, bytes, size);
+    return len < 0 ? 0 : len;
+}
+
+static ptrdiff_t write_uart(void *context, const uint8_t *bytes, size_t size) {
+    (void)context;
+    ssize_t len = write(STDIN_FILENO, bytes, size);
+    return len < 0 ? 0 : len;
+}
+
+static const char *send_all(fw_client *client) {
+    fw_line line = {NULL, read_uart, write_uart, NULL};
+    for (uint64_t end = now_ms() + 30000; now_ms() < end; usleep(1000)) {
+        fw_drive(client, &line, now_ms());
+        if (fw_denied(client) == FW_NOT_SEALED) return "the gateway does not seal";
+        if (fw_is_empty(client)) return "all messages are acknowledged";
+    }
+    return "no answer";
+}
+
+int main(int argc, char **argv) {
+    if (argc < 3) return 2;
+    int file = open(argv[1], O_RDWR | O_CREAT, 0600);
+    uint8_t random[8];
+    if (ftruncate(file, FLASH_BYTES) != 0 || getrandom(random, 8, 0) != 8) return 1;
+
+    static fw_client client;
+    fw_flash flash = {&file, read_flash, write_flash, erase_flash, FLASH_BYTES, WORD_BYTES, PAGE_BYTES};
+    fw_flash coarse = flash;
+    coarse.erase_size = 8192;
+    if (fw_init_flash(&client, "press-7", KEY, random, &coarse) != FW_INVALID) return 1;
+    if (fw_init_flash(&client, "press-7", KEY, random, &flash) != 0) return 1;
+    if (fw_set_address(&client, 255) != FW_INVALID || fw_set_address(&client, 7) != 0) return 1;
+    if (strcmp(argv[2], "sealed") == 0) fw_require_sealed(&client);
+    int topic = fw_topic(&client, "dev/press-7/counter");
+    for (int i = 3; i < argc; i++)
+        if (fw_publish(&client, topic, argv[i], strlen(argv[i]), FW_DISK, now_ms()) != 0) return 1;
+    if (strcmp(argv[2], "queue") != 0) puts(send_all(&client));
+    return 0;
+}
