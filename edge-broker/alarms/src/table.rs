@@ -115,6 +115,12 @@ alarms! {
         "A listener's certificate expires within 30 days, or its files cannot be used.",
         "TLS clients cannot connect once it has expired.",
         "[Renew it](security.md#certificates). No restart is needed.";
+    DevicePort = "device.port",
+        "A serial port for devices is missing, cannot be opened, or is used by another program. \
+         Or `device.socket` cannot be created.",
+        "The devices at that port keep their messages until their outboxes are full.",
+        "Remove [the cause](devices.md) that the alarm names. A serial port is tried \
+         again each second, and the socket at the next start.";
     MemoryPressure = "memory.pressure",
         "Something was refused or dropped for lack of memory within the last five minutes, the \
          budget is used up, or the process uses more than `memory.bytes_max`.",
