@@ -10,13 +10,18 @@
 //! Two things differ. A denial always wins here; there a `topic` that allows wins over a `pattern`
 //! that denies. And a client is told what it may not do, unless the configuration says otherwise.
 
+mod slips;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::slips::{BYTE_ORDER_MARK, NO_LINE_FEED, REMARK};
 use crate::check_filter;
 use crate::passwords::Stored;
 use crate::rights::Rules;
 
-const NO_LINE_FEED: &str = "a carriage return alone ends no line; save the file with line feeds";
+const MARKED_NAME: &str = "a byte order mark is a part of the user name, as in Mosquitto; save the \
+                           file as UTF-8 without one";
+const NO_COLON: &str = "a line has a user name, a colon and a hash; mosquitto_passwd writes it";
 
 /// A line that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,20 +49,20 @@ pub struct AccessFile {
 /// the later one, and 2.1 refuses the file.
 pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     let mut users = BTreeMap::new();
-    let mut names = BTreeSet::new();
-    let mut mistakes = Vec::new();
-    for (line, text) in (1..).zip(text.lines().map(str::trim_ascii)) {
-        if text.is_empty() || text.starts_with('#') && !text.contains('\r') {
-            continue;
-        }
+    if let Some(mistake) = slips::of_encoding(text) {
+        return (users, vec![mistake]);
+    }
+    let (mut names, mut mistakes) = (BTreeSet::new(), Vec::new());
+    let is_marked = |line| line == 1 && text.starts_with(BYTE_ORDER_MARK);
+    for (line, text) in lines(text) {
         let mut mistake = |what: &str| {
             let what = what.to_owned();
             mistakes.push(Mistake { line, what });
         };
-        let (name, password) = text.split_once(':').unwrap_or((text, ""));
-        let name = name.trim_ascii_end();
-        match password.trim_ascii_start().parse::<Stored>() {
+        let name = text.split(':').next().unwrap_or(text).trim_ascii_end();
+        match password_in(text) {
             _ if text.contains('\r') => mistake(NO_LINE_FEED),
+            _ if is_marked(line) => mistake(MARKED_NAME),
             _ if name.is_empty() => mistake("no user name stands before the colon"),
             Ok(same) if users.get(name) == Some(&same) => mistake("an earlier line says the same"),
             _ if !names.insert(name) => {
@@ -65,42 +70,83 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
                 mistake("an earlier line names this user, who cannot log in until one is removed");
             }
             Ok(password) => drop(users.insert(name.to_owned(), password)),
-            Err(what) => mistake(what),
+            Err(what) => mistake(&slips::of_characters(text).unwrap_or_else(|| what.to_owned())),
         }
     }
     (users, mistakes)
+}
+
+/// The lines of a password file whose user has another name than it seems to.
+pub fn doubt_passwords(text: &str) -> Vec<Mistake> {
+    let doubt = |(line, text): (usize, &str)| {
+        let what = slips::of_characters(text.split_once(':')?.0)?;
+        Some(Mistake { line, what })
+    };
+    let lines = lines(text).filter(|(_, line)| !line.contains('\0'));
+    lines.filter_map(doubt).collect()
+}
+
+/// The password in a line. As in Mosquitto, whatever follows another colon does not count.
+fn password_in(line: &str) -> Result<Stored, &'static str> {
+    let (_, fields) = line.split_once(':').ok_or(NO_COLON)?;
+    let hash = fields.split(':').find(|field| !field.is_empty());
+    match hash.unwrap_or_default().trim_ascii() {
+        hash if hash.starts_with('$') && hash.contains(['#', ' ', '\t']) => Err(REMARK),
+        hash => hash.parse(),
+    }
+}
+
+/// The lines that say something, with their numbers. A comment with a carriage return in it is
+/// among them, because it may hide the rest of the file.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+    let is_comment = |line: &str| line.starts_with('#') && !line.contains('\r');
+    let lines = (1..).zip(text.lines().map(str::trim_ascii));
+    lines.filter(move |(_, line)| !line.is_empty() && !is_comment(line))
 }
 
 impl AccessFile {
     /// Reads one; says all that is wrong with it. A line that was left out could be a denial, so a
     /// file with a mistake is not used.
     pub fn read(text: &str) -> Result<AccessFile, Vec<Mistake>> {
-        let mut file = AccessFile::default();
-        let mut user = None;
-        let mut mistakes = Vec::new();
-        for (line, text) in (1..).zip(text.lines().map(str::trim_ascii)) {
-            let (word, rest) = first_word(text);
-            let done = match word {
-                "" => Ok(()),
-                _ if text.contains('\r') => Err(NO_LINE_FEED.to_owned()),
-                comment if comment.starts_with('#') => Ok(()),
-                "user" if rest.is_empty() => Err("no name follows user".to_owned()),
-                "user" => {
-                    user = Some(rest.to_owned());
-                    Ok(())
-                }
-                "topic" => match &user {
-                    Some(name) => file.users.entry(name.clone()).or_default().allow(rest),
-                    None => file.anonymous.allow(rest),
-                },
-                "pattern" => file.patterns.allow(rest),
-                word => Err(format!("a line begins with user, topic or pattern: {word}")),
+        if let Some(mistake) = slips::of_encoding(text) {
+            return Err(vec![mistake]);
+        }
+        let (mut file, mut user, mut mistakes) = (AccessFile::default(), None, Vec::new());
+        for (line, text) in lines(text) {
+            let what = match file.take(text, &mut user) {
+                _ if text.contains('\r') => NO_LINE_FEED.to_owned(),
+                Ok(()) => continue,
+                Err(_) if slips::has_remark(text) => REMARK.to_owned(),
+                Err(what) => slips::of_characters(text).unwrap_or(what),
             };
-            mistakes.extend(done.err().map(|what| Mistake { line, what }));
+            mistakes.push(Mistake { line, what });
         }
         match mistakes.is_empty() {
             true => Ok(file),
             false => Err(mistakes),
+        }
+    }
+
+    /// The lines of a valid file that mean something else than they seem to, in Mosquitto as well
+    /// as here.
+    pub fn doubts(text: &str) -> Vec<Mistake> {
+        let doubt = |(line, text)| slips::of_rule(text).map(|what| Mistake { line, what });
+        lines(text).filter_map(doubt).collect()
+    }
+
+    /// Takes one line. `user` is the name in the last `user` line.
+    fn take<'t>(&mut self, line: &'t str, user: &mut Option<&'t str>) -> Result<(), String> {
+        match (first_word(line), *user) {
+            (("user", ""), _) => Err("no name follows user".to_owned()),
+            (("user", name), _) => {
+                *user = Some(name);
+                Ok(())
+            }
+            (("topic", rest), Some(name)) => self.users.entry(name.into()).or_default().allow(rest),
+            (("topic", rest), None) => self.anonymous.allow(rest),
+            (("pattern", rest), _) => self.patterns.allow(rest),
+            ((word, _), _) => Err(format!("a line begins with user, topic or pattern: {word}")),
         }
     }
 }

@@ -89,3 +89,57 @@ fn whatever_stands_in_the_files_is_read_without_a_crash() {
         read_passwords(&text);
     }
 }
+
+#[test]
+fn a_slip_in_an_access_file_is_named() {
+    let clean = "# Süd\nuser anna\ntopic read a b/#\ntopic #\npattern deny\t%c\n";
+    let marked = format!("\u{feff}{}", clean.replace('\n', " \r\n"));
+    assert_eq!(AccessFile::read(&marked), AccessFile::read(clean));
+    assert_eq!(AccessFile::doubts(&marked), []);
+    for (line, is_refused, words) in [
+        ("topic read a/# # all", true, "no remark"),
+        ("topic a #b", true, "no remark"),
+        ("topic\u{a0}a", true, "U+00A0"),
+        ("t\0o\0p\0", true, "UTF-16"),
+        ("user anna # boss", false, "no remark"),
+        ("topic deny a ; b", false, "no remark"),
+        ("topic deny s\u{fffd}d", false, "not in UTF-8"),
+        ("topic deny a\u{200b}", false, "U+200B"),
+        ("topic deny \"a\"", false, "quotation marks"),
+        ("topic read dev/%u", false, "only `pattern`"),
+        ("topic read\ta", false, "the tab"),
+        ("topic deny", false, "no topic follows"),
+    ] {
+        let read = AccessFile::read(line);
+        assert_eq!(read.is_err(), is_refused, "{line}");
+        let told = read.err().unwrap_or_else(|| AccessFile::doubts(line));
+        assert!(told[0].what.contains(words), "{line}: {told:?}");
+    }
+}
+
+#[test]
+fn a_slip_in_a_password_file_is_named() {
+    let text = |form: &str| form.replace('H', &format!("$7$101$c29tZXNhbHQ${}", "A".repeat(86)));
+    for same in [
+        "anna:H:the boss",
+        "anna::H",
+        "\u{feff}# users\r\n anna : H ",
+    ] {
+        assert_eq!(read_passwords(&text(same)), read_passwords(&text("anna:H")));
+    }
+    for (form, words) in [
+        ("\u{feff}anna:H", "byte order mark"),
+        ("anna:H # boss", "no remark"),
+        ("anna:H\u{a0}", "U+00A0"),
+        ("anna H", "a colon"),
+        ("a\0:\0H", "UTF-16"),
+    ] {
+        let (users, mistakes) = read_passwords(&text(form));
+        assert!(
+            users.is_empty() && mistakes[0].what.contains(words),
+            "{form}"
+        );
+    }
+    let doubts = doubt_passwords(&text("anna:H\nj\u{fffd}rg:H"));
+    assert!(doubts[0].line == 2 && doubts[0].what.contains("UTF-8"));
+}

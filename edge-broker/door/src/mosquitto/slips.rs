@@ -1,0 +1,69 @@
+//! The traces that editors, web pages and habits from other formats leave in Mosquitto's files.
+
+use super::{Mistake, first_word};
+
+pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
+
+pub(super) const NO_LINE_FEED: &str =
+    "a carriage return alone ends no line; save the file with line feeds";
+pub(super) const REMARK: &str =
+    "Mosquitto takes no remark behind a value; move it to a line of its own that begins with #";
+const UTF_16: &str = "the file is in UTF-16 or is no text; save it as UTF-8";
+const NO_UTF_8: &str = "it is not in UTF-8, which clients use; save the file as UTF-8";
+const NAMES: &str = "%c and %u are plain letters in a `topic`; only `pattern` puts names in";
+const TAB: &str = "the tab is a part of the topic; write a space after read or write";
+const QUOTES: &str = "the quotation marks are a part of the name or topic; remove them";
+const NO_TOPIC: &str = "no topic follows, so the last word is taken for the topic; add one";
+
+/// The mistake of a file of which no line can be read.
+pub(super) fn of_encoding(text: &str) -> Option<Mistake> {
+    text.contains('\0').then(|| Mistake {
+        line: 1,
+        what: UTF_16.to_owned(),
+    })
+}
+
+/// Whether a remark follows the value of a line. A `#` at its very end is a wildcard.
+pub(super) fn has_remark(line: &str) -> bool {
+    let is_mark = |word: &str| word.starts_with('#') || [";", "//"].contains(&word);
+    let mut words = line.split_ascii_whitespace().skip(2).peekable();
+    while let Some(word) = words.next() {
+        let is_filter = word == "#" && words.peek().is_none() || word.starts_with("#/");
+        if is_mark(word) && !is_filter {
+            return true;
+        }
+    }
+    false
+}
+
+/// Says why a line may differ from what a person sees in it.
+pub(super) fn of_characters(line: &str) -> Option<String> {
+    if line.contains(char::REPLACEMENT_CHARACTER) {
+        return Some(NO_UTF_8.to_owned());
+    }
+    let is_invisible = |letter: &char| {
+        let has_no_width = matches!(*letter, '\u{200b}' | '\u{2060}' | BYTE_ORDER_MARK);
+        has_no_width || letter.is_whitespace() && !letter.is_ascii()
+    };
+    let code = u32::from(line.chars().find(is_invisible)?);
+    Some(format!(
+        "it has the invisible character U+{code:04X}, which counts as a letter; remove it"
+    ))
+}
+
+/// Says why a valid line of an access file may not do what it seems to.
+pub(super) fn of_rule(line: &str) -> Option<String> {
+    let (word, rest) = first_word(line);
+    let (access, filter) = first_word(rest);
+    let is_access = word != "user" && ["read", "write", "readwrite", "deny"].contains(&access);
+    let value = if is_access { filter } else { rest };
+    let what = match () {
+        () if has_remark(line) => REMARK,
+        () if word == "topic" && (value.contains("%c") || value.contains("%u")) => NAMES,
+        () if is_access && value.is_empty() => NO_TOPIC,
+        () if is_access && access != "deny" && rest[access.len()..].starts_with('\t') => TAB,
+        () if value.starts_with(['"', '\'', '“', '„']) => QUOTES,
+        () => return of_characters(line),
+    };
+    Some(what.to_owned())
+}
