@@ -2,6 +2,8 @@
 //!
 //! Pure. What the keys are is `schema`'s business; who reads the values is `Config`'s.
 
+mod slips;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -12,6 +14,7 @@ use settings::{Key, Kind};
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
+pub use self::slips::decode;
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK, key_named, keys_in};
 
 /// One thing that is wrong, and where.
@@ -284,7 +287,7 @@ impl Reader<'_> {
             Err(allowed) => {
                 let shown = self.text.get(value.span()).unwrap_or_default();
                 let message = format!("{path} cannot be {}", shorten(shown));
-                self.problem(line, path, message).allowed = Some(allowed);
+                self.problem(line, path, message).allowed = Some(allowed + hint(key.kind, shown));
             }
         }
     }
@@ -315,7 +318,9 @@ impl Reader<'_> {
     fn no_toml(&mut self, error: &toml::de::Error) {
         let line = self.line(error.span().map_or(0, |span| span.start));
         let message = error.message().replace('\n', ", ");
-        self.problem(line, "", format!("not valid TOML: {message}"));
+        let remedy = self.text.lines().nth(line - 1).and_then(slips::remedy);
+        let problem = self.problem(line, "", format!("not valid TOML: {message}"));
+        problem.allowed = remedy;
     }
 
     fn problem(&mut self, line: usize, key: &str, message: String) -> &mut Problem {
@@ -330,6 +335,15 @@ impl Reader<'_> {
     fn line(&self, byte: usize) -> usize {
         let before = &self.text.as_bytes()[..byte.min(self.text.len())];
         before.iter().filter(|byte| **byte == b'\n').count() + 1
+    }
+}
+
+/// The end of the message about a number or a flag that would be right without its quotes.
+fn hint(kind: Kind, shown: &str) -> &'static str {
+    let bare = shown.trim_matches(['"', '\'']).parse::<Value>();
+    match bare.is_ok_and(|bare| schema::check(kind, &bare).is_ok()) {
+        true => "; write it without quotation marks",
+        false => "",
     }
 }
 

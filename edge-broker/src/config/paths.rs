@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use host::failure::{Exit, Failure};
 use host::machine::{first_folder_in, folder_in};
 
+use super::check::decode;
+
 /// The configuration of the machine.
 const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
 
@@ -57,10 +59,12 @@ impl Source {
                 "use a user who may read it, or name another file: --config FILE",
             ),
         };
-        std::fs::read_to_string(path).map_err(|error| {
-            let text = format!("configuration cannot be read: {}: {error}", path.display());
+        let failure = |cause: String, fix: &str| {
+            let text = format!("configuration cannot be read: {}: {cause}", path.display());
             Failure::new(Exit::CONFIG, text).fix(fix)
-        })
+        };
+        let bytes = std::fs::read(path).map_err(|error| failure(error.to_string(), fix))?;
+        decode(bytes).map_err(|cause| failure(cause, "save it as UTF-8"))
     }
 }
 
