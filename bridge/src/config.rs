@@ -4,6 +4,7 @@
 //! What keys say together is checked in [`BridgeConfig::problems`], before anything is bound.
 
 mod listener;
+mod realms;
 
 use std::sync::Arc;
 
@@ -107,6 +108,9 @@ settings::settings! {
         acl_file: String = String::new(), Text,
             "rights in an acl_file of Mosquitto; who has none there, and none by edge-broker user, \
              may do nothing; \"\" = none";
+        acl_slashes_in_names: bool = false, Bool,
+            "a user name or client id with / in a pattern of an acl_file: false = it is granted \
+             nothing, as by Mosquitto 2.1 | true = it stands for several levels, as in 2.0";
         #[serde(with = "settings::text")]
         not_permitted: NotPermitted = NotPermitted::Refuse, Choice(NotPermitted::NAMES),
             "what a client may not do: refuse = it is told, in MQTT 3.1.1 by the end of its \
@@ -161,6 +165,15 @@ settings::settings! {
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
             "clients without a user name may connect: loopback = from this machine | yes = from \
              everywhere | no = not at all";
+        password_file: String = String::new(), Text,
+            "the users of this listener, in the place of mqtt.password_file; \"\" = that file, \
+             \"none\" = no file";
+        acl_file: String = String::new(), Text,
+            "the rights at this listener, in the place of mqtt.acl_file; \"\" = that file, \
+             \"none\" = no file";
+        trust_user_names: bool = false, Bool,
+            "true = where allow_anonymous lets a client in, it has the rights in the acl_file of \
+             any name that it gives and that is no user's, as in Mosquitto without passwords";
     }
 }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
-use door::rights::Rights;
+use door::rights::{Realm, Rights};
 use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
 use edge_site::Memory;
 use smol::channel::Sender;
@@ -159,6 +159,7 @@ async fn greet(
         received: BytesMut::new(),
         peer,
         anonymous: door.anonymous,
+        realm: door.realm,
         layers: door.layers,
     };
     guest.greet(waiting).await
@@ -207,6 +208,7 @@ struct Guest<S> {
     received: BytesMut,
     peer: Peer,
     anonymous: Anonymous,
+    realm: Realm,
     layers: Layers,
 }
 
@@ -385,7 +387,8 @@ impl<S: Transport> Guest<S> {
             anonymous: self.anonymous.takes(self.peer.is_local),
             address: self.peer.network_address(),
         };
-        log_in(&self.hub.config.accounts, login, connect.will.as_ref()).await
+        let accounts = &self.hub.config.accounts;
+        log_in(accounts, self.realm, login, connect.will.as_ref()).await
     }
 
     /// Names the client by its id, and by its certificate or the user name that it gave.

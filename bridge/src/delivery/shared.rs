@@ -110,9 +110,11 @@ async fn review(hub: &Hub, group: &Group) {
         // The site stops.
         return std::future::pending().await;
     };
+    let accounts = &hub.config.accounts;
     let with_rights = subscribers.into_iter().filter_map(|(client, owner)| {
-        let rights = match owner {
-            Some(owner) => Some(hub.config.accounts.rights_on_return(&owner, &client)?),
+        // A member whose listener has other files now may return with any rights.
+        let rights = match owner.filter(|owner| accounts.has_realm_of(owner)) {
+            Some(owner) => Some(accounts.rights_on_return(&owner, &client)?),
             None => None,
         };
         Some((client, rights))

@@ -5,6 +5,7 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::Arc;
 
+use door::rights::Realm;
 use door::{
     Anonymous, ClientCertificate, ClientIdentity, Guests, Layers, Refused, Seat, Stream, Tls,
     bind_unix,
@@ -34,6 +35,8 @@ pub struct ClientDoor {
     /// Whether a certificate lets clients in, and whether they need one.
     pub client_certificate: Option<ClientCertificate>,
     pub(super) layers: Layers,
+    /// The files with users and rights that count here.
+    pub(super) realm: Realm,
     identity: ClientIdentity,
     /// Connections without a CONNECT yet. A crowd at one door keeps nobody waiting at another.
     guests: Arc<Guests>,
@@ -45,7 +48,7 @@ const NAMELESS: &str = "the certificate of the client has no name that could be 
                         client_identity in [[mqtt.listener]]";
 
 impl ClientDoor {
-    fn new(at: usize, config: &ListenerConfig, gate: &Arc<Gate>) -> ClientDoor {
+    fn new(at: usize, config: &ListenerConfig, realm: Realm, gate: &Arc<Gate>) -> ClientDoor {
         let asks = !config.client_ca_file.is_empty();
         ClientDoor {
             url: config.socket.clone(),
@@ -56,6 +59,7 @@ impl ClientDoor {
                 tls: config.tls().open(format!("mqtt.listener[{at}]")),
                 websocket: config.websocket,
             },
+            realm,
             identity: config.client_identity,
             guests: Arc::default(),
             gate: gate.clone(),
@@ -117,7 +121,7 @@ impl ClientDoor {
 pub(crate) fn bind(mqtt: &MqttConfig) -> Result<Vec<(Socket, ClientDoor)>, StartError> {
     let (mut bound, gate) = (Vec::new(), Arc::new(Gate::new(mqtt)));
     for (at, config) in mqtt.listener.iter().enumerate() {
-        let door = ClientDoor::new(at, config, &gate);
+        let door = ClientDoor::new(at, config, mqtt.realm_of(config), &gate);
         if config.socket.is_empty() {
             for (address, listener) in door::bind("mqtt.listener", &config.address)? {
                 bound.push((Socket::Tcp(listener), door.at(address)));

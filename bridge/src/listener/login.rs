@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use door::accounts::{Access, Accounts, Login, Why};
-use door::rights::{Action, Resource};
+use door::rights::{Action, Realm, Resource};
 
 use crate::codec::packet::{Limit, Reason, Violation, Will};
 use crate::protocol::RIGHTS;
@@ -11,10 +11,11 @@ use crate::protocol::RIGHTS;
 /// The rights of a client, or the reason for its CONNACK.
 pub(crate) async fn log_in(
     accounts: &Arc<Accounts>,
+    realm: Realm,
     login: Login<'_>,
     will: Option<&Will>,
 ) -> Result<Access, Violation> {
-    let access = Access::log_in(accounts, login).await;
+    let access = Access::log_in_at(accounts, realm, login).await;
     let access = access.map_err(|denied| {
         let limit = Limit::of(denied.why.decided_by());
         Violation::new(reason(denied.why), denied.why.words()).by(limit)

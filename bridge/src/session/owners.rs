@@ -23,7 +23,7 @@ pub(crate) struct Ownership {
 impl Ownership {
     /// The owner, if it is another user than this one. A session without a user name is nobody's.
     pub(crate) fn other_than(&self, who: &Identity) -> Option<&Identity> {
-        let is_other = |owner: &&Identity| owner.user().is_some() && owner.user() != who.user();
+        let is_other = |owner: &&Identity| owner.user().is_some() && !owner.has_user_of(who);
         self.owner.as_ref().filter(is_other)
     }
 }

@@ -7,7 +7,8 @@
 //!             └─ no user name, where that is allowed ──┘
 //! ```
 //! [`Tables`] hold the users. The program fills them from the log of the site and from files. Every
-//! door asks here; none asks the disk.
+//! door asks here; none asks the disk. A listener may have files of its own. The rights of a client
+//! follow from the [`Realm`] in which it logged in, also when its will is sent days later.
 
 mod access;
 mod challenge;
@@ -22,12 +23,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
-use crate::rights::{Action, Dollar, Proof, Resource, Rights, Rules};
+use crate::rights::{Action, Dollar, Origin, Proof, Realm, Resource, Rights, Rules};
 pub use access::Access;
 pub use challenge::Challenge;
 pub use identity::Identity;
 use slow::Slow;
-pub use tables::{ANONYMOUS, DEFAULT, Group, Tables, User};
+pub use tables::{ANONYMOUS, DEFAULT, Files, Group, Tables, User};
+
+/// A longer user name is not taken without proof, because it is stored with wills and sessions.
+const CLAIMED_BYTES_MAX: usize = 1024;
 
 /// All accounts. Without any, clients connect where that is allowed without a user name.
 #[derive(Default)]
@@ -169,23 +173,34 @@ impl Accounts {
     /// A slow password waits until those before it are checked, on a thread for such work. Dropped
     /// midway, it is checked all the same, and the next login with it takes no time.
     pub async fn login(&self, login: Login<'_>) -> Result<Arc<Rights>, Denied> {
+        self.login_at(Realm::default(), login).await
+    }
+
+    async fn login_at(&self, realm: Realm, login: Login<'_>) -> Result<Arc<Rights>, Denied> {
         let login = Login {
             certificate: login.certificate.filter(|name| !name.is_empty()),
             ..login
         };
         let user = login.certificate.or(login.user);
-        let proof = self.prove(&login).await.map_err(|why| Denied {
+        let proof = self.prove(realm, &login).await.map_err(|why| Denied {
             user: user.map(shorten),
             why,
         })?;
-        let user = user.filter(|_| proof != Proof::Nothing);
-        Ok(Arc::new(self.rights(user, login.client_id, proof)))
+        let is_proved = proof != Proof::Nothing;
+        let claimed = user.filter(|name| realm.trusts_names && !is_proved && !name.is_empty());
+        let origin = Origin {
+            realm,
+            claimed: claimed.map(Into::into),
+            is_of_own_file: false,
+        };
+        let user = user.filter(|_| is_proved);
+        Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
     }
 
     /// The rights of a client as they are now. `None` = its account is gone, locked or has another
     /// password: its connection has to end.
     pub fn renew(&self, rights: &Rights) -> Option<Arc<Rights>> {
-        let tables = self.tables();
+        let tables = self.tables().at(rights.origin.realm)?;
         let is_same = match (rights.user(), rights.proof) {
             (Some(user), Proof::Password(mark)) => {
                 let stored = tables.password_of(user);
@@ -194,7 +209,8 @@ impl Accounts {
             _ => true,
         };
         let is_admitted = is_same && tables.admits(&Identity::of(rights));
-        is_admitted.then(|| Arc::new(self.rights(rights.user(), rights.client_id(), rights.proof)))
+        let (user, client_id, origin) = (rights.user(), rights.client_id(), rights.origin.clone());
+        is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
     }
 
     /// Whether a client may publish its will now. Its user has to be there; another password is no
@@ -216,10 +232,10 @@ impl Accounts {
         action: Action,
         resource: Resource<'_>,
     ) -> bool {
-        let tables = self.tables();
+        let admits = |who| self.tables_for(who).is_some_and(|it| it.admits(who));
         let rights = match who {
-            Some(who) if tables.admits(who) => self.rights(who.user(), client_id, Proof::Nothing),
-            None if !(self.are_silent && tables.restricts()) => {
+            Some(who) if admits(who) => self.rights_by(who, client_id),
+            None if !(self.are_silent && self.tables().restricts()) => {
                 let mut rights = Rights::default();
                 rights.add(&Rules::everything(), Dollar::Included);
                 rights
@@ -230,26 +246,60 @@ impl Accounts {
     }
 
     /// The rights that a client would have if it came back now, or once its user is unlocked.
-    /// `None` if its user is gone.
+    /// `None` if its user or its listener is gone.
     pub fn rights_on_return(&self, who: &Identity, client_id: &str) -> Option<Rights> {
-        let is_there = self.tables().has(who);
-        is_there.then(|| self.rights(who.user(), client_id, Proof::Nothing))
+        let is_there = self.tables_for(who)?.has(who);
+        is_there.then(|| self.rights_by(who, client_id))
+    }
+
+    /// Whether a listener of this gateway has the files by which a client logged in.
+    pub fn has_realm_of(&self, who: &Identity) -> bool {
+        self.tables_for(who).is_some()
     }
 
     /// The rights that a user would have with this client id.
     pub fn rights_of(&self, user: &str, client_id: &str) -> Rights {
-        self.rights(Some(user), client_id, Proof::Nothing)
+        self.rights_at(Realm::default(), user, client_id)
     }
 
-    fn rights(&self, user: Option<&str>, client_id: &str, proof: Proof) -> Rights {
-        let mut rights = Rights::new(user, client_id, self.are_silent);
-        self.tables().add_to(&mut rights);
+    /// The same at a listener that may have files of its own.
+    pub fn rights_at(&self, realm: Realm, user: &str, client_id: &str) -> Rights {
+        let origin = Origin {
+            realm,
+            ..Origin::default()
+        };
+        self.rights(Some(user), client_id, Proof::Nothing, origin)
+    }
+
+    /// The tables that decide about a client that is away. Once no listener has its realm, the
+    /// files of that realm say nothing about what it may do.
+    fn tables_for(&self, who: &Identity) -> Option<Tables> {
+        let (tables, realm) = (self.tables(), who.realm());
+        tables.at(realm).filter(|_| tables.serves(realm))
+    }
+
+    fn rights_by(&self, who: &Identity, client_id: &str) -> Rights {
+        self.rights(who.user(), client_id, Proof::Nothing, who.origin())
+    }
+
+    fn rights(&self, user: Option<&str>, client_id: &str, proof: Proof, origin: Origin) -> Rights {
+        let Some(tables) = self.tables().at(origin.realm) else {
+            return Rights::default();
+        };
+        // Without its access file, a silent gateway would acknowledge and drop every message.
+        let mut rights = Rights::new(user, client_id, self.are_silent && !tables.lacks_access);
+        let is_added = user.is_some_and(|name| tables.users.contains_key(name));
+        rights.origin = Origin {
+            is_of_own_file: origin.realm.passwords != 0 && !is_added,
+            ..origin
+        };
         rights.proof = proof;
+        tables.add_to(&mut rights);
         rights
     }
 
-    async fn prove(&self, login: &Login<'_>) -> Result<Proof, Why> {
-        let tables = self.tables();
+    async fn prove(&self, realm: Realm, login: &Login<'_>) -> Result<Proof, Why> {
+        let tables = self.tables().at(realm).ok_or(Why::NotReady)?;
         if tables.is_unread {
             return Err(Why::NotReady);
         }
@@ -259,7 +309,11 @@ impl Accounts {
         let Some(name) = login.user else {
             return allow(login.anonymous, Why::NoName);
         };
-        match tables.has_passwords() {
+        let needs_proof = match realm.trusts_names && login.anonymous {
+            true => tables.knows(name) || name.len() > CLAIMED_BYTES_MAX,
+            false => tables.has_passwords(),
+        };
+        match needs_proof {
             true => self.prove_name(&tables, name, login).await,
             // Many devices always send a name, as Tasmota does, and never needed one.
             false => tables

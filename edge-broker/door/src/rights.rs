@@ -7,10 +7,13 @@
 //! A topic is allowed if one rule allows it and none denies it, in whatever order they stand. Pure.
 //! The rules of a client, and how it proved its name, are the business of [`crate::accounts`].
 
+mod origin;
 mod rules;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::origin::Origin;
+pub use self::origin::Realm;
 use self::rules::{ALLOCATION_BYTES, KAFKA, Names, Side};
 use crate::filter_matches;
 
@@ -103,6 +106,7 @@ pub struct Rights {
     are_silent: bool,
     /// The proof of its name, for [`crate::accounts`].
     pub(crate) proof: Proof,
+    pub(crate) origin: Origin,
 }
 
 /// How a client proved its name.
@@ -131,22 +135,30 @@ impl Rights {
 
     /// Adds rules, with the names of this client in them.
     pub fn add(&mut self, rules: &Rules, dollar: Dollar) {
-        self.add_rules(rules, true, dollar);
+        let names = Names {
+            user: self.user.as_deref(),
+            client_id: &self.client_id,
+            may_have_slashes: false,
+        };
+        let sides = [&mut self.publish, &mut self.subscribe];
+        add_to(sides, rules, Some(names), dollar);
     }
 
     /// Adds rules in which `%u` and `%c` are plain letters, as in Mosquitto's `topic` lines.
     pub fn add_literal(&mut self, rules: &Rules, dollar: Dollar) {
-        self.add_rules(rules, false, dollar);
+        let sides = [&mut self.publish, &mut self.subscribe];
+        add_to(sides, rules, None, dollar);
     }
 
-    fn add_rules(&mut self, rules: &Rules, has_names: bool, dollar: Dollar) {
-        let names = has_names.then_some(Names {
-            user: self.user.as_deref(),
+    /// Adds Mosquitto's `pattern` lines, in which a name that was only claimed counts, too.
+    pub(crate) fn add_patterns(&mut self, rules: &Rules, may_have_slashes: bool) {
+        let names = Names {
+            user: self.user.as_deref().or(self.origin.claimed.as_deref()),
             client_id: &self.client_id,
-        });
-        let (publish, subscribe) = (&mut self.publish, &mut self.subscribe);
-        publish.add((&rules.publish, &rules.deny_publish), names, dollar);
-        subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);
+            may_have_slashes,
+        };
+        let sides = [&mut self.publish, &mut self.subscribe];
+        add_to(sides, rules, Some(names), Dollar::Named);
     }
 
     /// Decides whether this client may do something. Every door asks here.
@@ -168,8 +180,8 @@ impl Rights {
             Action::Manage | Action::Describe => return self.allows_of_kafka(action, resource),
         };
         match resource {
-            Resource::Filter(filter) => !is_own(filter) && side.allows_filter(filter),
-            Resource::PartOf(filter) => !is_own(filter) && side.allows_part_of(filter),
+            Resource::Filter(filter) => side.allows_filter(filter),
+            Resource::PartOf(filter) => side.allows_part_of(filter),
             Resource::Records(filter) => !side.denies_part_of(filter),
             Resource::Everything => side.is_all(),
             _ => side.is_all() || self.allows_of_kafka(action, resource),
@@ -208,7 +220,9 @@ impl Rights {
     /// The memory that they take. Every client has its own copy of its rules.
     pub fn held_bytes(&self) -> usize {
         let names = self.user.as_deref().map_or(0, str::len) + self.client_id.len();
-        let own = size_of::<Rights>() + names + 3 * ALLOCATION_BYTES;
+        let claimed = self.origin.claimed.as_deref();
+        let claimed = claimed.map_or(0, |name| name.len() + ALLOCATION_BYTES);
+        let own = size_of::<Rights>() + names + claimed + 3 * ALLOCATION_BYTES;
         own + self.publish.held_bytes() + self.subscribe.held_bytes()
     }
 
@@ -274,6 +288,12 @@ impl Rights {
     }
 }
 
+fn add_to(sides: [&mut Side; 2], rules: &Rules, names: Option<Names<'_>>, dollar: Dollar) {
+    let [publish, subscribe] = sides;
+    publish.add((&rules.publish, &rules.deny_publish), names, dollar);
+    subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);
+}
+
 /// Names of the gateway's own topics, as `_users`. Nobody reads or writes them.
 #[inline]
 pub fn is_own(topic: &[u8]) -> bool {
@@ -286,7 +306,7 @@ pub fn is_own(topic: &[u8]) -> bool {
 fn is_for_clients(action: Action, topic: &[u8]) -> bool {
     const BRIDGES: &[u8] = b"$SYS/broker/connection/+/state";
     let writes_sys = action == Action::Write && topic.starts_with(b"$SYS");
-    !is_own(topic) && (!writes_sys || filter_matches(BRIDGES, topic))
+    !writes_sys || filter_matches(BRIDGES, topic)
 }
 
 #[cfg(test)]

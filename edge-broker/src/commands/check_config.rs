@@ -52,7 +52,11 @@ fn accepted(args: &CheckConfigArgs, config: &Config) -> Result<ExitCode, Failure
 /// serves.
 fn warnings(config: &Config) -> Vec<String> {
     let problems = config.uplinks.iter().flat_map(UplinkConfig::check_files);
-    problems.map(|problem| problem.message).collect()
+    let doubts = users::doubts(&config.bridge.mqtt).into_iter();
+    let messages = problems.map(|problem| problem.message);
+    messages
+        .chain(doubts.map(|doubt| door::escape(&doubt).into_owned()))
+        .collect()
 }
 
 fn answer(source: &Source, problems: &[Problem], warnings: &[String]) -> serde_json::Value {

@@ -1,193 +1,174 @@
-//! The files with users and rights that `[mqtt]` names, read again when they change.
+//! The files with users and rights that `[mqtt]` and its listeners name, read again when they
+//! change.
 //!
 //! A file that cannot be used changes nothing: its users and rules of before go on. Where there are
 //! none, at the start, nobody logs in or has rights by it. The gateway itself starts all the same:
 //! it may stand where nobody comes by for weeks.
 
-use std::fs;
-use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
+mod file;
 
-use bridge::MqttConfig;
-use door::Stamp;
-use door::accounts::Accounts;
-use door::mosquitto::{AccessFile, Mistake, read_passwords};
+use bridge::{ListenerConfig, MqttConfig};
+use door::accounts::{self, Accounts};
+use door::mosquitto::AccessFile;
+use door::rights::Realm;
 
-/// A larger file is none that people wrote: 100,000 users take 13 MB.
-const FILE_BYTES_MAX: u64 = 32 << 20;
+use self::file::{Contents, File, Passwords};
 
-/// Both files.
+/// All files. One that several listeners name is read once.
 pub(super) struct Files {
-    passwords: File,
-    access: File,
+    mqtt: MqttConfig,
+    passwords: Vec<File<Passwords>>,
+    access: Vec<File<AccessFile>>,
 }
 
-/// One file, as it was when it was read.
-struct File {
-    /// The setting that names it.
-    key: &'static str,
-    /// "" = there is none.
-    path: String,
-    /// As it was read; `Some(None)` = it was not there.
-    read: Option<Option<Stamp>>,
-    /// As it was at the last look.
-    seen: Option<Option<Stamp>>,
-    problem: Option<String>,
+/// A user that stands in a password file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileUser {
+    /// Its name.
+    pub name: String,
+    /// The first setting that names the file.
+    pub key: String,
+    /// The realm of the first listener at which it can log in.
+    pub realm: Realm,
+}
+
+/// Reads the files as a gateway does at its start. Gives the setting and the mistake of each one
+/// that would raise an alarm.
+pub fn check_files(mqtt: &MqttConfig) -> Vec<(String, String)> {
+    let mut files = Files::of(mqtt);
+    files.read_changed();
+    files.problems()
+}
+
+/// Things in the files that are valid, and probably not what their author meant.
+pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
+    let mut files = Files::of(mqtt);
+    files.read_changed();
+    let of_passwords = files.passwords.iter().flat_map(|file| &file.doubts);
+    let of_access = files.access.iter().flat_map(|file| &file.doubts);
+    let of_lines = of_passwords.chain(of_access).cloned();
+    let listeners = mqtt.listener.iter().enumerate();
+    let unproved = listeners.filter(|(_, listener)| files.cannot_tell_users_at(listener));
+    let unproved = unproved.map(|(at, _)| {
+        format!(
+            "mqtt.listener[{at}] has an acl_file with `user` lines and no password_file, so those \
+             lines count only for users of `edge-broker user add`; to take the names that clients \
+             give, as Mosquitto does, set trust_user_names = true there"
+        )
+    });
+    of_lines.chain(unproved).collect()
 }
 
 impl Files {
     pub(super) fn of(mqtt: &MqttConfig) -> Files {
-        Files {
-            passwords: File::of("mqtt.password_file", &mqtt.password_file),
-            access: File::of("mqtt.acl_file", &mqtt.acl_file),
+        let mut files = Files {
+            mqtt: mqtt.clone(),
+            passwords: Vec::new(),
+            access: Vec::new(),
+        };
+        files.add("mqtt", [&mqtt.password_file, &mqtt.acl_file]);
+        for (at, listener) in mqtt.listener.iter().enumerate() {
+            files.add(&format!("mqtt.listener[{at}]"), mqtt.files_of(listener));
         }
+        files
+    }
+
+    fn add(&mut self, section: &str, [passwords, access]: [&str; 2]) {
+        add(&mut self.passwords, section, passwords);
+        add(&mut self.access, section, access);
     }
 
     pub(super) fn are_named(&self) -> bool {
-        !self.passwords.path.is_empty() || !self.access.path.is_empty()
+        !self.passwords.is_empty() || !self.access.is_empty()
     }
 
     /// The next look reads them as if they were new.
     pub(super) fn forget(&mut self) {
-        (self.passwords.read, self.access.read) = (None, None);
+        self.passwords.iter_mut().for_each(File::forget);
+        self.access.iter_mut().for_each(File::forget);
     }
 
-    pub(super) fn problems(&self) -> Vec<String> {
-        let files = [&self.passwords, &self.access].into_iter();
-        files.filter_map(|file| file.problem.clone()).collect()
+    /// The setting and the mistake of each file that has one.
+    pub(super) fn problems(&self) -> Vec<(String, String)> {
+        let of_passwords = self.passwords.iter().filter_map(File::problem);
+        let of_access = self.access.iter().filter_map(File::problem);
+        of_passwords.chain(of_access).collect()
+    }
+
+    /// The users of all password files.
+    pub(super) fn users(&self) -> Vec<FileUser> {
+        let mut users = Vec::new();
+        for file in &self.passwords {
+            let mut listeners = self.mqtt.listener.iter();
+            let listener = listeners.find(|one| self.mqtt.files_of(one)[0] == file.path);
+            let realm = listener.map_or_else(Realm::default, |one| self.mqtt.realm_of(one));
+            let names = file.contents.iter().flat_map(|users| users.keys());
+            users.extend(names.map(|name| FileUser {
+                name: name.clone(),
+                key: file.key.clone(),
+                realm,
+            }));
+        }
+        users
     }
 
     /// Takes over those that changed. Blocks.
     pub(super) fn read(&mut self, accounts: &Accounts) {
-        self.read_passwords(accounts);
-        self.read_access(accounts);
-    }
-
-    fn read_passwords(&mut self, accounts: &Accounts) {
-        let file = &mut self.passwords;
-        let users = file
-            .changed()
-            .map(|text| text.map(|text| read_passwords(&text)));
-        match users {
-            Some(Ok((users, mistakes))) => {
-                file.warn_of_mode(0o006);
-                file.judge(mistakes.first().map(|first| told(first, mistakes.len())));
-                log::info!("{} has {} users", file.name(), users.len());
-                accounts.update(|tables| tables.passwords = Some(users.into()));
-            }
-            Some(Err(what)) => {
-                file.judge(Some(what));
-                accounts.update(|tables| {
-                    tables.passwords.get_or_insert_default();
-                });
-            }
-            None => {}
+        // Without any file, the accounts still have to learn the realms.
+        if !self.read_changed() && self.are_named() {
+            return;
         }
-    }
-
-    fn read_access(&mut self, accounts: &Accounts) {
-        let file = &mut self.access;
-        let read = |text: String| {
-            let read = AccessFile::read(&text);
-            read.map_err(|mistakes| told(&mistakes[0], mistakes.len()))
+        let mqtt = &self.mqtt;
+        let common = self.contents([&mqtt.password_file, &mqtt.acl_file]);
+        let realm = |listener| {
+            (
+                mqtt.realm_of(listener),
+                self.contents(mqtt.files_of(listener)),
+            )
         };
-        match file.changed().map(|text| text.and_then(read)) {
-            Some(Ok(rules)) => {
-                file.warn_of_mode(0o002);
-                file.judge(None);
-                log::info!("{} is in use", file.name());
-                accounts.update(|tables| tables.access = Some(rules.into()));
-            }
-            Some(Err(what)) => {
-                file.judge(Some(what));
-                accounts.update(|tables| {
-                    tables.access.get_or_insert_default();
-                });
-            }
-            None => {}
-        }
+        let realms = mqtt.listener.iter().map(realm).collect();
+        accounts.update(|tables| {
+            tables.slashes_in_names = mqtt.acl_slashes_in_names;
+            tables.set_files(common, realms);
+        });
+    }
+
+    /// True if any of them was read.
+    fn read_changed(&mut self) -> bool {
+        let passwords = self.passwords.iter_mut().map(File::read_if_changed);
+        let access = self.access.iter_mut().map(File::read_if_changed);
+        passwords.chain(access).filter(|is_read| *is_read).count() > 0
+    }
+
+    /// An empty file stands in for one that has never been read.
+    fn contents(&self, [passwords, access]: [&str; 2]) -> accounts::Files {
+        let (passwords, access) = (find(&self.passwords, passwords), find(&self.access, access));
+        let mut files = accounts::Files::default();
+        files.passwords = passwords.map(|file| file.contents.clone().unwrap_or_default());
+        files.access = access.map(|file| file.contents.clone().unwrap_or_default());
+        files.lacks_access = access.is_some_and(|file| file.contents.is_none());
+        files
+    }
+
+    /// Whether its access file has rules for users whom no file and no certificate can prove.
+    fn cannot_tell_users_at(&self, listener: &ListenerConfig) -> bool {
+        let [passwords, access] = self.mqtt.files_of(listener);
+        let rules = find(&self.access, access).and_then(|file| file.contents.as_ref());
+        let has_names = !passwords.is_empty() || !listener.client_ca_file.is_empty();
+        rules.is_some_and(|rules| !rules.users.is_empty())
+            && !has_names
+            && !listener.trust_user_names
     }
 }
 
-impl File {
-    fn of(key: &'static str, path: &str) -> File {
-        File {
-            key,
-            path: path.to_owned(),
-            read: None,
-            seen: None,
-            problem: None,
-        }
-    }
-
-    /// Setting and path.
-    fn name(&self) -> String {
-        format!("{} {}", self.key, self.path)
-    }
-
-    /// The text of a file that changed; none while somebody writes it: half of it would send away
-    /// the clients of the other half.
-    fn changed(&mut self) -> Option<Result<String, String>> {
-        if self.path.is_empty() {
-            return None;
-        }
-        let now = Stamp::of(&self.path);
-        let is_quiet = self.seen.replace(now) == Some(now);
-        if self.read == Some(now) || self.read.is_some() && !is_quiet {
-            return None;
-        }
-        self.read = Some(now);
-        Some(read(&self.path).map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => {
-                format!(": {error}; the user that the gateway runs as has to be able to read it")
-            }
-            _ => format!(": {error}"),
-        }))
-    }
-
-    /// Notes what is wrong with it, for the log and for `status`.
-    fn judge(&mut self, problem: Option<String>) {
-        self.problem = problem.map(|what| format!("{}{what}", self.name()));
-        if let Some(problem) = &self.problem {
-            log::error!("{problem}");
-        }
-    }
-
-    /// Says that others may do more with it than is good.
-    fn warn_of_mode(&self, too_much: u32) {
-        let mode = fs::metadata(&self.path).map_or(0, |found| found.permissions().mode() & 0o777);
-        if mode & too_much != 0 {
-            let may = match mode & 0o002 {
-                0 => "read the hashes in it, and try out passwords",
-                _ => "change it",
-            };
-            log::warn!(
-                "everybody on this machine may {may}: {} (mode {mode:o}); chmod 640 it, and let \
-                 the gateway read it by its group",
-                self.name()
-            );
-        }
+fn add<T: Contents>(files: &mut Vec<File<T>>, section: &str, path: &str) {
+    if !path.is_empty() && find(files, path).is_none() {
+        files.push(File::of(section, path));
     }
 }
 
-/// The first mistake, and how many follow.
-fn told(first: &Mistake, count: usize) -> String {
-    let more = match count {
-        1 => String::new(),
-        count => format!(" (and {} more)", count - 1),
-    };
-    format!(":{}: {}{more}", first.line, first.what)
-}
-
-fn read(path: &str) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    let file = fs::File::open(path)?;
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other("it is larger than 32 MiB"));
-    }
-    // A name that is no UTF-8 cannot be that of an MQTT client.
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+fn find<'f, T>(files: &'f [File<T>], path: &str) -> Option<&'f File<T>> {
+    files.iter().find(|file| file.path == path)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  _users, _groups in the log of the site ─┐ looked at every second
-//!  mqtt.password_file, mqtt.acl_file ──────┴──▶ door::accounts ◀── login, rights: every door
+//!  each password_file and acl_file ────────┴──▶ door::accounts ◀── login, rights: every door
 //!        ▲
 //!        └── edge-broker user, edge-broker group
 //! ```
@@ -20,6 +20,7 @@ use door::lock;
 use edge_site::{ReadError, Site};
 
 use files::Files;
+pub use files::{FileUser, check_files, doubts};
 pub use table::Table;
 
 /// The topic of the log that holds users, with what checks their passwords.
@@ -118,7 +119,13 @@ impl Users {
 
     /// Mistakes in the files, each with the setting that names its file.
     pub fn problems(&self) -> Vec<String> {
-        lock(&self.files).problems()
+        let problems = lock(&self.files).problems().into_iter();
+        problems.map(|(_, message)| message).collect()
+    }
+
+    /// The users of all password files.
+    pub fn of_files(&self) -> Vec<FileUser> {
+        lock(&self.files).users()
     }
 
     async fn read_files(self: Arc<Self>) {

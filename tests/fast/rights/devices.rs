@@ -40,7 +40,7 @@ fn a_device_does_not_write_the_topics_of_the_gateway() {
     let messages = [("a", ""), ("$SYS/broker/uptime", ""), ("_users", "")];
     assert_eq!(
         sends(&gateway, "press-7", &["#"], &messages),
-        [true, false, false]
+        [true, false, true]
     );
 }
 

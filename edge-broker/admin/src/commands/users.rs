@@ -2,11 +2,9 @@
 //!
 //! What they change is stored first and then counts, also for those who are connected.
 
-use std::collections::BTreeMap;
-
 use door::accounts::{DEFAULT, Group, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
-use door::rights::Rules;
+use door::rights::{Realm, Rules};
 use edge_site::TopicError;
 use host::nearest::nearest;
 use hyper::StatusCode;
@@ -70,29 +68,24 @@ async fn let_in(
     })
 }
 
-/// All users by name, those of the password file, too.
+/// All users by name, those of the password files, too. One that was added hides its namesakes.
 pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     let users = app.users.users.all().await.map_err(unread)?;
-    let mut all: BTreeMap<String, UserInfo> = BTreeMap::new();
-    let of_file = app.users.accounts.tables().passwords;
-    for name in of_file.iter().flat_map(|passwords| passwords.keys()) {
-        let user = UserInfo {
-            name: name.clone(),
-            groups: vec![DEFAULT.to_owned()],
-            every_topic: uses_all(app, name),
-            has_password: true,
-            file: Some("mqtt.password_file".to_owned()),
-            ..UserInfo::default()
-        };
-        all.insert(name.clone(), user);
-    }
-    for (name, user) in users.iter() {
-        match user.is_tombstone() {
-            true => all.remove(name),
-            false => all.insert(name.clone(), info(app, name, user)),
-        };
-    }
-    Ok(all.into_values().collect())
+    let of_files = app.users.of_files().into_iter();
+    let of_files = of_files.filter(|one| !users.contains_key(&one.name));
+    let of_files = of_files.map(|one| UserInfo {
+        groups: vec![DEFAULT.to_owned()],
+        every_topic: uses_all(app, one.realm, &one.name),
+        has_password: true,
+        file: Some(one.key),
+        name: one.name,
+        ..UserInfo::default()
+    });
+    let added = users.iter().filter(|(_, user)| !user.is_tombstone());
+    let added = added.map(|(name, user)| info(app, name, user));
+    let mut all: Vec<UserInfo> = added.chain(of_files).collect();
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(all)
 }
 
 /// Changes rights of a user, or locks it.
@@ -203,9 +196,8 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
         Some(user) => return Ok((**user).clone()),
         None => {}
     }
-    let of_file = app.users.accounts.tables().passwords;
-    if of_file.is_some_and(|passwords| passwords.contains_key(name)) {
-        let text = format!("this user stands in the file of mqtt.password_file: {name}");
+    if let Some(found) = app.users.of_files().iter().find(|one| one.name == name) {
+        let text = format!("this user stands in the file of {}: {name}", found.key);
         return Err(Refused::conflict(text)
             .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
             .fix(format!(
@@ -330,7 +322,7 @@ fn info(app: &App, name: &str, user: &User) -> UserInfo {
         name: name.to_owned(),
         groups: user.groups.clone(),
         rules: user.rules.clone(),
-        every_topic: uses_all(app, name),
+        every_topic: uses_all(app, Realm::default(), name),
         locked: user.locked,
         has_password: user.password.is_some(),
         added_ms: Some(user.added_ms),
@@ -338,8 +330,8 @@ fn info(app: &App, name: &str, user: &User) -> UserInfo {
     }
 }
 
-fn uses_all(app: &App, name: &str) -> bool {
-    let rights = app.users.accounts.rights_of(name, name);
+fn uses_all(app: &App, realm: Realm, name: &str) -> bool {
+    let rights = app.users.accounts.rights_at(realm, name, name);
     rights.reads_all() && rights.writes_all()
 }
 

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::{Accounts, Denied, Login};
-use crate::rights::{Action, Resource, Rights};
+use crate::rights::{Action, Realm, Resource, Rights};
 
 /// Rights that can be renewed; they are read as [`Rights`].
 #[derive(Clone, Debug)]
@@ -18,9 +18,18 @@ pub struct Access {
 impl Access {
     /// Logs a client in.
     pub async fn log_in(accounts: &Arc<Accounts>, login: Login<'_>) -> Result<Access, Denied> {
+        Access::log_in_at(accounts, Realm::default(), login).await
+    }
+
+    /// The same at a listener that may have files of its own.
+    pub async fn log_in_at(
+        accounts: &Arc<Accounts>,
+        realm: Realm,
+        login: Login<'_>,
+    ) -> Result<Access, Denied> {
         // Asked first: a change that comes meanwhile is then found by the next look.
         let version = accounts.version();
-        let rights = accounts.login(login).await?;
+        let rights = accounts.login_at(realm, login).await?;
         Ok(Access::new(accounts, rights, version))
     }
 

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::{Access, Accounts, Denied, Login, Tables, Why, shorten};
 use crate::random;
-use crate::rights::Proof;
+use crate::rights::{Origin, Proof};
 use crate::scram::{DRAWN_ITERATIONS, Hash, Verifier, field};
 
 /// A login whose client owes the proof.
@@ -80,7 +80,7 @@ impl Challenge {
             user: Some(shorten(&self.user)),
             why,
         })?;
-        let rights = accounts.rights(Some(&self.user), login.client_id, proof);
+        let rights = accounts.rights(Some(&self.user), login.client_id, proof, Origin::default());
         Ok((Access::new(accounts, Arc::new(rights), version), reply))
     }
 

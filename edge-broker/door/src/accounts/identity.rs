@@ -1,31 +1,48 @@
 //! The identity of a client, in a form that can be stored with its will or its session.
+//!
+//! ```text
+//! password:anna             at a listener with the files of [mqtt]
+//! @REALM:file:anna          at a listener with files of its own
+//! ```
 
 use std::fmt;
 
-use crate::rights::{Proof, Rights};
+use crate::rights::{Origin, Proof, Realm, Rights};
 
 const PASSWORD: &str = "password:";
+/// By a password of the realm's own file.
+const FILE: &str = "file:";
 const CERTIFICATE: &str = "certificate:";
+/// By no proof at all. Such a client has no user.
+const CLAIMED: &str = "claimed:";
 
-/// A user and the way in which it logged in. The default is a client without a user name.
+/// A user, and the place and the way in which it logged in. The default is a client without a user
+/// name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity(Box<str>);
 
 impl Identity {
     /// The identity of the client that has these rights.
     pub fn of(rights: &Rights) -> Identity {
-        let kind = match rights.proof {
-            Proof::Password(_) => PASSWORD,
-            Proof::Certificate | Proof::Nothing => CERTIFICATE,
+        let origin = &rights.origin;
+        let (kind, name) = match (rights.proof, rights.user()) {
+            (_, None) => (CLAIMED, origin.claimed.as_deref()),
+            (Proof::Password(_), user) if origin.is_of_own_file => (FILE, user),
+            (Proof::Password(_), user) => (PASSWORD, user),
+            (Proof::Certificate | Proof::Nothing, user) => (CERTIFICATE, user),
         };
-        let text = rights.user().map(|user| [kind, user].concat());
-        Identity(text.unwrap_or_default().into())
+        let login = name.map(|name| [kind, name].concat()).unwrap_or_default();
+        match origin.realm == Realm::default() {
+            true => Identity(login.into()),
+            false => Identity(format!("@{}:{login}", origin.realm.text()).into()),
+        }
     }
 
     /// Reads what [`Identity::as_str`] gave; `None` if it is something else.
     pub fn parse(text: &str) -> Option<Identity> {
         let identity = Identity(text.into());
-        (text.is_empty() || identity.user().is_some()).then_some(identity)
+        let name = identity.name_by(&[PASSWORD, FILE, CERTIFICATE, CLAIMED]);
+        (name.is_some() || identity.parts().1.is_empty()).then_some(identity)
     }
 
     /// Its stored form.
@@ -35,22 +52,61 @@ impl Identity {
 
     /// The name of the user, if there is one.
     pub fn user(&self) -> Option<&str> {
-        let by_password = self.0.strip_prefix(PASSWORD);
-        by_password.or_else(|| self.0.strip_prefix(CERTIFICATE))
+        self.name_by(&[PASSWORD, FILE, CERTIFICATE])
+    }
+
+    /// Whether both have the same user. Namesakes in two password files are two users.
+    pub fn has_user_of(&self, other: &Identity) -> bool {
+        let file = |one: &Identity| one.name_by(&[FILE]).map(|_| one.realm().passwords);
+        self.user() == other.user() && file(self) == file(other)
     }
 
     /// Whether it logged in by a password.
     pub(super) fn has_password(&self) -> bool {
-        self.0.starts_with(PASSWORD)
+        self.name_by(&[PASSWORD, FILE]).is_some()
+    }
+
+    /// The name that it gave without proof.
+    pub(super) fn claimed(&self) -> Option<&str> {
+        self.name_by(&[CLAIMED])
+    }
+
+    pub(super) fn realm(&self) -> Realm {
+        self.parts().0
+    }
+
+    pub(super) fn origin(&self) -> Origin {
+        Origin {
+            realm: self.realm(),
+            claimed: self.claimed().map(Into::into),
+            is_of_own_file: false,
+        }
+    }
+
+    fn name_by(&self, kinds: &[&str]) -> Option<&str> {
+        let login = self.parts().1;
+        kinds.iter().find_map(|kind| login.strip_prefix(kind))
+    }
+
+    /// Its realm, and the rest of its text.
+    fn parts(&self) -> (Realm, &str) {
+        let parts = || {
+            let (realm, login) = self.0.strip_prefix('@')?.split_once(':')?;
+            Some((Realm::parse(realm)?, login))
+        };
+        parts().unwrap_or((Realm::default(), &self.0))
     }
 }
 
 /// For the log.
 impl fmt::Display for Identity {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.user() {
-            Some(user) => write!(out, "user {:?}", super::shorten(user)),
-            None => out.write_str("a client without a user name"),
+        let Some(user) = self.user().map(super::shorten) else {
+            return out.write_str("a client without a user name");
+        };
+        match self.name_by(&[FILE]) {
+            Some(_) => write!(out, "user {user:?} of a listener's own password_file"),
+            None => write!(out, "user {user:?}"),
         }
     }
 }

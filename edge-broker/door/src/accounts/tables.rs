@@ -10,6 +10,9 @@
 //! While there is no group `default` and no access file, its members may do everything. So
 //! a user that was removed leaves a tombstone: without one, its certificate would be that of a name
 //! that nobody added.
+//!
+//! Users that were added, and groups, count at every listener. The two files are those of the
+//! client's realm, and [`Tables::at`] puts them in the place of those of `[mqtt]`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{Identity, Why};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
-use crate::rights::{Dollar, Rights, Rules};
+use crate::rights::{Dollar, Realm, Rights, Rules};
 use crate::scram::{CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512, DRAWN_ITERATIONS, Hash, Verifier};
 use crate::stands_for;
 
@@ -98,6 +101,19 @@ pub struct Group {
     pub rules: Rules,
 }
 
+/// The contents of the files that count at a listener.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Files {
+    /// Users of a password file; `None` = there is no such file.
+    pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
+    /// Rules of an access file; `None` = there is no such file.
+    pub access: Option<Arc<AccessFile>>,
+    /// The access file has never been read, and an empty one stands in for it.
+    pub lacks_access: bool,
+    decoys: Arc<[Stored]>,
+}
+
 /// Everything that decides about logins and rights. A copy is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
@@ -111,6 +127,12 @@ pub struct Tables {
     pub access: Option<Arc<AccessFile>>,
     /// Users and groups could not be read yet: nobody logs in.
     pub is_unread: bool,
+    /// In a `pattern` of an access file, a name with `/` stands for several levels.
+    pub slashes_in_names: bool,
+    /// See [`Files::lacks_access`].
+    pub(super) lacks_access: bool,
+    /// The files of each realm that a listener has. While it is empty, all have the default one.
+    realms: Arc<BTreeMap<Realm, Files>>,
     /// Passwords whose check costs unknown names as much as known ones.
     decoys: Arc<[Stored]>,
 }
@@ -119,21 +141,37 @@ pub struct Tables {
 const DECOYS_MAX: usize = 64;
 
 impl Tables {
+    /// Sets the files of `[mqtt]`, and those of every realm that a listener has.
+    pub fn set_files(&mut self, common: Files, realms: BTreeMap<Realm, Files>) {
+        self.use_files(common);
+        self.realms = Arc::new(realms);
+    }
+
+    fn use_files(&mut self, files: Files) {
+        (self.passwords, self.access) = (files.passwords, files.access);
+        (self.lacks_access, self.decoys) = (files.lacks_access, files.decoys);
+    }
+
+    /// The tables as they are for the clients of a realm; `None` if that is unknown here.
+    pub fn at(&self, realm: Realm) -> Option<Tables> {
+        let mut tables = self.clone();
+        if realm != Realm::default() {
+            tables.use_files(self.realms.get(&realm)?.clone());
+        }
+        Some(tables)
+    }
+
+    /// Whether an MQTT listener has this realm.
+    pub(super) fn serves(&self, realm: Realm) -> bool {
+        self.realms.is_empty() || self.realms.contains_key(&realm)
+    }
+
     /// Prepares what follows from the tables.
     pub(super) fn settle(&mut self) {
-        let passwords = || {
-            let of_users = self
-                .users
-                .values()
-                .filter_map(|user| user.password.as_ref());
-            let of_file = self
-                .passwords
-                .iter()
-                .flat_map(|passwords| passwords.values());
-            of_users.chain(of_file)
-        };
-        let step = passwords().count().div_ceil(DECOYS_MAX).max(1);
-        self.decoys = passwords().step_by(step).cloned().collect();
+        self.decoys = decoys(&self.users, self.passwords.as_deref());
+        for files in Arc::make_mut(&mut self.realms).values_mut() {
+            files.decoys = decoys(&self.users, files.passwords.as_deref());
+        }
     }
 
     /// Whether any user can log in by a password.
@@ -151,10 +189,20 @@ impl Tables {
 
     /// Whether the account of a client is there, locked or not.
     pub(super) fn has(&self, identity: &Identity) -> bool {
-        identity.user().is_none_or(|name| {
-            let lacks_password = identity.has_password() && self.password_of(name).is_none();
-            !lacks_password && !self.is_removed(name)
-        })
+        let Some(name) = identity.user() else {
+            return !identity.claimed().is_some_and(|name| self.knows(name));
+        };
+        let lacks_password = identity.has_password() && self.password_of(name).is_none();
+        !lacks_password && !self.is_removed(name)
+    }
+
+    /// Whether a name is that of a user, or was. Nobody may claim it.
+    pub(super) fn knows(&self, name: &str) -> bool {
+        self.users.contains_key(name) || self.password_of(name).is_some()
+    }
+
+    fn has_access_file(&self) -> bool {
+        self.access.is_some() || self.realms.values().any(|files| files.access.is_some())
     }
 
     /// Whether the account of a client is there and may connect.
@@ -180,7 +228,7 @@ impl Tables {
     /// Whether any client may do less than everything.
     pub(super) fn restricts(&self) -> bool {
         let is_open = |user: &Arc<User>| user.groups == [DEFAULT] && user.rules == Rules::default();
-        self.access.is_some() || !self.groups.is_empty() || !self.users.values().all(is_open)
+        self.has_access_file() || !self.groups.is_empty() || !self.users.values().all(is_open)
     }
 
     pub(super) fn is_locked(&self, name: &str) -> bool {
@@ -206,7 +254,7 @@ impl Tables {
         };
         let names_ids =
             |(other, group): (&String, &Arc<Group>)| other != name && !group.client_ids.is_empty();
-        let all_have_more = self.access.is_some() || self.groups.iter().any(names_ids);
+        let all_have_more = self.has_access_file() || self.groups.iter().any(names_ids);
         let mut members = self.users.values();
         let has_more = members.any(|user| {
             let has_rules = !user.rules.publish.is_empty() || !user.rules.subscribe.is_empty();
@@ -245,13 +293,27 @@ impl Tables {
             .into_iter()
             .for_each(|rules| rights.add(rules, Dollar::Included));
         if let Some(file) = &self.access {
-            add_file(file, name.as_deref(), rights);
+            let name = name.or_else(|| rights.origin.claimed.as_deref().map(str::to_owned));
+            add_file(file, name.as_deref(), self.slashes_in_names, rights);
         }
     }
 }
 
+/// An even choice among the passwords of all who can log in.
+fn decoys(
+    users: &BTreeMap<String, Arc<User>>,
+    file: Option<&BTreeMap<String, Stored>>,
+) -> Arc<[Stored]> {
+    let passwords = || {
+        let of_users = users.values().filter_map(|user| user.password.as_ref());
+        of_users.chain(file.into_iter().flat_map(BTreeMap::values))
+    };
+    let step = passwords().count().div_ceil(DECOYS_MAX).max(1);
+    passwords().step_by(step).cloned().collect()
+}
+
 /// Gives a client the rules of an access file.
-fn add_file(file: &AccessFile, name: Option<&str>, rights: &mut Rights) {
+fn add_file(file: &AccessFile, name: Option<&str>, with_slashes: bool, rights: &mut Rights) {
     let own = match name {
         Some(name) => file.users.get(name),
         None => Some(&file.anonymous),
@@ -260,8 +322,8 @@ fn add_file(file: &AccessFile, name: Option<&str>, rights: &mut Rights) {
     // As in Mosquitto, no pattern grants anything to a name with a wildcard in it.
     let is_wild = |name: &str| name.contains(['+', '#']);
     match is_wild(rights.client_id()) || name.is_some_and(is_wild) {
-        true => rights.add(&denials_of(&file.patterns), Dollar::Named),
-        false => rights.add(&file.patterns, Dollar::Named),
+        true => rights.add_patterns(&denials_of(&file.patterns), with_slashes),
+        false => rights.add_patterns(&file.patterns, with_slashes),
     }
 }
 

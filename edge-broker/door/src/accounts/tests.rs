@@ -293,3 +293,73 @@ fn nobody_logs_in_before_the_users_are_read() {
     accounts.update(|tables| tables.is_unread = true);
     assert_eq!(why(&accounts, NOBODY), Some(Why::NotReady));
 }
+
+/// Gives the listeners these realms, each with an access file.
+fn set_realms(accounts: &Accounts, realms: &[(Realm, &str)]) {
+    let realm = |(realm, rules): &(Realm, &str)| {
+        let (mut files, rules) = (Files::default(), AccessFile::read(rules).unwrap());
+        files.access = Some(Arc::new(rules));
+        (*realm, files)
+    };
+    let realms = realms.iter().map(realm).collect();
+    accounts.update(|tables| tables.set_files(Files::default(), realms));
+}
+
+#[test]
+fn a_stored_identity_has_the_rights_of_its_listener_and_none_without_it() {
+    let accounts = Accounts::default();
+    let (hall, yard) = (Some("/hall"), Some("/yard"));
+    let (hall, yard) = (Realm::new(None, hall, true), Realm::new(None, yard, false));
+    let rules = "topic nobody\nuser a:b\ntopic named\n";
+    set_realms(&accounts, &[(hall, rules), (yard, "topic #\n")]);
+    let stored = [NOBODY, by("a:b", "")].map(|login| {
+        let rights = smol::block_on(accounts.login_at(hall, login)).unwrap();
+        Identity::parse(Identity::of(&rights).as_str()).unwrap()
+    });
+    assert_eq!(stored[0].as_str(), "@0-aabf6030f59b08ab-1:");
+    let may = |who: &Identity| {
+        let topics = ["nobody", "named"].map(|topic| Resource::Topic(topic.as_bytes()));
+        topics.map(|topic| accounts.allows(Some(who), "c", Action::Write, topic))
+    };
+    assert_eq!(stored.each_ref().map(may), [[true, false], [false, true]]);
+    set_realms(&accounts, &[(yard, "topic #\n")]);
+    for who in stored.iter().chain([&Identity::default()]) {
+        assert_eq!(may(who), [false; 2]);
+    }
+}
+
+#[test]
+fn a_claimed_name_is_no_user() {
+    let accounts = with("anna", drawn(PASSWORD));
+    set(&accounts, "press", Some(user(None)));
+    set_group(&accounts, DEFAULT, reads("users/%u"));
+    let realm = Realm::new(None, None, true);
+    set_realms(&accounts, &[(realm, "pattern read claimed/%u\n")]);
+    let login = |login| smol::block_on(accounts.login_at(realm, login));
+    let bert = login(by("bert", "")).unwrap();
+    assert!(bert.may_read(b"claimed/bert") && !bert.may_read(b"users/bert"));
+    assert_eq!(Identity::of(&bert).user(), None);
+    let long = "b".repeat(CLAIMED_BYTES_MAX + 1);
+    let far = Login {
+        anonymous: false,
+        ..by("bert", "")
+    };
+    for refused in [by("anna", ""), by("press", ""), by(&long, ""), far] {
+        assert!(login(refused).is_err(), "{refused:?}");
+    }
+}
+
+#[test]
+fn a_name_with_a_slash_fits_only_a_pattern_and_only_by_the_key() {
+    let accounts = Accounts::default();
+    set_group(&accounts, DEFAULT, reads("group/%c"));
+    let file = AccessFile::read("pattern read dev/%c\npattern read %u\n").unwrap();
+    accounts.update(|tables| tables.access = Some(Arc::new(file)));
+    let may = || {
+        let rights = accounts.rights_of("u/1", "c/1");
+        ["dev/c/1", "u/1", "group/c/1"].map(|topic| rights.may_read(topic.as_bytes()))
+    };
+    assert_eq!(may(), [false; 3]);
+    accounts.update(|tables| tables.slashes_in_names = true);
+    assert_eq!(may(), [true, true, false]);
+}

@@ -33,6 +33,8 @@ struct Rule {
 pub(super) struct Names<'a> {
     pub(super) user: Option<&'a str>,
     pub(super) client_id: &'a str,
+    /// A name may stand for several levels, as in Mosquitto 2.0.
+    pub(super) may_have_slashes: bool,
 }
 
 /// A filter with the names put in.
@@ -57,9 +59,11 @@ impl Side {
         dollar: Dollar,
     ) {
         let expand = |filter: &String| Expanded::new(filter, names);
+        let may_have_slashes = names.is_some_and(|names| names.may_have_slashes);
+        let fits = |name: &&str| is_ordinary(name) && (may_have_slashes || !name.contains('/'));
         for one in allowed.iter().filter_map(expand) {
             match one.filter.as_str() {
-                _ if !one.names.iter().copied().all(is_one_level) => {}
+                _ if !one.names.iter().all(fits) => {}
                 "#" if dollar == Dollar::Included => self.is_open = true,
                 _ => self.allowed.push(one.into_allowance(dollar)),
             }
@@ -143,19 +147,20 @@ impl Rule {
     }
 }
 
-/// Whether a name stays one ordinary level in a filter. The client id `+` would make `dev/%c/#` the
-/// topics of all clients.
-fn is_one_level(name: &str) -> bool {
-    !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#', '/'])
+/// Whether a name stays plain text in a filter. The client id `+` would make `dev/%c/#` the topics
+/// of all clients.
+fn is_ordinary(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#'])
 }
 
 impl<'a> Expanded<'a> {
     /// `None` if the filter has `%u` and the client has no user name.
     fn new(filter: &str, names: Option<Names<'a>>) -> Option<Expanded<'a>> {
-        let Some(Names { user, client_id }) = names else {
+        let Some(names) = names else {
             let (filter, names) = (filter.to_owned(), Vec::new());
             return Some(Expanded { filter, names });
         };
+        let (user, client_id) = (names.user, names.client_id);
         let mut parts = filter.split('%');
         let (mut filter, mut names) = (parts.next().unwrap_or_default().to_owned(), Vec::new());
         for part in parts {

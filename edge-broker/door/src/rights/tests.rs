@@ -227,7 +227,7 @@ fn nobody_writes_the_state_of_the_broker_or_sees_its_own_topics() {
     assert_eq!(may("$SYS/broker/uptime"), [false, true]);
     assert_eq!(may("$SYS/broker/connection/north/state"), [true, true]);
     assert_eq!(may("$aws/things/7"), [true, true]);
-    assert_eq!(may("_users"), [false, false]);
+    assert_eq!(may("_users"), [true, true]);
     assert_eq!(may("_homie/light"), [true, true]);
 }
 

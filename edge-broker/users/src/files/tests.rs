@@ -1,5 +1,6 @@
 //! Files that change while the gateway runs.
 
+use std::fs;
 use std::path::Path;
 
 use door::accounts::Login;
@@ -78,7 +79,7 @@ fn a_file_counts_once_it_is_written() {
     stand.files.forget();
     stand.look();
     assert_eq!(stand.anna(), (true, true));
-    assert_eq!(stand.files.problems(), Vec::<String>::new());
+    assert_eq!(stand.files.problems(), []);
 }
 
 #[test]
@@ -89,12 +90,12 @@ fn a_file_with_a_mistake_changes_nothing() {
         (0..2).for_each(|_| stand.look());
         assert_eq!(stand.anna(), (true, true), "{broken:?}");
         let problems = stand.files.problems();
-        assert!(problems[0].starts_with("mqtt.acl_file /"), "{problems:?}");
+        assert!(problems[0].1.starts_with("mqtt.acl_file /"), "{problems:?}");
     }
     stand.write("access", "user anna\ntopic write a\n");
     (0..2).for_each(|_| stand.look());
     assert_eq!(stand.anna(), (true, false));
-    assert_eq!(stand.files.problems(), Vec::<String>::new());
+    assert_eq!(stand.files.problems(), []);
 }
 
 #[test]
@@ -106,4 +107,27 @@ fn nobody_has_rights_by_a_file_that_is_not_there() {
     (0..2).for_each(|_| stand.look());
     assert_eq!(stand.anna(), (true, true));
     assert_eq!(Stand::new("", READS_A).anna(), (false, false));
+}
+
+#[test]
+fn a_listener_has_its_own_file_or_that_of_all_or_none() {
+    let listener = |acl_file: &str| ListenerConfig {
+        acl_file: acl_file.to_owned(),
+        ..ListenerConfig::default()
+    };
+    let mqtt = MqttConfig {
+        acl_file: "/missing/all".to_owned(),
+        listener: ["", "/missing/all", "none", "/missing/own", "/missing/own"]
+            .map(listener)
+            .into(),
+        ..MqttConfig::default()
+    };
+    let keys: Vec<String> = check_files(&mqtt).into_iter().map(|it| it.0).collect();
+    assert_eq!(keys, ["mqtt.acl_file", "mqtt.listener[3].acl_file"]);
+    let accounts = Accounts::new(true);
+    Files::of(&mqtt).read(&accounts);
+    for (at, listener) in mqtt.listener.iter().enumerate() {
+        let rights = accounts.rights_at(mqtt.realm_of(listener), "anna", "c");
+        assert_eq!([rights.reads_all(), rights.are_silent()], [at == 2; 2]);
+    }
 }

@@ -1,0 +1,60 @@
+//! The listener that a client came by, as far as it decides about its rights.
+
+use ring::digest;
+
+/// The files with users and rights that count at a listener. The default is those of `[mqtt]`.
+///
+/// A realm is stored with wills and sessions. It follows from the paths of its files, so it is the
+/// same after a restart, and at every gateway of a site that names the same paths.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Realm {
+    /// The mark of its own password file, or 0 for that of `[mqtt]`.
+    pub(crate) passwords: u64,
+    access: u64,
+    /// A name that belongs to no user counts for the access file without any proof.
+    pub(crate) trusts_names: bool,
+}
+
+impl Realm {
+    /// A path is `None` where the file of `[mqtt]` counts, and empty where no file does.
+    pub fn new(password_file: Option<&str>, acl_file: Option<&str>, trusts_names: bool) -> Realm {
+        Realm {
+            passwords: password_file.map_or(0, mark),
+            access: acl_file.map_or(0, mark),
+            trusts_names,
+        }
+    }
+
+    /// Its stored form, which has no colon.
+    pub(crate) fn text(self) -> String {
+        let trusts = u8::from(self.trusts_names);
+        format!("{:x}-{:x}-{trusts}", self.passwords, self.access)
+    }
+
+    /// Reads what [`Realm::text`] gave.
+    pub(crate) fn parse(text: &str) -> Option<Realm> {
+        let mut numbers = text.split('-').map(|one| u64::from_str_radix(one, 16).ok());
+        Some(Realm {
+            passwords: numbers.next()??,
+            access: numbers.next()??,
+            trusts_names: numbers.next()?? == 1,
+        })
+    }
+}
+
+/// The first bytes of the SHA-256 of a path. It is never 0.
+fn mark(path: &str) -> u64 {
+    let hash = digest::digest(&digest::SHA256, path.as_bytes());
+    let bytes = hash.as_ref().iter().take(8);
+    bytes.fold(0, |mark, byte| mark << 8 | u64::from(*byte)) | 1
+}
+
+/// The realm in which a client logged in, and what its name is worth there.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub(crate) realm: Realm,
+    /// A name that it gave without proof. Only the access file goes by it.
+    pub(crate) claimed: Option<Box<str>>,
+    /// Its user stands in the realm's own password file, and is not its namesake elsewhere.
+    pub(crate) is_of_own_file: bool,
+}

@@ -1,0 +1,189 @@
+//! One file with users or with rights, as it was when it could last be used.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+
+use door::Stamp;
+use door::mosquitto::{AccessFile, Mistake, doubt_passwords, read_passwords};
+use door::passwords::Stored;
+
+/// A larger file is none that people wrote: 100,000 users take 13 MB.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// Doubts about further lines of one file are not told.
+const DOUBTS_MAX: usize = 10;
+
+/// The users of a password file.
+pub(super) type Passwords = BTreeMap<String, Stored>;
+
+/// A kind of file.
+pub(super) trait Contents: Sized {
+    /// The key that names such a file.
+    const KEY: &str;
+    /// The bits of its mode that let others do more with it than is good.
+    const TOO_OPEN: u32;
+
+    /// All that can be used of a text, and its mistakes.
+    fn parse(text: &str) -> (Option<Self>, Vec<Mistake>);
+
+    /// Lines that are valid, and probably not meant as they are read.
+    fn doubts(text: &str) -> Vec<Mistake>;
+
+    /// Its state for the log.
+    fn summary(&self) -> String;
+}
+
+impl Contents for Passwords {
+    const KEY: &str = "password_file";
+    const TOO_OPEN: u32 = 0o006;
+
+    fn parse(text: &str) -> (Option<Self>, Vec<Mistake>) {
+        let (users, mistakes) = read_passwords(text);
+        (Some(users), mistakes)
+    }
+
+    fn doubts(text: &str) -> Vec<Mistake> {
+        doubt_passwords(text)
+    }
+
+    fn summary(&self) -> String {
+        format!("has {} users", self.len())
+    }
+}
+
+impl Contents for AccessFile {
+    const KEY: &str = "acl_file";
+    const TOO_OPEN: u32 = 0o002;
+
+    fn parse(text: &str) -> (Option<Self>, Vec<Mistake>) {
+        match AccessFile::read(text) {
+            Ok(rules) => (Some(rules), Vec::new()),
+            Err(mistakes) => (None, mistakes),
+        }
+    }
+
+    fn doubts(text: &str) -> Vec<Mistake> {
+        AccessFile::doubts(text)
+    }
+
+    fn summary(&self) -> String {
+        "is in use".to_owned()
+    }
+}
+
+/// A file that is looked at for changes.
+pub(super) struct File<T> {
+    /// The first setting that names it.
+    pub(super) key: String,
+    pub(super) path: String,
+    /// `None` until it could be used once.
+    pub(super) contents: Option<Arc<T>>,
+    /// Each begins with the setting, the path and the line.
+    pub(super) doubts: Vec<String>,
+    /// As it was read; `Some(None)` = it was not there.
+    read: Option<Option<Stamp>>,
+    /// As it was at the last look.
+    seen: Option<Option<Stamp>>,
+    problem: Option<String>,
+}
+
+impl<T: Contents> File<T> {
+    pub(super) fn of(section: &str, path: &str) -> File<T> {
+        File {
+            key: format!("{section}.{}", T::KEY),
+            path: path.to_owned(),
+            contents: None,
+            doubts: Vec::new(),
+            read: None,
+            seen: None,
+            problem: None,
+        }
+    }
+
+    /// The next look reads it as if it were new.
+    pub(super) fn forget(&mut self) {
+        self.read = None;
+    }
+
+    /// Its setting, and what is wrong with it.
+    pub(super) fn problem(&self) -> Option<(String, String)> {
+        Some((self.key.clone(), self.problem.clone()?))
+    }
+
+    /// Reads it if it changed, and says whether it did. It waits while somebody writes the file:
+    /// half of it would send away the clients of the other half.
+    pub(super) fn read_if_changed(&mut self) -> bool {
+        let now = Stamp::of(&self.path);
+        let is_quiet = self.seen.replace(now) == Some(now);
+        if self.read == Some(now) || self.read.is_some() && !is_quiet {
+            return false;
+        }
+        self.read = Some(now);
+        let problem = match read(&self.path) {
+            Ok(text) => self.take(&text),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Some(format!(
+                ": {error}; the user that the gateway runs as has to be able to read it"
+            )),
+            Err(error) => Some(format!(": {error}")),
+        };
+        self.problem = problem.map(|what| format!("{}{what}", self.name()));
+        if let Some(problem) = &self.problem {
+            log::error!("{problem}");
+        }
+        true
+    }
+
+    /// Uses what it can of a text. Gives the first mistake, and how many follow.
+    fn take(&mut self, text: &str) -> Option<String> {
+        let (contents, mistakes) = T::parse(text);
+        if let Some(contents) = contents {
+            self.warn_of_mode();
+            log::info!("{} {}", self.name(), contents.summary());
+            self.contents = Some(Arc::new(contents));
+            let told = |one: &Mistake| format!("{}:{}: {}", self.name(), one.line, one.what);
+            self.doubts = T::doubts(text).iter().take(DOUBTS_MAX).map(told).collect();
+            self.doubts.iter().for_each(|doubt| log::warn!("{doubt}"));
+        }
+        let (first, rest) = mistakes.split_first()?;
+        let more = match rest.len() {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        Some(format!(":{}: {}{more}", first.line, first.what))
+    }
+
+    /// Setting and path.
+    fn name(&self) -> String {
+        format!("{} {}", self.key, self.path)
+    }
+
+    /// Says that others may do more with it than is good.
+    fn warn_of_mode(&self) {
+        let mode = fs::metadata(&self.path).map_or(0, |found| found.permissions().mode() & 0o777);
+        if mode & T::TOO_OPEN != 0 {
+            let may = match mode & 0o002 {
+                0 => "read the hashes in it, and try out passwords",
+                _ => "change it",
+            };
+            log::warn!(
+                "everybody on this machine may {may}: {} (mode {mode:o}); chmod 640 it, and let \
+                 the gateway read it by its group",
+                self.name()
+            );
+        }
+    }
+}
+
+fn read(path: &str) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    let file = fs::File::open(path)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other("it is larger than 32 MiB"));
+    }
+    // A name that is no UTF-8 cannot be that of an MQTT client.
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
