@@ -365,6 +365,8 @@ pub enum ImportCommand {
     /// Translate a Mosquitto configuration, with its listeners, users, rights and bridges.
     #[command(after_help = examples::IMPORT_MOSQUITTO)]
     Mosquitto {
+        #[command(flatten)]
+        common: Common,
         /// Its configuration file
         #[arg(default_value = "/etc/mosquitto/mosquitto.conf")]
         file: PathBuf,

@@ -1,11 +1,13 @@
 //! A gateway that runs with an imported configuration lets in nobody whom Mosquitto kept out.
 
+mod listeners;
+
 use std::fs;
 use std::path::Path;
 
 use test_support::gateway::{Gateway, Setup, import_mosquitto, program};
 use test_support::mqtt::{Client, Hello};
-use test_support::scratch;
+use test_support::{assert_contains_all, scratch, tools};
 
 /// The output of `import mosquitto` for this text, in which `HERE` stands for the folder.
 fn import(dir: &Path, text: &str) -> String {
@@ -113,4 +115,44 @@ fn the_password_of_a_bridge_never_replaces_another_file() {
     let said = String::from_utf8(refused.stderr).unwrap();
     assert!(said.contains("up.password exists"), "{said}");
     assert_eq!(fs::read_to_string(saved).unwrap(), "first\n");
+}
+
+#[test]
+fn json_has_the_configuration_and_its_remarks_and_no_password() {
+    let dir = scratch();
+    let (config, data) = (dir.path().join("m.conf"), dir.path().join("new data"));
+    let text = "persistence true\npersistence_location /db\nlistener 1\nmount_point a/\n\
+                connection up\naddress a\ntopic a\nusername me\npassword hunter2\n";
+    fs::write(&config, text).unwrap();
+    let mut command = program();
+    command.args(["import", "mosquitto", "--json"]).arg(config);
+    command.arg("--secrets").arg(dir.path());
+    let printed = tools::stdout_of(command.arg("--data").arg(&data));
+    assert!(!printed.contains("hunter2"), "{printed}");
+    let answer: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(answer["listeners_closed"], 1);
+    assert_eq!(
+        answer["need_you"][0]["lines"][0],
+        "m.conf:4: mount_point a/"
+    );
+    assert!(Path::new(answer["password_files"][0].as_str().unwrap()).exists());
+    let data = data.display();
+    let hint = format!("edge-broker import mosquitto-db /db/mosquitto.db --data '{data}'\n");
+    let made = answer["configuration"].as_str().unwrap();
+    assert_contains_all(made, &[&format!("dir = \"{data}\""), &hint]);
+}
+
+#[test]
+fn check_config_warns_of_rights_that_no_client_gets() {
+    let dir = scratch();
+    let (config, acl) = (dir.path().join("e.toml"), dir.path().join("acl"));
+    fs::write(&acl, "user anna # the boss\ntopic #\n").unwrap();
+    fs::write(&config, format!("[mqtt]\nacl_file = {acl:?}\n")).unwrap();
+    let checked = program().arg("check-config").arg(config).output().unwrap();
+    assert!(checked.status.success());
+    let said = String::from_utf8(checked.stderr).unwrap();
+    assert_contains_all(
+        &said,
+        &["acl:1: Mosquitto takes no remark", "trust_user_names"],
+    );
 }

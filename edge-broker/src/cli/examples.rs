@@ -106,10 +106,12 @@ The command also reads included files, and prints the new configuration. Lines t
 counterpart are listed in comments at the end, each with what to do about it.
 
 Each `connection` becomes an [[uplink]]. Its password is not printed, but saved as NAME.password,
-which only its owner may read. The command changes nothing else.
+which only its owner may read. The command changes nothing else. With --data, the configuration
+names that data folder.
 
 Examples:
   edge-broker import mosquitto > edge-broker.toml
+  edge-broker import mosquitto --json                   # the same, and its remarks as lists
   edge-broker check-config edge-broker.toml
   edge-broker serve --config edge-broker.toml           # once mosquitto is stopped
   edge-broker import mosquitto-db                       # its messages and sessions; see --help";
@@ -126,7 +128,7 @@ A client that connects before its session is imported gets a new, empty one. So 
 another port until the import is complete:
   sudo systemctl disable --now mosquitto                # it writes the file when it stops
   edge-broker serve --config edge-broker.toml --mqtt localhost:1884
-  edge-broker import mosquitto-db                       # in a second terminal
+  sudo edge-broker import mosquitto-db --data DIR       # in a second terminal; serve prints DIR
   edge-broker serve --config edge-broker.toml           # after Ctrl-C in the first one
 
 Examples:

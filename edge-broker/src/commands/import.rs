@@ -9,26 +9,49 @@ use std::process::ExitCode;
 use door::escape;
 use host::failure::Failure;
 
-use super::{print, take_over, tell};
-use crate::cli::ImportCommand;
-use crate::import::{self, Password};
+use super::{take_over, tell};
+use crate::cli::{Common, ImportCommand};
+use crate::config::data_dir_by_default;
+use crate::import::{self, Folders, Imported, Password};
 
 /// Prints the configuration, or takes over what is stored.
 pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
     match command {
-        ImportCommand::Mosquitto { file, secrets } => configuration(file, secrets),
+        ImportCommand::Mosquitto {
+            common,
+            file,
+            secrets,
+        } => configuration(common, file, secrets),
         ImportCommand::MosquittoDb(args) => take_over::run(args),
     }
 }
 
-fn configuration(file: &Path, secrets: &Path) -> Result<ExitCode, Failure> {
-    // The gateway needs the path from any folder.
-    let secrets = path::absolute(secrets).unwrap_or_else(|_| secrets.to_owned());
-    let made = import::mosquitto(file, &secrets).map_err(|error| {
-        Failure::io(format!("cannot read the configuration: {error}"))
-            .fix("name its file: edge-broker import mosquitto FILE")
-            .fix("files of other users: sudo edge-broker import mosquitto")
-    })?;
+fn translate(common: &Common, file: &Path, secrets: &Path) -> Result<Imported, Failure> {
+    // The gateway needs the paths from any folder.
+    let absolute = |path: &Path| path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let data = common
+        .data_folder()
+        .unwrap_or_else(|_| data_dir_by_default());
+    let folders = Folders {
+        secrets: &absolute(secrets),
+        data: &absolute(&data),
+        names_data: common.data.is_some(),
+    };
+    import::mosquitto(file, &folders).map_err(|error| {
+        let failure = Failure::io(format!("cannot read the configuration: {error}"));
+        match error.kind() {
+            ErrorKind::PermissionDenied => {
+                let arguments = format!("import mosquitto {}", import::shell_word(file));
+                failure.fix(take_over::as_root(&arguments))
+            }
+            ErrorKind::InvalidData => failure,
+            _ => failure.fix("name its file: edge-broker import mosquitto FILE"),
+        }
+    })
+}
+
+fn configuration(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCode, Failure> {
+    let made = translate(common, file, secrets)?;
     made.passwords.iter().try_for_each(save)?;
     let closed = "listeners that would grant more than Mosquitto did are closed";
     let off = "bridges that cannot be taken over as they are have their uplinks off";
@@ -40,7 +63,7 @@ fn configuration(file: &Path, secrets: &Path) -> Result<ExitCode, Failure> {
             ));
         }
     }
-    print(&made.text)
+    common.answer(&made, |made| made.text.clone())
 }
 
 /// Writes the file with the password of a bridge. A file that holds anything else is left alone.

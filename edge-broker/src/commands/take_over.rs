@@ -27,7 +27,7 @@ const NAMES_BYTES: usize = 100;
 /// Brings everything over that the gateway does not have.
 pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     let file = &args.file;
-    let bytes = std::fs::read(file).map_err(|error| cannot_read(file, &error))?;
+    let bytes = std::fs::read(file).map_err(|error| cannot_read(args, &error))?;
     let database = import::read_database(&bytes).map_err(|unreadable| {
         let text = format!("{unreadable}: {}", file.display());
         Failure::io(text).fix(unreadable.remedy())
@@ -42,12 +42,24 @@ pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&summary, Summary::text)
 }
 
-fn cannot_read(file: &Path, error: &std::io::Error) -> Failure {
+/// The remedy for a file of another user. sudo does not search the folders of this user, so the
+/// program is named by its path.
+pub(super) fn as_root(arguments: &str) -> String {
+    let program = std::env::current_exe().unwrap_or_else(|_| "edge-broker".into());
+    let program = import::shell_word(&program);
+    format!("it belongs to another user: sudo {program} {arguments}")
+}
+
+fn cannot_read(args: &TakeOverArgs, error: &std::io::Error) -> Failure {
+    let file = &args.file;
     let text = format!("cannot read {}: {error}", file.display());
     let failure = Failure::io(text);
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            failure.fix("it belongs to another user: sudo edge-broker import mosquitto-db")
+            // Root has another data folder than this user.
+            let data = args.common.data_folder().unwrap_or_else(|_| "DIR".into());
+            let anyway = if args.anyway { " --anyway" } else { "" };
+            failure.fix(as_root(&(import::database_command(file, &data) + anyway)))
         }
         _ => failure
             .fix("mosquitto writes it when it stops, if its configuration says `persistence true`")

@@ -61,16 +61,9 @@ impl<'l> Access<'l> {
         self.obstacles.is_empty()
     }
 
-    /// Closes the listener if the gateway's two files, which serve all listeners, could let in
-    /// somebody or allow something that its own did not.
-    pub fn share(&mut self, passwords: Option<&'l Line>, rights: Option<&'l Line>) {
-        for (own, shared) in [(self.passwords, passwords), (self.rights, rights)] {
-            let differs = |own: &&Line| shared.is_some_and(|shared| shared.value != own.value);
-            self.close(own.filter(differs), ONE_FILE);
-        }
-        let takes_nobody =
-            self.anonymous == Anonymous::No && !self.needs_certificate && self.passwords.is_none();
-        self.close(passwords.filter(|_| takes_nobody), TOOK_NOBODY);
+    /// Whether it lets a client in by any user name, without a password.
+    pub fn takes_any_name(&self) -> bool {
+        self.anonymous != Anonymous::No && !self.needs_certificate && self.passwords.is_none()
     }
 
     fn close(&mut self, line: Option<&'l Line>, remedy: &'static str) {
@@ -161,6 +154,7 @@ fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
     let (key, word) = (line.key.as_str(), line.word());
     let remedy = match key {
         _ if key.contains('\r') || line.value.contains('\r') => NO_LINE_FEED,
+        _ if !key.is_ascii() => NO_ASCII,
         _ if FLAGS.contains(&key) && line.flag().is_none() => NO_FLAG,
         _ if TEXTS.contains(&key) && line.value.is_empty() => NO_VALUE,
         _ if plugins::is_foreign(line) => PLUGINS,
@@ -168,7 +162,7 @@ fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
         "protocol" if !["mqtt", "websockets"].contains(&word) => NO_MQTT,
         "socket_domain" if !["ipv4", "ipv6"].contains(&word) => NO_DOMAIN,
         "tls_version" if !["tlsv1", "tlsv1.1", "tlsv1.2"].contains(&word) => TLS_VERSION,
-        "accept_protocol_versions" if !takes_both_versions(line) => MQTT_VERSIONS,
+        "accept_protocol_versions" if !accepts(line, "4") || !accepts(line, "5") => MQTT_VERSIONS,
         "use_username_as_clientid" if line.flag() == Some(true) => OWN_ID,
         "proxy_protocol_v2_require_tls" if line.flag() == Some(true) => PROXY,
         "enable_proxy_protocol" => PROXY,
@@ -183,14 +177,17 @@ fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
     Some((line, remedy))
 }
 
-fn takes_both_versions(line: &Line) -> bool {
-    let versions = || line.value.split([',', ' ', '\t']);
-    let versions = || versions().take_while(|word| !word.starts_with('#'));
-    versions().any(|word| word == "4") && versions().any(|word| word == "5")
+/// Whether a line `accept_protocol_versions` has this version.
+pub fn accepts(line: &Line, version: &str) -> bool {
+    let versions = line.value.split('#').next().unwrap_or_default();
+    versions.split([',', ' ', '\t']).any(|word| word == version)
 }
 
 const NO_LINE_FEED: &str = "\
 A carriage return alone does not end a line for Mosquitto. Save the file with line feeds.";
+const NO_ASCII: &str = "\
+The name of this option has a character that is not ASCII, such as a no-break space from a web page.
+Type the line anew and import again.";
 const NO_FLAG: &str = "Mosquitto takes true or false here. Correct the line and import again.";
 const NO_VALUE: &str = "This option needs a value. Correct the line and import again.";
 const NO_PORT: &str = "\
@@ -206,7 +203,8 @@ directly below it, set per_listener_settings at most once, and import again.";
 const IPV6_ONLY: &str = "\
 A listener on every IPv6 address also takes IPv4 clients here. Name one address, or use \":PORT\".";
 const TLS_VERSION: &str = "Clients may use TLS 1.2 as well as 1.3 here.";
-const MQTT_VERSIONS: &str = "Every listener takes both MQTT 3.1.1 and MQTT 5 here.";
+/// Said of `accept_protocol_versions`.
+pub const MQTT_VERSIONS: &str = "Every listener takes MQTT 3.1, 3.1.1 and 5 here.";
 const OWN_ID: &str = "\
 Each client chooses its own id here, so a rule with %c no longer follows the user. Write %u.";
 const PROXY: &str =
@@ -238,8 +236,4 @@ const ALSO_PASSWORD: &str = "\
 Mosquitto also asks these clients for a user name and a password. Here the common name in the
 certificate would be the user, and no password would be asked for.";
 const ONE_FILE: &str = "\
-There is one such file here, for all listeners. Write the lines of this one into the other, or add
-its users with `edge-broker user add`.";
-const TOOK_NOBODY: &str = "\
-The users of this file could log in at every listener here, also at one where Mosquitto let nobody
-in because it had neither passwords nor anonymous clients.";
+A listener has one such file here, and this is its second. Write its lines into the first one.";

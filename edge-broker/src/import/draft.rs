@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use door::escape;
 pub use door::toml_string as quoted;
+use serde::Serialize;
 
 use super::source::Line;
 
@@ -22,7 +23,6 @@ struct Setting {
     value: String,
     /// The line that it comes from.
     place: String,
-    is_comment: bool,
 }
 
 impl Section {
@@ -33,16 +33,7 @@ impl Section {
             key,
             value,
             place: line.map_or(String::new(), |line| line.place.clone()),
-            is_comment: false,
         });
-    }
-
-    /// Writes a key as a comment, because only a closed listener needs it.
-    pub fn suggest(&mut self, key: &'static str, value: String, line: &Line) {
-        self.add(key, value, Some(line));
-        if let Some(added) = self.settings.last_mut() {
-            added.is_comment = true;
-        }
     }
 
     /// Whether no key is set.
@@ -80,11 +71,14 @@ impl Uplink {
     }
 }
 
-/// The password of a bridge.
+/// The password of a bridge. Only its path is ever printed.
+#[derive(Serialize)]
+#[serde(transparent)]
 pub struct Password {
     /// The file in which the configuration expects it.
     pub path: PathBuf,
     /// The password itself.
+    #[serde(skip)]
     pub text: String,
 }
 
@@ -102,16 +96,18 @@ pub struct Draft {
     /// The passwords that the uplinks need.
     pub passwords: Vec<Password>,
     /// Lines that need somebody, each with what to do.
-    missing: Vec<Remark>,
+    pub missing: Vec<Remark>,
     /// Lines that need nothing here.
-    needless: Vec<Remark>,
+    pub needless: Vec<Remark>,
     /// Sentences about all that no line says.
     pub differences: Vec<String>,
 }
 
 /// Options that the same is to be said about.
-struct Remark {
+#[derive(Serialize)]
+pub struct Remark {
     /// Each with its place.
+    #[serde(rename = "lines")]
     options: Vec<String>,
     text: String,
 }
@@ -184,7 +180,7 @@ fn remark(remarks: &mut Vec<Remark>, line: &Line, text: &str) {
 
 const CLOSED: &str = "\
 CLOSED, because it would grant more than Mosquitto did; the end of this file says why.
-To open it, remove the # before its lines, and before any file in [mqtt].";
+To open it, remove the # before its lines.";
 
 const OFF: &str = "\
 OFF, because it cannot do what the bridge did; the end of this file says why.
@@ -200,10 +196,9 @@ fn write_section(text: &mut String, header: &str, section: &Section) {
 
 // Writing to a String cannot fail.
 fn write_settings(text: &mut String, header: &str, section: &Section, as_comment: bool) {
-    let mark = |is_comment: bool| if is_comment { "# " } else { "" };
-    let _ = writeln!(text, "{}{header}", mark(as_comment));
+    let mark = if as_comment { "# " } else { "" };
+    let _ = writeln!(text, "{mark}{header}");
     for one in &section.settings {
-        let mark = mark(as_comment || one.is_comment);
         let setting = format!("{mark}{} = {}", one.key, one.value);
         let _ = match one.place.is_empty() {
             true => writeln!(text, "{setting}"),

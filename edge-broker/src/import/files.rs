@@ -1,32 +1,165 @@
-//! A look at the files with users and rights: whether this gateway understands them, and may read
-//! them.
+//! The files with users and rights: where the configuration names them, and whether this gateway
+//! understands them and may read them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use door::filters_overlap;
-use door::mosquitto::{AccessFile, Mistake, read_passwords};
-use door::rights::Rules;
+use door::mosquitto::{AccessFile, Mistake, doubt_passwords, read_passwords};
 
-/// Remedies for all that would differ with this `password_file` or `acl_file`.
-pub fn look(option: &str, path: &str) -> Vec<String> {
-    let mut remedies = Vec::new();
+use super::access::Access;
+use super::draft::{Draft, Section, quoted};
+use super::source::Line;
+
+const PASSWORD_FILE: &str = "password_file";
+const ACL_FILE: &str = "acl_file";
+
+/// The files that all listeners share. They stand in `[mqtt]`, and every other one stands at the
+/// listeners that have it.
+pub struct Common<'l> {
+    passwords: Option<&'l Line>,
+    rights: Option<&'l Line>,
+}
+
+impl<'l> Common<'l> {
+    /// Writes them into `[mqtt]`, and says what there is to say about all files. `is_2_1`: the
+    /// configuration has options that only Mosquitto 2.1 knows.
+    pub fn take(draft: &mut Draft, accesses: &[Access<'l>], is_2_1: bool) -> Common<'l> {
+        let asked = accesses.iter().filter(|one| !one.needs_certificate);
+        let common = Common {
+            passwords: shared(asked, |one| one.passwords),
+            rights: shared(accesses.iter(), |one| one.rights),
+        };
+        for (key, line) in [(PASSWORD_FILE, common.passwords), (ACL_FILE, common.rights)] {
+            if let Some(line) = line {
+                let mqtt = draft.section("mqtt");
+                mqtt.add(key, quoted(&line.value), Some(line));
+            }
+        }
+        for line in accesses.iter().filter_map(|one| one.passwords) {
+            look(draft, line, about_passwords);
+        }
+        for line in accesses.iter().filter_map(|one| one.rights) {
+            take_rights(draft, line, is_2_1);
+        }
+        common
+    }
+
+    /// Gives a listener the files that are its own.
+    pub fn complete(&self, draft: &mut Draft, section: &mut Section, access: &Access) {
+        for (key, own, common) in [
+            (PASSWORD_FILE, access.passwords, self.passwords),
+            (ACL_FILE, access.rights, self.rights),
+        ] {
+            if let Some(line) = own.filter(|_| common.is_none()) {
+                // At a listener, `none` is no path.
+                let folder = if line.value == "none" { "./" } else { "" };
+                section.add(key, quoted(&[folder, &line.value].concat()), Some(line));
+            }
+        }
+        if let Some(line) = access.rights.filter(|_| access.takes_any_name()) {
+            section.add("trust_user_names", "true".into(), Some(line));
+            draft.miss(line, UNPROVED_NAMES);
+        }
+    }
+}
+
+/// The file of one kind, if all these listeners have the same one, and one of them is open.
+fn shared<'a, 'l: 'a>(
+    mut accesses: impl Iterator<Item = &'a Access<'l>> + Clone,
+    file: fn(&Access<'l>) -> Option<&'l Line>,
+) -> Option<&'l Line> {
+    let first = file(accesses.clone().find(|one| one.is_open())?)?;
+    let has_it = |one: &Access<'l>| file(one).is_some_and(|own| own.value == first.value);
+    accesses.all(has_it).then_some(first)
+}
+
+fn take_rights(draft: &mut Draft, line: &Line, is_2_1: bool) {
+    // Mosquitto tells its clients nothing, and they may rely on that.
+    (draft.section("mqtt")).add("not_permitted", quoted("ignore"), Some(line));
+    let text = look(draft, line, about_rights);
+    let rules = text.and_then(|text| AccessFile::read(&text).ok());
+    // A file that cannot be used yet may have such patterns, too.
+    if !is_2_1 && rules.as_ref().is_none_or(grants_by_names) {
+        (draft.section("mqtt")).add("acl_slashes_in_names", "true".into(), Some(line));
+        draft.miss(line, SLASHES);
+    }
+}
+
+fn grants_by_names(file: &AccessFile) -> bool {
+    let mut allowed = file.patterns.publish.iter().chain(&file.patterns.subscribe);
+    allowed.any(|filter| has_name(filter))
+}
+
+fn has_name(filter: &str) -> bool {
+    filter.contains("%c") || filter.contains("%u")
+}
+
+/// Notes the remedies for all that would differ with the file that a line names. Gives its text.
+fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
+    let (path, mut remedies) = (&line.value, Vec::new());
     if path.starts_with("/etc/mosquitto/") {
         remedies.push(GOES_WITH_PACKAGE.to_owned());
     }
-    match fs::read(path) {
-        Ok(text) => {
-            let mode = fs::metadata(path).map_or(0, |found| found.permissions().mode());
-            if mode & 0o004 == 0 {
-                remedies.push(NOT_FOR_OTHERS.to_owned());
-            }
-            remedies.extend(look_into(option, &String::from_utf8_lossy(&text)));
-        }
+    if fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
+        remedies.push(NOT_FOR_OTHERS.to_owned());
+    }
+    let text = fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    match &text {
+        Ok(text) => remedies.extend(about(text)),
         Err(error) => remedies.push(format!(
             "It cannot be read: {error}. Until it can, nobody has anything by it."
         )),
     }
-    remedies
+    if !remedies.is_empty() {
+        draft.miss(line, &remedies.join("\n"));
+    }
+    text.ok()
+}
+
+fn about_passwords(text: &str) -> Vec<String> {
+    let mistakes = told("Mend", read_passwords(text).1);
+    mistakes
+        .chain(told("Check", doubt_passwords(text)))
+        .collect()
+}
+
+fn about_rights(text: &str) -> Vec<String> {
+    match AccessFile::read(text) {
+        Ok(file) => {
+            let doubts = told("Check", AccessFile::doubts(text));
+            doubts.chain(overruled(&file)).collect()
+        }
+        Err(mistakes) => told("Mend", mistakes).collect(),
+    }
+}
+
+fn told(verb: &str, mistakes: Vec<Mistake>) -> impl Iterator<Item = String> {
+    let mistakes = mistakes.into_iter();
+    mistakes.map(move |Mistake { line, what }| format!("{verb} its line {line}: {what}."))
+}
+
+/// There a `topic` that allows wins over a `pattern` that denies, here a denial always wins.
+fn overruled(file: &AccessFile) -> Vec<String> {
+    let users = file.users.values().chain([&file.anonymous]);
+    let allowed = users.flat_map(|rules| rules.publish.iter().chain(&rules.subscribe));
+    let allowed: Vec<&String> = allowed.collect();
+    let overrules = |denied: &&String| {
+        // A name may stand for several levels.
+        let mut levels: Vec<&str> = denied.split('/').take_while(|it| !has_name(it)).collect();
+        levels.extend(has_name(denied).then_some("#"));
+        let any = levels.join("/");
+        let mut allowed = allowed.iter();
+        allowed.any(|allowed| filters_overlap(any.as_bytes(), allowed.as_bytes()))
+    };
+    let told = |denied| {
+        format!(
+            "`pattern deny {denied}` wins over every `topic` that allows the same. Where that \
+             takes\ntoo much away, write it as `topic deny` below the users that it is for."
+        )
+    };
+    let denied = file.patterns.deny_publish.iter();
+    denied.filter(overrules).map(told).collect()
 }
 
 const GOES_WITH_PACKAGE: &str = "\
@@ -37,56 +170,12 @@ The gateway runs as another user than mosquitto, and has to read this file. Let 
 (chmod 640). Then run `sudo systemctl edit edge-broker`, and write SupplementaryGroups=GROUP below
 [Service].";
 
-fn look_into(option: &str, text: &str) -> Vec<String> {
-    let mistakes = match option {
-        "password_file" => read_passwords(text).1,
-        _ => match AccessFile::read(text) {
-            Ok(file) => {
-                let remedies = overruled(&file).into_iter();
-                return remedies.chain(misleading(&file)).collect();
-            }
-            Err(mistakes) => mistakes,
-        },
-    };
-    let told = |Mistake { line, what }: &Mistake| format!("Mend its line {line}: {what}.");
-    mistakes.iter().map(told).collect()
-}
+const UNPROVED_NAMES: &str = "\
+A listener has this file and no passwords, so any client has the rights of the user name that it
+gives. trust_user_names = true keeps it so. To end that, give the listener a password_file, and
+remove the key.";
 
-/// Lines that mean something else than they seem to, in Mosquitto as well as here.
-fn misleading(file: &AccessFile) -> Vec<String> {
-    let filters = |rules: &Rules| [&*rules.publish, &rules.subscribe, &rules.deny_publish].concat();
-    let users = file.users.values().chain([&file.anonymous]);
-    let topics: Vec<String> = users.flat_map(filters).collect();
-    let patterns = filters(&file.patterns);
-    let named = topics
-        .iter()
-        .find(|one| one.contains("%c") || one.contains("%u"));
-    let named = named.map(|filter| {
-        format!("In `topic {filter}`, %c and %u are plain letters. Only `pattern` puts names in.")
-    });
-    let tabbed = topics
-        .iter()
-        .chain(&patterns)
-        .find(|one| one.contains('\t'));
-    let tabbed = tabbed.map(|filter| {
-        format!("In `{filter}` the tab is a part of the topic. Write a space after read or write.")
-    });
-    named.into_iter().chain(tabbed).collect()
-}
-
-/// There a `topic` that allows wins over a `pattern` that denies, here a denial always wins.
-fn overruled(file: &AccessFile) -> Option<String> {
-    let users = file.users.values().chain([&file.anonymous]);
-    let allowed = users.flat_map(|rules| rules.publish.iter().chain(&rules.subscribe));
-    let allowed: Vec<&String> = allowed.collect();
-    let mut denied = file.patterns.deny_publish.iter();
-    let denied = denied.find(|denied| {
-        let any = denied.replace("%u", "+").replace("%c", "+");
-        let mut allowed = allowed.iter();
-        allowed.any(|allowed| filters_overlap(any.as_bytes(), allowed.as_bytes()))
-    })?;
-    Some(format!(
-        "`pattern deny {denied}` wins over every `topic` that allows the same. Where that takes\n\
-         too much away, write it as `topic deny` below the users that it is for."
-    ))
-}
+const SLASHES: &str = "\
+In a `pattern` of Mosquitto 2.0, a user name or client id with / stands for several levels, so the
+user a/b reaches topics of the user a. mqtt.acl_slashes_in_names = true keeps it so. Remove the key
+if no name has a /, or if you come from Mosquitto 2.1, which grants such a name nothing.";

@@ -3,6 +3,7 @@
 //! ```text
 //!  mosquitto.conf ─▶ source: lines and includes ─▶ scopes: the lines of each listener
 //!                 ─▶ access: whom it lets in ─▶ mosquitto: the meaning here ─▶ draft: TOML
+//!                                                  ├─ files: users and rights
 //!                                                  ├─ bridges: each `connection` as an uplink
 //!                                                  └─ words: options without a counterpart
 //!  mosquitto.db ─▶ database: its parts ─▶ stored: messages and sessions ─▶ a running gateway
@@ -27,43 +28,91 @@ mod words;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+
 pub use database::read as read_database;
 pub use draft::Password;
+use draft::{Draft, Remark};
 pub use stored::{Stored, Waiting, stored};
 pub use summary::{Kind, Summary};
 
-/// A configuration that was made from one of Mosquitto.
+/// A configuration that was made from one of Mosquitto. It is the answer of `--json`, too.
+#[derive(Serialize)]
 pub struct Imported {
     /// The file, as TOML.
+    #[serde(rename = "configuration")]
     pub text: String,
     /// The number of listeners that are closed in it, because they would grant more than before.
+    #[serde(rename = "listeners_closed")]
     pub closed: usize,
     /// The number of bridges whose uplinks are off in it.
+    #[serde(rename = "uplinks_off")]
     pub bridges_off: usize,
     /// The files with passwords that it names, which have yet to be written.
+    #[serde(rename = "password_files")]
     pub passwords: Vec<Password>,
+    differences: Vec<String>,
+    need_you: Vec<Remark>,
+    not_needed: Vec<Remark>,
+}
+
+/// The folders of the new gateway.
+pub struct Folders<'a> {
+    /// It expects the passwords of bridges here.
+    pub secrets: &'a Path,
+    /// Its data folder.
+    pub data: &'a Path,
+    /// The data folder is not the default one, so the configuration has to name it.
+    pub names_data: bool,
 }
 
 /// The configuration that serves the clients of a Mosquitto with this file, and nobody else.
-/// It expects the passwords of bridges in the folder `secrets`.
-pub fn mosquitto(file: &Path, secrets: &Path) -> io::Result<Imported> {
+pub fn mosquitto(file: &Path, folders: &Folders<'_>) -> io::Result<Imported> {
     let lines = source::read(file)?;
-    let head = format!(
-        "Made from {} by edge-broker {}.",
-        file.display(),
-        env!("CARGO_PKG_VERSION")
-    );
+    let version = env!("CARGO_PKG_VERSION");
+    let head = format!("Made from {} by edge-broker {version}.", file.display());
     let machine = bridges::Machine {
         host_name: host_name(),
-        secrets: secrets.to_owned(),
+        secrets: folders.secrets.to_owned(),
     };
-    let draft = mosquitto::translate(&lines, &machine);
+    let mut draft = mosquitto::translate(&lines, &machine);
+    take_data(&mut draft, mosquitto::database(&lines), folders);
     Ok(Imported {
         text: draft.text(&head),
         closed: draft.listeners.iter().filter(|one| one.is_closed).count(),
         bridges_off: draft.uplinks.iter().filter(|one| one.is_off).count(),
         passwords: draft.passwords,
+        differences: draft.differences,
+        need_you: draft.missing,
+        not_needed: draft.needless,
     })
+}
+
+/// Names the data folder, and says how the database comes into it.
+fn take_data(draft: &mut Draft, database: Option<PathBuf>, folders: &Folders<'_>) {
+    if folders.names_data {
+        let dir = draft::quoted(&folders.data.to_string_lossy());
+        draft.section("storage").add("dir", dir, None);
+    }
+    let command = database.map(|file| database_command(&file, folders.data));
+    let told = command.map(|command| format!("{}\n    edge-broker {command}", words::STORED));
+    draft.differences.extend(told);
+}
+
+/// The arguments that bring a database into the gateway of a data folder, as a shell takes them.
+pub fn database_command(file: &Path, data: &Path) -> String {
+    let [file, data] = [file, data].map(shell_word);
+    format!("import mosquitto-db {file} --data {data}")
+}
+
+/// A path as a shell takes it, on one line.
+pub fn shell_word(path: &Path) -> String {
+    let word = door::escape(&path.to_string_lossy()).into_owned();
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
+    match word.chars().all(is_plain) {
+        true => word,
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
 }
 
 fn host_name() -> String {

@@ -3,29 +3,29 @@
 
 use std::path::{Path, PathBuf};
 
-use door::{Anonymous, escape};
+use door::Anonymous;
 use settings::{Kind, Settings};
 
-use super::access::Access;
+use super::access::{self, Access};
 use super::bridges::{self, Machine};
 use super::draft::{Draft, Section, quoted};
-use super::files;
+use super::files::Common;
 use super::listeners::Listener;
 use super::scopes::Scopes;
 use super::source::Line;
-use super::words::{self, DIFFERENCES, MISSING, NEEDLESS, STORED, names};
+use super::words::{self, DIFFERENCES, MISSING, NEEDLESS, names};
 
 /// The configuration that does the same, or less where it cannot do the same.
 pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     let mut draft = Draft::default();
-    draft.differences = differences(database(lines));
+    draft.differences = DIFFERENCES.iter().map(ToString::to_string).collect();
     let scopes = Scopes::of(lines);
     let listeners = scopes.listeners.iter();
-    let mut accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();
-    take_files(&mut draft, &scopes, &mut accesses);
+    let accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();
+    let files = Common::take(&mut draft, &accesses, lines.iter().any(words::is_of_2_1));
     let mqtt = draft.section("mqtt");
     mqtt.add("refuse_control_characters", "true".into(), None);
-    take_listeners(&mut draft, &scopes, &accesses);
+    take_listeners(&mut draft, &scopes, &accesses, &files);
     take_kafka_door(&mut draft, &scopes, &accesses);
     limit_connections(&mut draft, &scopes.listeners);
     (scopes.orphans.iter()).for_each(|line| draft.miss(line, words::ORPHAN));
@@ -39,9 +39,10 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     draft
 }
 
-fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
+fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files: &Common) {
     for (listener, access) in scopes.listeners.iter().zip(accesses) {
         let mut section = listener.section(access, scopes.is_local);
+        files.complete(draft, &mut section, access);
         section.is_closed = !access.is_open();
         draft.listeners.push(section);
         for (line, remedy) in &access.obstacles {
@@ -90,16 +91,6 @@ pub fn database(lines: &[Line]) -> Option<PathBuf> {
     Some(folder.join(value("persistence_file").unwrap_or("mosquitto.db")))
 }
 
-fn differences(database: Option<PathBuf>) -> Vec<String> {
-    let stored = database.map(|file| {
-        let file = escape(&file.to_string_lossy()).into_owned();
-        let quote = if file.contains(' ') { "'" } else { "" };
-        format!("{STORED}\n    edge-broker import mosquitto-db {quote}{file}{quote}")
-    });
-    let always = DIFFERENCES.iter().map(ToString::to_string);
-    always.chain(stored).collect()
-}
-
 /// Mosquitto counts clients for each listener, the gateway for all together.
 fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
     let limits = listeners
@@ -117,73 +108,12 @@ fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
             .iter()
             .for_each(|line| draft.number("connections_max", sum, line));
     } else {
-        let limited = limits.into_iter().filter(|line| line.word() != "-1");
+        let limited = limits
+            .into_iter()
+            .filter(|line| !["-1", "0"].contains(&line.word()));
         let remedy = "Clients are counted for all listeners together: mqtt.connections_max.";
         limited.for_each(|line| draft.miss(line, remedy));
     }
-}
-
-/// There is one file with users and one with rights: those of the first open listener with one.
-fn take_files<'l>(draft: &mut Draft, scopes: &Scopes, accesses: &mut [Access<'l>]) {
-    let first = |accesses: &[Access<'l>], file: fn(&Access<'l>) -> Option<&'l Line>| {
-        accesses.iter().filter(|one| one.is_open()).find_map(file)
-    };
-    let passwords = first(accesses, |one| one.passwords);
-    let rights = first(accesses, |one| one.rights);
-    (accesses.iter_mut()).for_each(|one| one.share(passwords, rights));
-    // A file whose only listener has just been closed is not in use.
-    let passwords = first(accesses, |one| one.passwords);
-    let rights = first(accesses, |one| one.rights);
-    let of_closed = accesses.iter().find_map(|one| one.passwords);
-    take_file(draft, "password_file", passwords, of_closed);
-    let of_closed = accesses.iter().find_map(|one| one.rights);
-    take_file(draft, "acl_file", rights, of_closed);
-    let is_narrowed = name_narrowed(draft, scopes, accesses, [passwords, rights]);
-    if rights.is_some() && !is_narrowed {
-        // Mosquitto tells its clients nothing, and they may rely on that.
-        (draft.section("mqtt")).add("not_permitted", quoted("ignore"), rights);
-    }
-}
-
-fn take_file(draft: &mut Draft, key: &'static str, used: Option<&Line>, unused: Option<&Line>) {
-    let Some(line) = used.or(unused) else { return };
-    match used {
-        Some(_) => draft.section("mqtt").add(key, quoted(&line.value), used),
-        None => draft
-            .section("mqtt")
-            .suggest(key, quoted(&line.value), line),
-    }
-    let remedies = files::look(key, &line.value).join("\n");
-    if !remedies.is_empty() {
-        draft.miss(line, &remedies);
-    }
-}
-
-/// Names the open listeners that allow less here. True if one of them had no file with rights.
-fn name_narrowed(
-    draft: &mut Draft,
-    scopes: &Scopes,
-    accesses: &[Access],
-    [passwords, rights]: [Option<&Line>; 2],
-) -> bool {
-    let mut is_narrowed = false;
-    for (listener, access) in scopes.listeners.iter().zip(accesses) {
-        let line = listener.opened().or(rights).filter(|_| access.is_open());
-        let Some(line) = line else { continue };
-        if rights.is_some() && access.rights.is_none() {
-            draft.miss(line, words::GETS_RIGHTS);
-            is_narrowed = true;
-        }
-        let took_any_name = access.anonymous != Anonymous::No
-            && !access.needs_certificate
-            && access.passwords.is_none();
-        if took_any_name && passwords.is_some() {
-            draft.miss(line, words::GETS_PASSWORDS);
-        } else if took_any_name && access.rights.is_some() {
-            draft.miss(line, words::UNPROVED_NAMES);
-        }
-    }
-    is_narrowed
 }
 
 /// Numbers that have another name here. 0 means no limit there, but for the first.
@@ -196,32 +126,47 @@ const NUMBERS: [(&str, &str); 5] = [
 ];
 
 fn take_general(draft: &mut Draft, line: &Line) {
+    const LIMITS: [&str; 3] = [
+        "message_size_limit",
+        "memory_limit",
+        "max_inflight_messages",
+    ];
+    let option = line.key.as_str();
+    let renamed = NUMBERS.iter().find(|(name, _)| *name == option);
     let number = line.word().parse::<i64>().ok();
-    let number = number.filter(|number| *number >= 0);
-    let known = NUMBERS.iter().find(|(option, _)| *option == line.key);
-    match (line.key.as_str(), number) {
-        ("log_type", _) => take_log_type(draft, line),
-        ("persistent_client_expiration", _) => match seconds(line.word()) {
+    match (option, number.filter(|number| *number >= 0), renamed) {
+        ("log_type", ..) => take_log_type(draft, line),
+        ("persistent_client_expiration", ..) => match seconds(line.word()) {
             Some(seconds) => draft.number("session_expiry_s_max", seconds, line),
-            None => draft.miss(line, "This is no time."),
+            None => draft.miss(line, "This is no time. Write it as 14d, and import again."),
         },
+        (_, _, None) if !LIMITS.contains(&option) => remark(draft, line),
+        (_, None, _) => draft.miss(line, words::NO_NUMBER),
+        (_, Some(0), Some((_, key))) if option != "sys_interval" => {
+            draft.number(key, i64::MAX, line);
+        }
+        (_, Some(number), Some((_, key))) => draft.number(key, number, line),
+        (_, Some(number), None) => take_limit(draft, line, number),
+    }
+}
+
+/// Limits that mean something a little different here.
+fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
+    let in_flight = i64::from(bridge::MqttConfig::default().in_flight_max);
+    match (line.key.as_str(), number) {
+        ("max_inflight_messages", 0) => draft.number("in_flight_max", i64::MAX, line),
+        ("max_inflight_messages", _) if number <= in_flight => remark(draft, line),
+        ("max_inflight_messages", _) => draft.number("in_flight_max", number, line),
+        (_, 0) => draft.spare(
+            line,
+            "This sets no limit, so the defaults of the gateway hold.",
+        ),
+        ("memory_limit", 0x400_0000..) => {
+            (draft.section("memory")).add("bytes_max", number.to_string(), Some(line));
+        }
+        ("memory_limit", _) => draft.miss(line, "The gateway needs more: see memory.bytes_max."),
         // Topic and properties of the largest payload need room, too.
-        ("message_size_limit", Some(bytes @ 1..)) => {
-            draft.number("packet_bytes_max", bytes.saturating_add(64 << 10), line);
-        }
-        ("memory_limit", Some(bytes @ 0x400_0000..)) => {
-            draft
-                .section("memory")
-                .add("bytes_max", bytes.to_string(), Some(line));
-        }
-        (option, Some(number)) => match known {
-            Some((_, key)) if number == 0 && option != "sys_interval" => {
-                draft.number(key, i64::MAX, line);
-            }
-            Some((_, key)) => draft.number(key, number, line),
-            None => remark(draft, line),
-        },
-        _ => remark(draft, line),
+        _ => draft.number("packet_bytes_max", number.saturating_add(64 << 10), line),
     }
 }
 
@@ -273,6 +218,9 @@ fn take_log_type(draft: &mut Draft, line: &Line) {
 
 /// An option that becomes no setting.
 fn remark(draft: &mut Draft, line: &Line) {
+    if line.key == "accept_protocol_versions" && !access::accepts(line, "3") {
+        return draft.miss(line, access::MQTT_VERSIONS);
+    }
     if line.key == "connection" || words::is_among(words::TAKEN, &line.key) {
         return;
     }

@@ -27,7 +27,7 @@ pub fn is_foreign(line: &Line) -> bool {
 }
 
 /// The meaning of the line at `at`, which uses a plugin: the option with its file if it is one of
-/// the two known plugins, and else the line itself.
+/// the two known plugins, and else a line that uses it.
 pub fn resolve(lines: &[Line], at: usize) -> Line {
     let used = &lines[at];
     let is_named = |line: &Line| line.key == "plugin_load" && line.word() == used.word();
@@ -35,8 +35,15 @@ pub fn resolve(lines: &[Line], at: usize) -> Line {
         "plugin_use" => lines[..at].iter().position(is_named),
         _ => Some(at),
     };
-    let file = loaded.and_then(|at| file_of(&lines[at], &lines[at + 1..]));
-    file.unwrap_or_else(|| used.clone())
+    let Some(at) = loaded else {
+        return used.clone();
+    };
+    match file_of(&lines[at], &lines[at + 1..]) {
+        Some(file) => file,
+        // `plugin_use` has only a name, which does not show that the plugin is harmless.
+        None if HARMLESS.contains(&library(&lines[at])) => lines[at].clone(),
+        None => used.clone(),
+    }
 }
 
 fn file_of(loaded: &Line, following: &[Line]) -> Option<Line> {

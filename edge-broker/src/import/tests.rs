@@ -11,6 +11,14 @@ use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
 use crate::import::bridges::Machine;
 
+fn folders() -> Folders<'static> {
+    Folders {
+        secrets: Path::new("/secrets"),
+        data: Path::new("/data"),
+        names_data: false,
+    }
+}
+
 /// The translation of `mosquitto.conf` in a folder that also has these files.
 fn import(text: &str, files: &[(&str, &str)]) -> String {
     let folder = tempfile::tempdir().unwrap();
@@ -22,7 +30,7 @@ fn import(text: &str, files: &[(&str, &str)]) -> String {
     };
     files.iter().for_each(|(name, text)| write(name, text));
     write("mosquitto.conf", text);
-    let made = mosquitto(&folder.path().join("mosquitto.conf"), Path::new("/secrets")).unwrap();
+    let made = mosquitto(&folder.path().join("mosquitto.conf"), &folders()).unwrap();
     made.text.replace(&place, "HERE")
 }
 
@@ -55,7 +63,7 @@ fn the_configuration_of_debian_serves_this_machine() {
     check(
         &made,
         &[
-            "edge-broker import mosquitto-db /var/lib/mosquitto/mosquitto.db",
+            "edge-broker import mosquitto-db /var/lib/mosquitto/mosquitto.db --data /data",
             "These lines are not needed",
             "mosquitto.conf:3: persistence true",
         ],
@@ -152,6 +160,49 @@ fn an_old_configuration_keeps_its_port_and_its_bridge() {
 }
 
 #[test]
+fn a_remark_behind_any_value_changes_nothing() {
+    let text = "listener 1\nmax_connections 9\nmax_packet_size 2000\npassword_file HERE/p\n\
+                include_dir HERE/d\npersistence true\npersistence_location HERE\n";
+    let files = [("p", ""), ("d/a.conf", "allow_anonymous true\n")];
+    let settings = |text: &str| accepted(&import(text, &files)).effective();
+    for remark in [" # false\n", "\t#0\r\n"] {
+        assert_eq!(settings(&text.replace('\n', remark)), settings(text));
+    }
+    let tight = text.replace("9\n", "9#few\n").replace(" 1\n", " 1#\n");
+    assert_eq!(settings(&tight), settings(text));
+    let made = import("acl_file HERE/a #1\n", &[("a #1", "")]);
+    assert_eq!(accepted(&made).bridge.mqtt.acl_file, "HERE/a #1");
+}
+
+#[test]
+fn a_slip_in_the_configuration_is_named() {
+    for (line, words) in [
+        ("max_packet_size 1MB", "without a unit"),
+        ("allow_anonymous\u{a0}true", "no-break space"),
+        ("accept_protocol_versions 4,5", "takes MQTT 3.1"),
+    ] {
+        let made = import(&format!("listener 1\n{line}\n"), &[]);
+        check(&made, &["need you", "mosquitto.conf:2: ", words]);
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, b"\xff\xfep\0o\0r\0t\0").unwrap();
+    let error = mosquitto(file.path(), &folders()).err().unwrap();
+    assert!(error.to_string().contains("UTF-16"), "{error}");
+}
+
+#[test]
+fn limits_keep_their_meaning() {
+    let in_flight = |count: &str| {
+        let made = import(&format!("max_inflight_messages {count}\n"), &[]);
+        accepted(&made).bridge.mqtt.in_flight_max
+    };
+    assert_eq!(["20", "1000", "0"].map(in_flight), [64, 1000, 65_535]);
+    let made = import("max_packet_size 2000\nmessage_size_limit 0\n", &[]);
+    assert_eq!(accepted(&made).bridge.mqtt.packet_bytes_max, 2000);
+    assert!(!made.contains("need you"), "{made}");
+}
+
+#[test]
 fn whatever_stands_in_a_configuration_becomes_a_file_that_can_be_read() {
     let options = "listener port bind_address protocol max_connections allow_anonymous acl_file \
                    password_file log_type max_packet_size memory_limit per_listener_settings topic \
@@ -186,5 +237,5 @@ fn whatever_stands_in_a_configuration_becomes_a_file_that_can_be_read() {
             assert!(known, "{lines:?}\n{made}\n{:?}", refused.problems);
         }
     }
-    assert!(mosquitto(Path::new("/nowhere/mosquitto.conf"), Path::new("/")).is_err());
+    assert!(mosquitto(Path::new("/nowhere/mosquitto.conf"), &folders()).is_err());
 }

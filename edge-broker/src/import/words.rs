@@ -35,6 +35,22 @@ pub const TAKEN: &[&str] = &[
     "websockets_origin",
 ];
 
+/// Options that came with Mosquitto 2.1, and that people who use it for access are likely to have.
+const OF_2_1: [&str; 7] = [
+    "accept_protocol_versions",
+    "global_*",
+    "listener_*",
+    "plugin_load",
+    "plugin_opt_acl_file",
+    "plugin_opt_password_file",
+    "websockets_origin",
+];
+
+/// Whether a line shows that its configuration is one of Mosquitto 2.1.
+pub fn is_of_2_1(line: &Line) -> bool {
+    is_among(&OF_2_1, &line.key)
+}
+
 /// Parts of a name that suggest an option about access.
 const OF_ACCESS: &str = "\
 access acl allow anon auth bind cert client crl deny key listen login origin pass pattern permi \
@@ -82,10 +98,8 @@ pub const OF_BRIDGES: [&str; 18] = [
 /// Defaults that differ.
 pub const DIFFERENCES: &[&str] = &[
     "Packets have up to 1 MB here, 256 MB in 2.0 and 2 MB in 2.1: mqtt.packet_bytes_max.",
-    "Clients need MQTT 3.1.1 or 5. MQTT 3.1 and the subprotocol mqttv3.1 are refused.",
     "A TLS client that asks for small records (max_fragment_length) still gets large ones.",
-    "A topic of one level that begins with _, such as _status, is the gateway's own.",
-    "A pattern grants nothing by a user name or client id that contains a /.",
+    "A pattern grants nothing by a user name or client id that begins with $.",
     "Everybody on this machine can read the gateway's figures and alarms: admin.http.",
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",
 ];
@@ -113,26 +127,15 @@ pub const ORPHAN: &str = "\
 This line belongs to no `listener`, since none stands above it in its own file, and it is left out.
 Move it below its listener and import again.";
 
-/// Remedy for a listener without an `acl_file` beside one that has it.
-pub const GETS_RIGHTS: &str = "\
-This listener allowed every topic, but mqtt.acl_file applies to all listeners. Give its clients
-their rights in that file. So that no message is acknowledged and then dropped, clients are told
-what they may not do; mqtt.not_permitted = \"ignore\" keeps quiet about it as Mosquitto does.";
-
-/// Remedy for a listener without a `password_file` beside one that has it.
-pub const GETS_PASSWORDS: &str = "\
-This listener took any user name, but mqtt.password_file applies to all listeners. Its clients have
-to give no name, or a user and a password from that file.";
-
-/// Remedy for a listener with an `acl_file` and no `password_file`.
-pub const UNPROVED_NAMES: &str = "\
-Without passwords, Mosquitto gave a client the rights of any user name that it claimed. Here it has
-those of a client without a name. Add its user to a password file.";
+/// Remedy for a limit whose value is no number.
+pub const NO_NUMBER: &str = "\
+This needs a whole number from 0 on, without a unit, and is left out. Correct it and import again.";
 
 /// How everything that is stored comes along; the command follows.
 pub const STORED: &str = "\
 Retained messages, sessions and what waits for clients come along with this command, once
-mosquitto is stopped and the gateway runs. `--help` says how no client comes before them.";
+mosquitto is stopped and the gateway runs. `--help` says how no client comes before them. --data
+names the data folder that the gateway prints when it starts.";
 
 /// An option that needs somebody.
 pub struct Missing {
@@ -218,6 +221,7 @@ pub const MISSING: &[Missing] = &[
         "The QoS of a listener cannot be limited.",
     ),
     missing("plugin", "", NO_PLUGINS),
+    missing("plugin_load", "", NO_PLUGINS),
     missing("plugin_use", "", NO_PLUGINS),
     missing(
         "psk_file",
@@ -291,13 +295,19 @@ pub const NEEDLESS: &[(&str, &str)] = &[
         "max_topic_alias_broker",
         "Clients say how many aliases they take.",
     ),
+    ("packet_buffer_size", "There is nothing to set."),
     ("persistence*", ON_DISK),
     ("pid_file", "systemd knows the process."),
     (
         "set_tcp_nodelay",
         "Messages are never held back to fill a packet.",
     ),
+    (
+        "retain_expiry_interval",
+        "Retained messages are removed when they have expired.",
+    ),
     ("retained_persistence", ON_DISK),
+    ("retry_interval", "Mosquitto ignores it, too."),
     ("tls_version", SAFE),
     ("user", "The package brings a user of its own."),
     ("websockets_headers_size", "There is nothing to set."),

@@ -142,23 +142,62 @@ fn the_kafka_door_is_open_only_where_anybody_could_use_every_topic() {
     }
 }
 
+/// The password file and the access file of each open listener.
+fn files(made: &str) -> Vec<String> {
+    let mqtt = accepted(made).bridge.mqtt;
+    let files = |listener| mqtt.files_of(listener).join(" ");
+    mqtt.listener.iter().map(files).collect()
+}
+
 #[test]
-fn the_files_of_one_listener_open_no_other() {
+fn each_listener_keeps_its_own_files() {
     let made = import(
         "per_listener_settings true\n\
          listener 1\npassword_file /old\npassword_file /p\nacl_file /a\n\
-         listener 2\npassword_file /other\nacl_file /a\n\
+         listener 2\npassword_file none\nacl_file /a\n\
          listener 3\npassword_file /p\nacl_file /other\n\
          listener 4\n\
          listener 5\nallow_anonymous true\n",
         &[],
     );
-    assert_eq!(doors(&made), [":1 no", ":5 yes"]);
-    let mqtt = accepted(&made).bridge.mqtt;
-    assert_eq!((&*mqtt.password_file, &*mqtt.acl_file), ("/p", "/a"));
-    assert_eq!(mqtt.not_permitted.as_str(), "refuse");
-    check(&made, &[NEED_YOU, "listener 5", "allowed every topic"]);
-    check(&made, &[NEED_YOU, "listener 5", "took any user name"]);
+    assert_eq!(files(&made), ["/p /a", "./none /a", "/p /other", " ", " "]);
+    assert!(!made.contains("trust_user_names"), "{made}");
+}
+
+#[test]
+fn each_listener_keeps_its_own_plugins() {
+    let made = import(
+        "plugin_load a /lib/mosquitto_acl_file.so\nplugin_opt_acl_file /a\n\
+         plugin_load b /lib/mosquitto_acl_file.so\nplugin_opt_acl_file /b\n\
+         plugin_load p /lib/mosquitto_password_file.so\nplugin_opt_password_file /p\n\
+         plugin_load s /lib/mosquitto_sparkplug_aware.so\n\
+         listener 1\nplugin_use a\nplugin_use p\nlistener 2\nplugin_use b # yard\nplugin_use p\n\
+         listener 3\nlistener_allow_anonymous true\nplugin_use s\n\
+         listener 4\nplugin_use a\nplugin_use b\n",
+        &[],
+    );
+    assert_eq!(files(&made), ["/p /a", "/p /b", " "]);
+    assert_eq!(doors(&made), [":1 no", ":2 no", ":3 yes"]);
+    assert!(!made.contains("acl_slashes_in_names"), "{made}");
+}
+
+#[test]
+fn a_key_that_trusts_clients_is_set_only_where_mosquitto_did_and_is_named() {
+    let keys = |more: &str, rights: &str| {
+        let text = format!("listener 1\nacl_file HERE/a\n{more}");
+        let made = import(&text, &[("a", rights)]);
+        let (_, remarks) = made.split_once("is different here").unwrap();
+        let mqtt = accepted(&made).bridge.mqtt;
+        let keys = [mqtt.listener[0].trust_user_names, mqtt.acl_slashes_in_names];
+        let named = ["trust_user_names", "acl_slashes_in_names"].map(|key| remarks.contains(key));
+        assert_eq!(keys, named, "{made}");
+        keys
+    };
+    let open = "allow_anonymous true\n";
+    assert_eq!(keys(open, "pattern dev/%c\n"), [true, true]);
+    assert_eq!(keys("", "pattern a\ntopic dev/%c\n"), [false, false]);
+    let guarded = format!("{open}password_file /p\n");
+    assert_eq!(keys(&guarded, "pattern %u\n"), [false, true]);
 }
 
 #[test]
