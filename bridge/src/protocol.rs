@@ -283,7 +283,7 @@ impl Protocol {
         let what = "a publish is refused, its topic has too many levels";
         let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
         let reason = Reason::TOPIC_NAME_INVALID;
-        if self.version == Version::V4 {
+        if self.version != Version::V5 {
             return Step::Close(Close::refused(reason, what).by(limit));
         }
         self.refusals.add(what, &publish.topic, Some(limit));
@@ -301,8 +301,8 @@ impl Protocol {
         self.refusals.add(what, &publish.topic, Some(limit));
         let reason = match self.version {
             Version::V5 => Reason::NOT_AUTHORIZED,
-            Version::V4 if self.session.is_told_nothing() => Reason::SUCCESS,
-            Version::V4 => {
+            _ if self.session.is_told_nothing() => Reason::SUCCESS,
+            _ => {
                 let what = "it published where it may not write";
                 return Step::Close(Close::refused(Reason::NOT_AUTHORIZED, what));
             }

@@ -1,4 +1,4 @@
-//! mosquitto_pub, mosquitto_sub and paho-mqtt against our listener, in both versions, and Mosquitto
+//! mosquitto_pub, mosquitto_sub and paho-mqtt against our listener, in every version, and Mosquitto
 //! itself as a bridge.
 
 use std::io::Write;
@@ -12,7 +12,7 @@ use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::{proved, scratch, tools, wait_until};
 
-const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
+const VERSIONS: [&str; 3] = ["mqttv31", "mqttv311", "mqttv5"];
 
 /// A client of Mosquitto for this address, with pipes. None of the arguments has a space.
 pub fn mosquitto(program: &str, address: SocketAddr, version: &str, args: &str) -> Command {
@@ -63,7 +63,7 @@ fn mosquitto_publishes_a_thousand_lines_and_reads_them_back() {
         let expected: String = lines.iter().map(|l| format!("{topic} {l}\n")).collect();
         assert_eq!(got, expected, "{version}");
     }
-    proved!("mosquitto_pub and _sub 3.1.1 and 5: 2,000 lines at QoS 1, in order");
+    proved!("mosquitto_pub and _sub 3.1, 3.1.1 and 5: 3,000 lines at QoS 1, in order");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn mosquitto_retains_clears_and_leaves_a_will() {
         .filter(|r| r.key == "two")
         .count();
     assert_eq!(twos, 1, "QoS 2 of 3.1.1");
-    proved!("mosquitto 3.1.1 and 5: retained, cleared, will; QoS 2 in 3.1.1");
+    proved!("mosquitto 3.1, 3.1.1 and 5: retained, cleared, will; QoS 2 in 3.1.1");
 }
 
 /// A Mosquitto that forwards everything to a gateway and back.

@@ -259,14 +259,15 @@ fn put_packet(buffer: &mut BytesMut, first: u8, body: &[u8]) {
     buffer.put_slice(body);
 }
 
-/// Writes CONNECT. Of its properties only the session expiry and the receive maximum are sent.
+/// Writes a CONNECT of 3.1.1 or 5. Of its properties only the session expiry and the receive
+/// maximum are sent.
 pub(crate) fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
     let (mut body, is_v5) = (BytesMut::new(), connect.version == Version::V5);
     put_text(&mut body, b"MQTT");
     body.put_u8(match (connect.version, connect.is_bridge) {
         (Version::V5, _) => 5,
-        (Version::V4, true) => LEVEL_OF_BRIDGES,
-        (Version::V4, false) => 4,
+        (_, true) => LEVEL_OF_BRIDGES,
+        (_, false) => 4,
     });
     body.put_u8(connect_flags(connect));
     body.put_u16(connect.keep_alive_s);

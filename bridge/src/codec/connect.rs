@@ -1,10 +1,11 @@
 //! CONNECT: checked in full, user name and password taken out.
 //!
-//! The codec behind reads both as UTF-8 and cannot tell an empty user name from none. So they are
-//! read here, and the codec gets the packet without them.
+//! The codec behind takes no password that is not UTF-8, no bridge and no MQTT 3.1. So all that is
+//! read here, and the codec gets a plain CONNECT of 3.1.1 or 5 without a login.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::guard::is_over;
 use super::packet::{Reason, Version, Violation};
 use super::property;
 use super::topic::check_name;
@@ -19,6 +20,9 @@ const RESERVED: u8 = 0x01;
 
 /// The level of 3.1.1 with the bit by which Mosquitto's bridge says that it is one.
 pub(super) const LEVEL_OF_BRIDGES: u8 = 0x84;
+
+/// The protocol name of MQTT 3.1, with its length.
+pub(super) const NAME_OF_3_1: &[u8] = b"\0\x06MQIsdp";
 
 /// The result of the check, and the packet without its login.
 pub(super) struct Checked {
@@ -81,20 +85,20 @@ pub(super) fn check(body: &Bytes) -> Result<Checked, ConnectRefusal> {
 fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
     let name = walk.binary().map_err(ConnectRefusal::silent)?;
     let level = walk.u8().map_err(ConnectRefusal::silent)?;
-    // In the form of 3.1.1, which every client of another version knows (MQTT-3.1.2-2).
-    let unsupported = |what| ConnectRefusal {
-        version: Some(Version::V4),
-        violation: Violation::new(Reason::UNSUPPORTED_VERSION, what),
-    };
     match (name, level) {
+        (b"MQIsdp", 3) => Ok((Version::V3, false)),
+        (b"MQIsdp", 0x83) => Ok((Version::V3, true)),
         (b"MQTT", 4) => Ok((Version::V4, false)),
-        (b"MQTT", 5) => Ok((Version::V5, false)),
         (b"MQTT", LEVEL_OF_BRIDGES) => Ok((Version::V4, true)),
-        (b"MQTT", _) => Err(unsupported("only MQTT 3.1.1 and 5 are spoken")),
-        (b"MQIsdp", _) => Err(unsupported(
-            "MQTT 3.1 is not spoken: set the client to 3.1.1 or 5, a bridge of Mosquitto by \
-             bridge_protocol_version",
-        )),
+        (b"MQTT", 5) => Ok((Version::V5, false)),
+        // In the form of 3.1.1, which every client of another version knows (MQTT-3.1.2-2).
+        (b"MQTT" | b"MQIsdp", _) => Err(ConnectRefusal {
+            version: Some(Version::V4),
+            violation: Violation::new(
+                Reason::UNSUPPORTED_VERSION,
+                "only MQTT 3.1, 3.1.1 and 5 are spoken",
+            ),
+        }),
         _ => Err(ConnectRefusal::silent(Violation::malformed(
             "protocol name is not MQTT",
         ))),
@@ -103,8 +107,8 @@ fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
 
 fn rest(spoken: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked, Violation> {
     let (version, is_bridge) = spoken;
-    let flags = walk.u8()?;
-    check_flags(version, flags)?;
+    let flags = check_flags(version, walk.u8()?)?;
+    let keep_alive_at = body.len() - walk.left();
     walk.u16()?;
     if version == Version::V5 {
         property::walk(&mut walk, property::CONNECT)?;
@@ -118,22 +122,23 @@ fn rest(spoken: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked
         walk.binary()?;
     }
     let login_at = body.len() - walk.left();
-    let user = login(&mut walk, flags & USER != 0, body, true)?;
-    let password = login(&mut walk, flags & PASSWORD != 0, body, false)?;
-    if !walk.is_empty() {
-        return Err(Violation::malformed("packet is longer than its content"));
-    }
-    let without_login = without_login(&body[..login_at]);
+    let (user, password) = login(version, flags, walk)?;
     Ok(Checked {
         version,
         is_bridge,
-        user,
-        password,
-        without_login,
+        user: user.map(|user| body.slice_ref(user)),
+        password: password.map(|password| body.slice_ref(password)),
+        without_login: without_login(version, flags, &body[keep_alive_at..login_at]),
     })
 }
 
-fn check_flags(version: Version, flags: u8) -> Result<(), Violation> {
+/// Returns the flags that count. MQTT 3.1 does not say that unused ones must be 0.
+fn check_flags(version: Version, flags: u8) -> Result<u8, Violation> {
+    let flags = match version {
+        Version::V3 if flags & WILL == 0 => flags & !(RESERVED | WILL_QOS | WILL_RETAIN),
+        Version::V3 => flags & !RESERVED,
+        _ => flags,
+    };
     if flags & RESERVED != 0 {
         return Err(Violation::malformed("reserved bit of CONNECT is set"));
     }
@@ -143,39 +148,38 @@ fn check_flags(version: Version, flags: u8) -> Result<(), Violation> {
     if flags & WILL_QOS == WILL_QOS {
         return Err(Violation::malformed("QoS is 3"));
     }
-    if version == Version::V4 && flags & PASSWORD != 0 && flags & USER == 0 {
+    if version != Version::V5 && flags & PASSWORD != 0 && flags & USER == 0 {
         return Err(Violation::malformed("a password without a user name"));
     }
-    Ok(())
+    Ok(flags)
 }
 
-fn login(
-    walk: &mut Walk,
-    present: bool,
-    body: &Bytes,
-    is_text: bool,
-) -> Result<Option<Bytes>, Violation> {
-    if !present {
-        return Ok(None);
-    }
-    let part = if is_text {
-        walk.text()?.as_bytes()
-    } else {
-        walk.binary()?
-    };
-    Ok(Some(body.slice_ref(part)))
+/// A user name and a password.
+type Login<'b> = (Option<&'b [u8]>, Option<&'b [u8]>);
+
+/// Reads the end of the packet. Many devices send a user name that nobody filled in as an empty
+/// one, so that counts as none, as it does for Mosquitto.
+fn login(version: Version, flags: u8, mut walk: Walk<'_>) -> Result<Login<'_>, Violation> {
+    // In MQTT 3.1 the packet may end before a text that its flags announce.
+    let has = |flag, walk: &Walk| flags & flag != 0 && !(version == Version::V3 && walk.is_empty());
+    let user = has(USER, &walk).then(|| walk.text()).transpose()?;
+    let password = has(PASSWORD, &walk).then(|| walk.binary()).transpose()?;
+    is_over(&walk)?;
+    let user = user.filter(|user| !user.is_empty());
+    Ok((user.map(str::as_bytes), password))
 }
 
-/// The packet again, header included, cut before the login and with its flags and the mark of a
-/// bridge cleared.
-fn without_login(body: &[u8]) -> BytesMut {
-    let mut packet = BytesMut::with_capacity(body.len() + 5);
+/// The packet for the codec, header included. `rest` runs from the keep-alive up to the login.
+fn without_login(version: Version, flags: u8, rest: &[u8]) -> BytesMut {
+    const NAME: &[u8] = b"\0\x04MQTT";
+    let length = NAME.len() + 2 + rest.len();
+    let mut packet = BytesMut::with_capacity(length + 5);
     packet.put_u8(0x10);
-    put_length(&mut packet, body.len());
-    let flags_at = packet.len() + 2 + usize::from(u16::from_be_bytes([body[0], body[1]])) + 1;
-    packet.extend_from_slice(body);
-    packet[flags_at] &= !(USER | PASSWORD);
-    packet[flags_at - 1] &= 0x7f;
+    put_length(&mut packet, length);
+    packet.put_slice(NAME);
+    packet.put_u8(if version == Version::V5 { 5 } else { 4 });
+    packet.put_u8(flags & !(USER | PASSWORD));
+    packet.put_slice(rest);
     packet
 }
 

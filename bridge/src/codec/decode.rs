@@ -56,7 +56,7 @@ pub(super) fn subscribing(version: Version, mut frame: BytesMut) -> Result<Packe
 pub(super) fn read(version: Version, frame: &mut BytesMut) -> Result<theirs::Packet, Violation> {
     let bytes_max = frame.len();
     let packet = match version {
-        Version::V4 => theirs::v4::V4.read_mut(frame, bytes_max),
+        Version::V3 | Version::V4 => theirs::v4::V4.read_mut(frame, bytes_max),
         Version::V5 => theirs::v5::V5.read_mut(frame, bytes_max),
     };
     packet.map_err(|_| CODEC)

@@ -11,11 +11,12 @@ use super::packet::{ConnAck, Granted, Reason, Version};
 
 pub(super) fn connack(version: Version, connack: &ConnAck, buffer: &mut BytesMut) {
     let code = match version {
-        Version::V4 => connack_code_v4(connack.reason),
+        Version::V3 | Version::V4 => connack_code_v4(connack.reason),
         Version::V5 => connack_code_v5(connack.reason),
     };
     let head = theirs::ConnAck {
-        session_present: connack.session_present,
+        // In MQTT 3.1 this byte is reserved.
+        session_present: connack.session_present && version != Version::V3,
         code,
     };
     let properties = match (version, &connack.granted) {
@@ -85,7 +86,7 @@ fn suback_code(version: Version, reason: Reason) -> theirs::SubscribeReasonCode 
         (_, Reason(0)) => Code::Success(theirs::QoS::AtMostOnce),
         (_, Reason(1)) => Code::Success(theirs::QoS::AtLeastOnce),
         (_, Reason(2)) => Code::Success(theirs::QoS::ExactlyOnce),
-        (Version::V4, _) => Code::Failure,
+        (Version::V3 | Version::V4, _) => Code::Failure,
         (_, Reason::NOT_AUTHORIZED) => Code::NotAuthorized,
         (_, Reason::TOPIC_FILTER_INVALID) => Code::TopicFilterInvalid,
         (_, Reason::QUOTA_EXCEEDED) => Code::QuotaExceeded,
@@ -95,7 +96,7 @@ fn suback_code(version: Version, reason: Reason) -> theirs::SubscribeReasonCode 
 }
 
 pub(super) fn unsuback(version: Version, pkid: u16, reasons: &[Reason], buffer: &mut BytesMut) {
-    if version == Version::V4 {
+    if version != Version::V5 {
         let [high, low] = pkid.to_be_bytes();
         return buffer.put_slice(&[0xb0, 2, high, low]);
     }
@@ -113,7 +114,7 @@ pub(super) fn unsuback(version: Version, pkid: u16, reasons: &[Reason], buffer: 
 
 fn write(version: Version, packet: theirs::Packet, buffer: &mut BytesMut) {
     let written = match version {
-        Version::V4 => theirs::v4::V4.write(packet, buffer),
+        Version::V3 | Version::V4 => theirs::v4::V4.write(packet, buffer),
         Version::V5 => theirs::v5::V5.write(packet, buffer),
     };
     debug_assert!(

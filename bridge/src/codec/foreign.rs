@@ -3,6 +3,7 @@
 //! A client with TLS switched on, a browser or a load balancer finds the plain port sooner or
 //! later. The log then names the other protocol and what to change.
 
+use super::connect::NAME_OF_3_1;
 use super::packet::Violation;
 
 const TLS: &str = "this is TLS, and the port speaks plain MQTT: switch TLS off in the client, or \
@@ -34,9 +35,17 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), Violation> {
     match (other, bytes.first()) {
         (_, None | Some(0x10)) => Ok(()),
         (Some((_, what)), _) => Err(Violation::protocol(what)),
+        (None, Some(0x11..=0x1f)) if may_be_3_1(bytes) => Ok(()),
         (None, Some(0x11..=0x1f)) => Err(Violation::malformed(
             "the flags of CONNECT are wrong: this is no MQTT client",
         )),
         (None, _) => Err(Violation::protocol("the first packet is not CONNECT")),
     }
+}
+
+/// Whether the packet can still be a CONNECT of MQTT 3.1, whose flags mean nothing.
+fn may_be_3_1(bytes: &[u8]) -> bool {
+    let length = bytes.iter().skip(1);
+    let body = length.skip_while(|byte| **byte & 0x80 != 0).skip(1);
+    body.zip(NAME_OF_3_1).all(|(came, name)| came == name)
 }

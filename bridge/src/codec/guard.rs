@@ -63,7 +63,7 @@ fn subscribe_options(version: Version, options: u8, shared: bool) -> Result<(), 
         return Err(Violation::malformed("QoS is 3"));
     }
     let reserved = match version {
-        Version::V4 => 0b1111_1100,
+        Version::V3 | Version::V4 => 0b1111_1100,
         Version::V5 => 0b1100_0000,
     };
     if options & reserved != 0 {
@@ -105,7 +105,7 @@ fn check_count(filters: &mut usize) -> Result<(), Violation> {
 }
 
 fn disconnect(version: Version, walk: &mut Walk) -> Result<(), Violation> {
-    if version == Version::V4 || walk.is_empty() {
+    if version != Version::V5 || walk.is_empty() {
         return Ok(());
     }
     let known = matches!(

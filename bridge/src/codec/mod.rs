@@ -74,6 +74,7 @@ fn too_large(bytes: usize, bytes_max: usize) -> Violation {
 
 /// Type and flags of a packet after CONNECT.
 fn check_first_byte(first: u8, version: Version) -> Result<(), Violation> {
+    let first = without_unused_flags(first, version);
     let (kind, flags) = (first >> 4, first & 0x0f);
     let expected = match kind {
         3 => return check_publish_flags(flags),
@@ -97,6 +98,18 @@ fn check_first_byte(first: u8, version: Version) -> Result<(), Violation> {
     Ok(())
 }
 
+/// The first byte as 3.1.1 wants it. MQTT 3.1 sets DUP on a repeated SUBSCRIBE, UNSUBSCRIBE or
+/// PUBREL, too, and has no rule for the flags that a packet does not use.
+#[inline]
+fn without_unused_flags(first: u8, version: Version) -> u8 {
+    match (version, first >> 4) {
+        (Version::V3, 3) if first & 0b0110 == 0 => first & !0b1000,
+        (Version::V4 | Version::V5, _) | (_, 3) => first,
+        (_, 6 | 8 | 10) => (first & 0xf0) | 2,
+        _ => first & 0xf0,
+    }
+}
+
 fn check_publish_flags(flags: u8) -> Result<(), Violation> {
     match flags & 0b0110 {
         0b0110 => Err(Violation::malformed("QoS is 3")),
@@ -113,6 +126,7 @@ pub(crate) fn decode(
     header: usize,
     length: usize,
 ) -> Result<Packet, Violation> {
+    received[0] = without_unused_flags(received[0], version);
     let (first, body) = (received[0], &received[header..length]);
     match first >> 4 {
         3 => read_publish(version, received.split_to(length), header).map(Packet::Publish),
@@ -152,7 +166,7 @@ pub(crate) fn encode_for(version: Version, reply: &Reply, buffer: &mut BytesMut)
         Reply::UnsubAck(pkid, reasons) => encode::unsuback(version, *pkid, reasons, buffer),
         Reply::PingResp => buffer.put_slice(&[0xd0, 0]),
         Reply::Disconnect(reason) => match version {
-            Version::V4 => {}
+            Version::V3 | Version::V4 => {}
             Version::V5 => buffer.put_slice(&[0xe0, 2, reason.0, 0]),
         },
     }

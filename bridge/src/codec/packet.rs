@@ -7,6 +7,8 @@ use bytes::Bytes;
 /// Protocol version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
+    /// MQTT 3.1. It has the packets of 3.1.1, with fewer rules for their flags.
+    V3,
     /// MQTT 3.1.1.
     V4,
     /// MQTT 5.0.
@@ -226,7 +228,7 @@ pub struct Connect {
     pub keep_alive_s: u16,
     /// The will.
     pub will: Option<Will>,
-    /// User name.
+    /// User name; an empty one counts as none.
     pub user: Option<Bytes>,
     /// Password, any bytes.
     pub password: Option<Bytes>,

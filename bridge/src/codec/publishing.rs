@@ -124,7 +124,7 @@ pub(super) fn read_ack(
 ) -> Result<(u16, Reason), Violation> {
     let mut walk = Walk::new(body);
     let pkid = packet_id(&mut walk)?;
-    if version == Version::V4 || walk.is_empty() {
+    if version != Version::V5 || walk.is_empty() {
         return is_over(&walk).map(|()| (pkid, Reason::SUCCESS));
     }
     let reason = walk.u8()?;
@@ -156,7 +156,7 @@ pub(super) fn encode_ack(
     buffer: &mut BytesMut,
 ) {
     let [high, low] = pkid.to_be_bytes();
-    if version == Version::V4 || (reason == Reason::SUCCESS && user.is_empty()) {
+    if version != Version::V5 || (reason == Reason::SUCCESS && user.is_empty()) {
         return buffer.put_slice(&[first, 2, high, low]);
     }
     if user.is_empty() {
@@ -227,7 +227,7 @@ pub(crate) fn publish_bytes(version: Version, publish: &Publish, how: Delivered)
 fn publish_remaining(version: Version, publish: &Publish, how: Delivered) -> (usize, usize) {
     let id = if how.qos == QoS::AtMostOnce { 0 } else { 2 };
     let base = 2 + how.topic(publish).len() + id + publish.payload.len();
-    if version == Version::V4 {
+    if version != Version::V5 {
         return (base, 0);
     }
     let alias = how.alias.map_or(0, |_| 3);

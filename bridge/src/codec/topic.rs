@@ -20,7 +20,7 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
 /// A filter of a client: in 3.1.1 `$share/x` is one like others, and not granted.
 pub(crate) fn check_filter_for(version: Version, filter: &str) -> Result<(), Violation> {
     match version {
-        Version::V4 if !filter.is_empty() => check_levels(filter),
+        Version::V3 | Version::V4 if !filter.is_empty() => check_levels(filter),
         _ => check_filter(filter),
     }
 }

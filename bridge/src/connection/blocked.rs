@@ -179,7 +179,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn count_refused_one(&self, publish: &Publish) {
         self.hub.monitor.counters.publishes_refused.add(1);
         // MQTT 3.1.1 has no code for a refusal: a client that stays connected was acknowledged.
-        if publish.qos == QoS::AtMostOnce || self.protocol.version() == Version::V4 {
+        if publish.qos == QoS::AtMostOnce || self.protocol.version() != Version::V5 {
             let cause = match self.protocol.session().may_publish(&publish.topic) {
                 true => LossCause::QueueLimit,
                 false => LossCause::NotPermitted,

@@ -243,7 +243,7 @@ impl<S: Transport> Connection<S> {
     fn make_acceptable(&self, mail: &mut Delivery) -> bool {
         let topic = &mail.message.publish.topic;
         let is_deliverable = is_accepted(topic);
-        if is_deliverable && self.protocol.version() == Version::V4 {
+        if is_deliverable && self.protocol.version() != Version::V5 {
             return true;
         }
         let outcome = match is_deliverable {

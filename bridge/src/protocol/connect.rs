@@ -83,9 +83,9 @@ impl Limits {
     /// How long the session of a client is kept without it. MQTT 3.1.1 knows only "for good".
     pub(crate) fn expiry_s(&self, connect: &Connect) -> u32 {
         let wanted_s = match connect.version {
-            Version::V4 if connect.clean => 0,
-            Version::V4 => u32::MAX,
             Version::V5 => connect.properties.session_expiry_s,
+            _ if connect.clean => 0,
+            _ => u32::MAX,
         };
         wanted_s.min(self.session_expiry_s_max)
     }
@@ -98,7 +98,7 @@ impl Limits {
                 self.keep_alive_s_max
             }
             Version::V5 => wanted_s.min(self.keep_alive_s_max),
-            Version::V4 => wanted_s,
+            _ => wanted_s,
         }
     }
 }
@@ -128,6 +128,10 @@ pub(crate) fn admit(connect: &Connect) -> Result<(), Violation> {
     }
     if connect.client_id.len() > CLIENT_ID_BYTES_MAX {
         let what = "the client id is longer than 1024 bytes";
+        return Err(Violation::new(Reason::CLIENT_ID_INVALID, what));
+    }
+    if connect.client_id.is_empty() && connect.version == Version::V3 {
+        let what = "no client id in MQTT 3.1: give the client one, or set it to 3.1.1";
         return Err(Violation::new(Reason::CLIENT_ID_INVALID, what));
     }
     if connect.client_id.is_empty() && connect.version == Version::V4 && !connect.clean {

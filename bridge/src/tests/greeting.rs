@@ -10,8 +10,8 @@ fn a_level_that_is_not_spoken_is_answered_in_the_form_of_3_1_1() {
         (b"MQTT", 6),
         (b"MQTT", 0x85),
         (b"MQTT", 0xff),
-        (b"MQIsdp", 3),
-        (b"MQIsdp", 0x83),
+        (b"MQIsdp", 2),
+        (b"MQIsdp", 4),
     ];
     for (name, level) in levels {
         let mut client = door.socket();

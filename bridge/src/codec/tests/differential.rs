@@ -18,7 +18,7 @@ enum Theirs {
 /// `None` = refused, or more bytes wanted though the frame is whole.
 fn theirs(version: Version, bytes: &[u8]) -> Option<Theirs> {
     match version {
-        Version::V4 => v3::Packet::decode(bytes).ok().flatten().map(Theirs::V4),
+        Version::V3 | Version::V4 => v3::Packet::decode(bytes).ok().flatten().map(Theirs::V4),
         Version::V5 => v5::Packet::decode(bytes)
             .ok()
             .flatten()
@@ -54,7 +54,7 @@ fn same_connect(
 ) -> bool {
     (ours.clean, ours.keep_alive_s) == (clean, keep_alive)
         && ours.client_id == id.as_bytes()
-        && ours.user.as_deref() == user.map(str::as_bytes)
+        && ours.user.as_deref() == user.filter(|user| !user.is_empty()).map(str::as_bytes)
 }
 
 fn same(ours: &Verdict, theirs: &Theirs) -> bool {

@@ -212,7 +212,7 @@ fn messages_of_all_sizes_and_properties_are_written_for_both_versions() {
             encode_publish(version, &publish, how, &mut buffer);
             assert_eq!(buffer.len(), publish_bytes(version, &publish, how));
             let (topic, payload, read_qos) = match version {
-                Version::V4 => match read_v4(&buffer) {
+                Version::V3 | Version::V4 => match read_v4(&buffer) {
                     v3::Packet::Publish(p) => (p.topic_name, p.payload, p.qos_pid),
                     other => panic!("{other:?}"),
                 },

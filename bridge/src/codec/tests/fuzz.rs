@@ -7,16 +7,14 @@ use super::{Verdict, first, later, random};
 use crate::codec::packet::Version;
 use crate::codec::{decode, frame_bytes};
 
+const VERSIONS: [Version; 3] = [Version::V3, Version::V4, Version::V5];
+
 #[test]
 fn spoiled_and_random_frames_never_panic() {
     let mut random = Rng::with_seed(14);
     let mut refused = 0;
     for round in 0..200_000 {
-        let version = if random.bool() {
-            Version::V4
-        } else {
-            Version::V5
-        };
+        let version = VERSIONS[random.usize(..3)];
         let mut bytes = match round % 4 {
             0 => random::connect(&mut random, version),
             1 | 2 => random::later(&mut random, version),
@@ -38,11 +36,7 @@ fn spoiled_and_random_frames_never_panic() {
 fn a_stream_of_anything_is_read_to_its_end_or_to_its_first_mistake() {
     let mut random = Rng::with_seed(15);
     for _ in 0..2000 {
-        let version = if random.bool() {
-            Version::V4
-        } else {
-            Version::V5
-        };
+        let version = VERSIONS[random.usize(..3)];
         let mut stream = BytesMut::new();
         for _ in 0..random.usize(1..10) {
             let mut packet = random::later(&mut random, version);

@@ -5,7 +5,7 @@ use fastrand::Rng;
 use super::{frame, text};
 use crate::codec::packet::Version;
 
-/// A CONNECT of either version.
+/// A CONNECT of any version.
 pub(super) fn connect(random: &mut Rng, version: Version) -> Vec<u8> {
     let (will, user) = (random.bool(), random.bool());
     let password = random.bool() && (user || version == Version::V5);
@@ -14,8 +14,11 @@ pub(super) fn connect(random: &mut Rng, version: Version) -> Vec<u8> {
         flags |= 0x04 | random.u8(..3) << 3 | u8::from(random.bool()) << 5;
     }
     flags |= u8::from(user) << 7 | u8::from(password) << 6;
-    let mut body = text(b"MQTT");
-    body.push(if version == Version::V4 { 4 } else { 5 });
+    let mut body = match version {
+        Version::V3 => b"\0\x06MQIsdp\x03".to_vec(),
+        Version::V4 => b"\0\x04MQTT\x04".to_vec(),
+        Version::V5 => b"\0\x04MQTT\x05".to_vec(),
+    };
     body.push(flags);
     body.extend(random.u16(..).to_be_bytes());
     let allowed = [17, 21, 23, 25, 33, 34, 38, 39];
@@ -67,7 +70,7 @@ fn subscribe(random: &mut Rng, version: Version) -> Vec<u8> {
     for _ in 0..random.usize(1..4) {
         body.extend(text(filter(random).as_bytes()));
         let options = match version {
-            Version::V4 => 0,
+            Version::V3 | Version::V4 => 0,
             Version::V5 => random.u8(..3) << 4 | random.u8(..4) << 2,
         };
         body.push(options | random.u8(..3));
@@ -117,7 +120,7 @@ fn disconnect(random: &mut Rng, version: Version) -> Vec<u8> {
 
 /// Some of the allowed properties, each once, user properties more often; nothing in 3.1.1.
 fn put_properties(random: &mut Rng, version: Version, allowed: &[u8], body: &mut Vec<u8>) {
-    if version == Version::V4 {
+    if version != Version::V5 {
         return;
     }
     let mut block = Vec::new();

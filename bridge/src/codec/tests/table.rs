@@ -54,8 +54,8 @@ fn a_first_packet_that_is_wrong_is_refused_with_its_reason() {
         ),
         ("too large", vec![0x10, 0xff, 0xff, 0xff, 0x7f], 0x95),
         (
-            "3.1",
-            frame(0x10, &[&text(b"MQIsdp"), &[3, 2, 0, 60], &id]),
+            "level 4 under the name of 3.1",
+            frame(0x10, &[&text(b"MQIsdp"), &[4, 2, 0, 60], &id]),
             0x84,
         ),
         ("level 6", connect(6, 2, &[&id]), 0x84),
@@ -203,7 +203,7 @@ fn a_protocol_that_is_not_mqtt_is_called_by_its_name() {
         (b"\x16\x03\x01\x02\0\x01\0", "this is TLS"),
         (b"GET /mqtt HTTP/1.1\r\n", "this is HTTP"),
         (b"PROXY TCP4 10.0.0.7 10.0.0.1", "this is the PROXY"),
-        (b"\x16\x01", "flags of CONNECT"),
+        (b"\x16\x01\x02", "flags of CONNECT"),
         (b"\x30\x03\0\x01a", "the first packet is not CONNECT"),
     ];
     for (bytes, words) in cases {

@@ -17,7 +17,7 @@ pub struct ClientInfo {
     pub client_id: String,
     /// The address that it comes from.
     pub address: SocketAddr,
-    /// `3.1.1` or `5`.
+    /// `3.1`, `3.1.1` or `5`.
     pub mqtt_version: &'static str,
     /// The name that it logged in with.
     pub user: Option<String>,
@@ -108,6 +108,7 @@ impl Found {
             client_id: String::from_utf8_lossy(&self.client_id).into_owned(),
             address: self.peer,
             mqtt_version: match about.version {
+                Version::V3 => "3.1",
                 Version::V4 => "3.1.1",
                 Version::V5 => "5",
             },

@@ -49,10 +49,9 @@ pub(super) fn answer(request: &str) -> Result<Welcome, (String, &'static str)> {
     let request = Request(if is_get { parsed.headers } else { &[] });
     let key = request.key();
     let key = key.map_err(|(status, what)| (refusal(status, what), what))?;
-    let protocol = match request.offers_protocols() {
-        true => "Sec-WebSocket-Protocol: mqtt\r\n",
-        false => "",
-    };
+    let protocol = request.protocol();
+    let protocol = protocol.map(|name| format!("Sec-WebSocket-Protocol: {name}\r\n"));
+    let protocol = protocol.unwrap_or_default();
     Ok(Welcome {
         response: format!(
             "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
@@ -101,7 +100,7 @@ impl<'r> Request<'r> {
         if !self.has("Sec-WebSocket-Version", "13") {
             return Err((UPGRADE, VERSION));
         }
-        if self.offers_protocols() && !self.has("Sec-WebSocket-Protocol", "mqtt") {
+        if self.offers_protocols() && self.protocol().is_none() {
             return Err((BAD, PROTOCOL));
         }
         let key = self.values("Sec-WebSocket-Key").next().unwrap_or_default();
@@ -109,6 +108,15 @@ impl<'r> Request<'r> {
             Ok(bytes) if bytes.len() == 16 => Ok(key),
             _ => Err((BAD, KEY)),
         }
+    }
+
+    /// The subprotocol to answer with, spelled as the client did, which compares it. Clients of
+    /// MQTT 3.1 offer `mqttv3.1`. The version itself follows from the CONNECT.
+    fn protocol(&self) -> Option<&'r str> {
+        ["mqtt", "mqttv3.1"].into_iter().find_map(|known| {
+            let mut offered = self.values("Sec-WebSocket-Protocol");
+            offered.find(|name| name.eq_ignore_ascii_case(known))
+        })
     }
 
     /// Some clients offer none; they know what they speak.

@@ -35,6 +35,16 @@ fn a_good_request_gets_its_proof() {
 }
 
 #[test]
+fn a_client_of_mqtt_3_1_gets_the_subprotocol_that_it_offers() {
+    for name in ["mqttv3.1", "MQTTV3.1"] {
+        let welcome = ask("Sec-WebSocket-Protocol", &format!("chat, {name}"));
+        let response = welcome.ok().unwrap().response;
+        let end = format!("\r\nSec-WebSocket-Protocol: {name}\r\n\r\n");
+        assert!(response.ends_with(&end), "{response}");
+    }
+}
+
+#[test]
 fn others_are_told_what_this_port_is() {
     let refused = |field, value| ask(field, value).err().unwrap();
     let (response, what) = refused("Upgrade", "");
