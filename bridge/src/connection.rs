@@ -234,7 +234,7 @@ impl<S: Transport> Connection<S> {
         progress |= was_read;
         self.note_held();
         // Packets before the end are taken first: a good-bye may be among them.
-        if self.eof && !parsed && !self.is_full() && !self.is_paced(now_ms) {
+        if self.eof && !(parsed || was_read) && !self.is_full() && !self.is_paced(now_ms) {
             return Err(lost());
         }
         // A client that sent something was not silent, however long this task stood still.
@@ -311,7 +311,7 @@ impl<S: Transport> Connection<S> {
         let wall_ms = wall_ms();
         let mut end = Ok(());
         while !self.is_blocked()
-            && !self.protocol.owes_much()
+            && !self.awaits_answers()
             && self.batcher.bytes() < GATHER_BYTES_MAX
             && !self.has_put_enough()
         {

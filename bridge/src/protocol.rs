@@ -232,14 +232,15 @@ impl Protocol {
 
     /// Rules that only MQTT 5 has; puts the topic of an alias in.
     fn check_v5(&mut self, publish: &mut Publish) -> Result<(), Violation> {
-        let in_flight_max = usize::from(self.limits.in_flight_max);
-        let is_known = || self.session.marks.contains_key(&publish.pkid);
-        if publish.qos > QoS::AtMostOnce
-            && self.in_flight() >= in_flight_max
-            && !(publish.qos == QoS::ExactlyOnce && is_known())
+        // At QoS 1 the socket waits instead. At QoS 2 that would not help, because the PUBRELs that
+        // make room come behind this packet.
+        let (marks, in_flight_max) = (&self.session.marks, self.limits.in_flight_max.into());
+        if publish.qos == QoS::ExactlyOnce
+            && marks.len() >= in_flight_max
+            && !marks.contains_key(&publish.pkid)
         {
-            let what = "more publishes without an acknowledgement than CONNACK announced";
-            let limit = Limit::passed("mqtt.in_flight_max", self.in_flight() + 1, in_flight_max);
+            let what = "more unreleased messages at QoS 2 than CONNACK announced";
+            let limit = Limit::passed("mqtt.in_flight_max", marks.len() + 1, in_flight_max);
             return Err(Violation::new(Reason::RECEIVE_MAXIMUM_EXCEEDED, what).by(limit));
         }
         self.resolve_alias(publish)

@@ -84,3 +84,49 @@ fn an_empty_user_name_is_none() {
         }
     }
 }
+
+/// Sends so many publishes at QoS 1 in one write.
+fn burst(client: &mut Client, count: u16) {
+    let all = (1..=count).flat_map(|id| publish(5, "a", &id.to_be_bytes(), 1, false, id));
+    client.send(&all.collect::<Vec<u8>>());
+}
+
+#[test]
+fn a_client_that_ignores_the_receive_maximum_gets_every_puback() {
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v5("loop"));
+    burst(&mut client, 200);
+    (1..=200).for_each(|id| assert_eq!(client.puback(), (id, 0)));
+}
+
+#[test]
+fn a_client_that_goes_beyond_the_receive_maximum_leaves_its_messages_and_its_will() {
+    let route = "[[route]]\nfilter = \"a\"\ntopic = \"a\"\nack = \"central\"\n";
+    let unreachable = test_support::reserved_address().to_string();
+    let gateway = Setup::fresh().config(route).central(&unreachable).start();
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "#", 0);
+    let mut client = gateway.connect(&Hello::v5("loop").will("state", "gone", 1, false));
+    burst(&mut client, 200);
+    assert!(
+        client.is_alive(),
+        "pings are answered while the socket waits"
+    );
+    drop(client);
+    (1..=200_u16).for_each(|id| watcher.expect_message("a", &id.to_be_bytes(), false));
+    watcher.expect_message("state", b"gone", false);
+}
+
+/// As with `max_inflight_messages 1000`, for a subscriber that acknowledges in batches.
+#[test]
+fn a_large_in_flight_max_counts_in_both_directions() {
+    let gateway = Setup::fresh()
+        .config("[mqtt]\nin_flight_max = 1000")
+        .start();
+    let mut batches = gateway.subscriber(&Hello::v3("batches"), "a", 1);
+    let mut client = gateway.connect(&Hello::v5("wide"));
+    burst(&mut client, 1001);
+    (1..=1001).for_each(|id| assert_eq!(client.puback(), (id, 0)));
+    (0..1000).for_each(|_| drop(batches.wait(Packet::is_publish)));
+    batches.send(&[0xc0, 0]);
+    assert_eq!(batches.next(SOON), Ok(Packet::Pingresp));
+}

@@ -118,13 +118,13 @@ fn a_client_that_repeats_a_refused_packet_is_slowed_down() {
 }
 
 #[test]
-fn more_than_the_receive_maximum_is_a_protocol_error() {
+fn more_than_the_receive_maximum_at_qos_2_is_a_protocol_error() {
     let slow = "[storage]\nwear_gb_per_day = 0\n[mqtt]\nin_flight_max = 4\n";
     let gateway = Setup::fresh().config(slow).start();
     let mut client = gateway.connect(&Hello::v5("greedy"));
     // One write, so that the gateway reads all of it before it can answer any.
     let burst: Vec<u8> = (1..=200)
-        .flat_map(|id| publish(5, "a", &[b'x'; 100], 1, false, id))
+        .flat_map(|id| publish(5, "a", &[b'x'; 100], 2, false, id))
         .collect();
     client.send(&burst);
     let last = client

@@ -65,16 +65,24 @@ fn page(dir: &Path) -> PathBuf {
 fn a_page_in_a_browser_speaks_mqtt_5_over_a_secure_websocket() {
     let dir = scratch();
     let gateway = open(dir.path());
-    let password = gateway.add_user("page", "--subscribe to/%u --publish from/%u");
+    let password = gateway.add_user(
+        "page",
+        "--subscribe to/%u --publish from/%u --publish burst",
+    );
     // The page calls the secure WebSocket by the name in the certificate.
     let url = format!("wss://localhost:{}", gateway.listener("wss", 0).port());
     let file = page(dir.path()).display().to_string();
     let page = format!("file://{file}?url={url}&username=page&password={password}");
     let mut client = gateway.subscriber(&Hello::v5("test"), "from/page", 1);
     let _browser = Browser::open(dir.path(), &dir.path().join("tls/ca.crt"), &page);
-    client
-        .try_wait(BROWSER_MAX, Packet::is_publish)
-        .expect("the page's word that it listens");
+    let word = client.try_wait(BROWSER_MAX, Packet::is_publish);
+    let Ok(Packet::Publish { payload, .. }) = word else {
+        panic!("{word:?} instead of the page's word that it listens");
+    };
+    assert_eq!(
+        String::from_utf8_lossy(&payload),
+        "listening on connection 1"
+    );
     for qos in 0..=2 {
         let payload = format!("with QoS {qos}");
         client.publish("to/page", payload.as_bytes(), qos, false);

@@ -59,7 +59,13 @@ impl<S: Transport> Connection<S> {
 
     /// Nothing more is taken off what was received.
     pub(super) fn is_full(&self) -> bool {
-        self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX || self.protocol.owes_much()
+        self.is_blocked() || self.under_way_bytes > UNDER_WAY_BYTES_MAX || self.awaits_answers()
+    }
+
+    /// Whether the next packet waits until earlier ones are answered. A client that is gone does
+    /// not wait for the Receive Maximum, because its will would wait, too.
+    pub(super) fn awaits_answers(&self) -> bool {
+        self.protocol.owes_much() || (self.protocol.exceeds_receive_maximum() && !self.eof)
     }
 
     /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.

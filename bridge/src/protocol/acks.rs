@@ -220,9 +220,10 @@ impl Protocol {
         self.acks.line.len()
     }
 
-    /// Messages that count against the receive maximum that CONNACK announced.
-    pub(super) fn in_flight(&self) -> usize {
-        self.in_line() + self.session.unreleased()
+    /// Whether the client has sent more publishes than CONNACK announced, as MQTT.js does. One that
+    /// keeps to the number is never held up, so its other packets pass while its window is full.
+    pub(crate) fn exceeds_receive_maximum(&self) -> bool {
+        self.version == Version::V5 && self.in_line() > usize::from(self.limits.in_flight_max)
     }
 
     /// Publishes whose acknowledgement may still come.

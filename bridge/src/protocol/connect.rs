@@ -20,9 +20,11 @@ use crate::protocol::Session;
 /// The longest client id. It is kept for as long as its client is there, and goes into every
 /// record, so the 65,535 bytes that MQTT allows would be 655 MB for ten thousand clients.
 pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
-/// Messages at QoS 1 and 2 under way to one client, whatever it says it takes. With 64, a fast
+/// Messages at QoS 1 and 2 that may be under way to a client that takes so many. With 64, a fast
 /// client got a sixth less, because it waited for its own acknowledgements.
-const WINDOW_MAX: usize = 256;
+const WINDOW_USUAL: u16 = 256;
+/// A larger `mqtt.in_flight_max` widens that up to here. Each message is compared with the others.
+const WINDOW_MAX: u16 = 4096;
 
 /// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +80,12 @@ impl Limits {
             session_expiry_s: (!is_as_wanted).then_some(session.expiry_s),
             keep_alive_s: (keep_alive_s != connect.keep_alive_s).then_some(keep_alive_s),
         }
+    }
+
+    /// The messages that may be under way to a client with this Receive Maximum.
+    fn window(&self, receive_maximum: u16) -> usize {
+        let allowed = self.in_flight_max.clamp(WINDOW_USUAL, WINDOW_MAX);
+        receive_maximum.min(allowed).into()
     }
 
     /// How long the session of a client is kept without it. MQTT 3.1.1 knows only "for good".
@@ -176,7 +184,7 @@ impl Protocol {
             packet_bytes_max: properties
                 .packet_bytes_max
                 .map_or(usize::MAX, |b| b as usize),
-            window: usize::from(properties.receive_maximum).min(WINDOW_MAX),
+            window: limits.window(properties.receive_maximum),
             held_back: None,
             keep_alive_ms: u64::from(keep_alive_s) * 1500,
             last_packet_ms: now_ms,

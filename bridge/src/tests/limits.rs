@@ -118,22 +118,20 @@ fn packets_that_are_too_large_close_their_connection_before_they_are_read() {
 }
 
 #[test]
-fn more_in_flight_than_announced_is_refused_in_mqtt_5() {
+fn more_in_flight_than_announced_waits_in_the_socket() {
     let door = Door::with(|config| config.mqtt.in_flight_max = 2);
-    let mut client = door.client_v5("dev7");
-    client.publish("a", "warm");
-    let mut bytes = Vec::new();
-    for pkid in 1..=3 {
-        bytes.extend(publish(5, 0x32, "a", pkid, b"x"));
+    let mut client = door.client_v5_with("dev7", &[]);
+    // These two fill the window, and their PUBRELs come only behind all the others.
+    for pkid in [101, 102] {
+        client.send(&publish(5, 0x34, "a", pkid, b"x"));
+        client.expect(&[0x50, 2, 0, pkid as u8]);
     }
-    client.send(&bytes);
-    loop {
-        let packet = client.packet();
-        if packet[0] == 0xe0 {
-            assert_eq!(packet, [0xe0, 2, 0x93, 0]);
-            break;
-        }
-    }
+    let burst = (1..=30).flat_map(|pkid| publish(5, 0x32, "a", pkid, b"x"));
+    let before = door.site.committed_index();
+    client.send(&burst.collect::<Vec<u8>>());
+    (1..=30).for_each(|pkid| client.expect(&[0x40, 2, 0, pkid]));
+    let frames = door.site.committed_index() - before;
+    assert!(frames >= 10, "three at a time, but {frames} frames");
 }
 
 #[test]
