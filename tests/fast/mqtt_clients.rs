@@ -130,3 +130,40 @@ fn a_large_in_flight_max_counts_in_both_directions() {
     batches.send(&[0xc0, 0]);
     assert_eq!(batches.next(SOON), Ok(Packet::Pingresp));
 }
+
+/// The DUP flag and the packet id of the next message, which is not acknowledged.
+fn unacknowledged(client: &mut Client) -> (bool, u16) {
+    match client.wait(Packet::is_publish) {
+        Packet::Publish { dup, id, .. } => (dup, id),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// MQTT-3.3.1-1.
+#[test]
+fn a_message_that_is_sent_again_after_a_restart_has_dup() {
+    let dir = test_support::scratch();
+    let hello = Hello::v3("hmi").persistent();
+    let gateway = Gateway::start(dir.path());
+    let mut hmi = gateway.subscriber(&hello, "a", 1);
+    gateway.connect(&Hello::v3("d")).publish_acked("a", b"sent");
+    let (dup, sent) = unacknowledged(&mut hmi);
+    assert!(!dup);
+    gateway.stop();
+
+    let gateway = Gateway::start(dir.path());
+    gateway.connect(&Hello::v3("d")).publish_acked("a", b"new");
+    gateway.stop();
+
+    let gateway = Gateway::start(dir.path());
+    let mut hmi = gateway.connect(&hello);
+    assert_eq!(unacknowledged(&mut hmi), (true, sent));
+    let (dup, new) = unacknowledged(&mut hmi);
+    assert!(!dup, "this one came while the client was away");
+    gateway.kill9();
+
+    let gateway = Gateway::start(dir.path());
+    let mut hmi = gateway.connect(&hello);
+    assert_eq!(unacknowledged(&mut hmi), (true, sent));
+    assert_eq!(unacknowledged(&mut hmi), (true, new));
+}

@@ -48,6 +48,8 @@ pub(crate) struct Claimed {
     basis: Basis,
     /// The will is stored with the claim.
     pub(crate) has_will: bool,
+    /// The client is known to have been away from this frame on.
+    left_in: Option<u64>,
 }
 
 impl Claimed {
@@ -55,6 +57,9 @@ impl Claimed {
     pub(crate) fn apply(&self, hub: &Hub, session: &mut Session) {
         hub.sessions.set_basis(&session.client_id, self.basis);
         session.handle_claimed(hub.sessions.claims.has_epochs(), self.is_confirmed);
+        if let Some(frame) = self.left_in {
+            session.outbox.expect_no_repeats_after(frame);
+        }
     }
 }
 
@@ -75,6 +80,11 @@ impl Arrival<'_> {
         if lives && hub.sessions.has_leader() {
             self.ask_owner(&view, logged).await;
             view = sessions.view(self.client_id).await;
+            if let Some(now) = &mut view.logged
+                && now.epoch.claimed == logged.epoch.claimed
+            {
+                now.left_in = now.left_in.or(logged.left_in);
+            }
         }
         let is_overtaken = |now: Logged| now.epoch.claimed != logged.epoch.claimed;
         (!view.foreign().is_some_and(is_overtaken)).then_some(view)
@@ -133,7 +143,11 @@ impl Arrival<'_> {
         if let Some(replaced) = replaced {
             hub.sessions.restore_fetched(client_id, &replaced, basis);
         }
+        let is_certain = claim.is_none() && view.has_epochs;
         Some(Claimed {
+            left_in: view
+                .logged
+                .and_then(|one| one.left_in.filter(|_| is_certain)),
             is_confirmed: claim.is_none(),
             basis,
             has_will: has_will && claim != Some(OpenClaim::Refused),

@@ -225,6 +225,9 @@ impl Protocol {
     /// A connection of a kept session begins.
     pub(super) fn resume(&mut self) {
         self.session.outbox.resume();
+        if !self.session.wants_retained.is_empty() {
+            self.session.outbox.expect_retained_repeats();
+        }
         if !self.session.outbox.is_on_hold() {
             self.handle_confirmed();
         }

@@ -127,6 +127,18 @@ impl SessionStore {
         from.max(since.unwrap_or(u64::MAX))
     }
 
+    /// The last frame from which the client of a session may have got a message.
+    fn sent_until(&self, kept: &ClientSession) -> u64 {
+        let opened = self.site.open_report();
+        let newest = self.site.committed_index().max(opened.last_index);
+        match kept.away_since {
+            Some(left) if opened.clean => left,
+            // A crash may have kept the log from learning that the client had come back.
+            Some(left) => left.max(opened.last_index),
+            None => newest,
+        }
+    }
+
     /// Makes a copy of a session in memory, whose client is away. The dispatcher begins behind the
     /// frame `committed`, if it has not begun yet.
     pub(super) fn restore(&self, client_id: Bytes, stored: &Fetched, basis: Basis, committed: u64) {
@@ -154,6 +166,7 @@ impl SessionStore {
         }
         self.continue_cursor(&mailbox, session.filters());
         restore_qos_2(&mut session, kept);
+        session.outbox.expect_repeats_until(self.sent_until(kept));
         let dispatching = || self.subscriptions.dispatching().max(committed);
         mailbox.look_back(self.first_frame(kept), dispatching);
         session.shrink();

@@ -38,6 +38,8 @@ pub(crate) struct Logged {
     pub(crate) expiry_s: u32,
     /// Its client is at no gateway.
     pub(crate) is_away: bool,
+    /// The frame in which its client left. A handover takes that out of the log.
+    pub(crate) left_in: Option<u64>,
     /// Its client has all messages before this frame.
     pub(crate) place: u64,
     pub(crate) epoch: Epoch,
@@ -53,6 +55,7 @@ impl Logged {
             is_ours: session.gateway == own,
             expiry_s: session.expiry_s,
             is_away: session.away_since.is_some(),
+            left_in: session.away_since,
             place: session.place.unwrap_or(mark),
             epoch: state.clients.epoch_of(client),
         })

@@ -108,7 +108,7 @@ fn a_message_without_an_acknowledgement_comes_again_with_its_packet_id() {
     hmi.expect(&[0x62, 2, second.1[0], second.1[1]]);
     hmi.send(&[0x70, 2, second.1[0], second.1[1]]);
     let again = hmi.exact();
-    assert_eq!((again.1, again.2), (first.1, first.2));
+    assert_eq!(again, (first.0 | 8, first.1, first.2));
     hmi.receive(again.1);
     hmi.expect_silence(200);
 }
@@ -124,6 +124,25 @@ fn on_the_same_gateway_a_repeated_message_says_so() {
     let (mut hmi, _) = door.returning("hmi");
     let again = hmi.exact();
     assert_eq!((again.0, again.1), (first.0 | 8, first.1));
+}
+
+#[test]
+fn a_retained_message_that_is_repeated_says_so() {
+    let door = Door::open();
+    let mut device = door.client("dev7");
+    for topic in ["a", "b"] {
+        device.throw(0x33, topic, "on");
+        assert_eq!(device.packet()[0], 0x40);
+    }
+    let (mut hmi, _) = door.returning("hmi");
+    hmi.subscribe("a", 1);
+    assert_eq!(hmi.packet()[0], 0x33);
+    drop(hmi);
+    let (mut hmi, _) = door.returning("hmi");
+    assert_eq!(hmi.message().0, 0x0b);
+    hmi.expect_alive();
+    hmi.subscribe("b", 1);
+    assert_eq!(hmi.message().0, 0x03);
 }
 
 #[test]

@@ -105,6 +105,27 @@ fn a_session_follows_its_client_from_gateway_to_gateway() {
     again.expect_silence(200);
 }
 
+/// MQTT-3.3.1-1.
+#[test]
+fn at_another_gateway_only_a_message_that_may_be_a_repeat_has_dup() {
+    let plant = Plant::open(2);
+    let [a, b] = &plant.doors[..] else { panic!() };
+    let mut device = b.client("dev7");
+    let (mut hmi, _) = a.returning("hmi");
+    hmi.subscribe("a", 1);
+    device.publish("a", "sent");
+    assert_eq!(hmi.packet()[0], 0x32);
+    hmi.leave();
+    test_support::wait_until("the log knows that hmi is away", PATIENCE, || {
+        let view = smol::block_on(b.bridge.hub.sessions.view(&"hmi".into()));
+        view.logged.is_some_and(|logged| logged.is_away)
+    });
+    device.publish("a", "waits");
+    let (mut hmi, _) = b.returning("hmi");
+    assert_eq!(hmi.message(), (0x0a, "a".into(), "sent".into()));
+    assert_eq!(hmi.message(), (0x02, "a".into(), "waits".into()));
+}
+
 /// MQTT 5: MQTT-3.1.4-3.
 #[test]
 fn a_client_that_comes_to_another_gateway_closes_its_older_connection() {

@@ -41,6 +41,11 @@ pub(crate) struct Outbox {
     is_behind: bool,
     /// The client may have been at another gateway since, so nothing at QoS 2 goes out.
     is_on_hold: bool,
+    /// Messages up to this frame may have gone out before a start, or at another gateway. The log
+    /// does not say which did, so all of them count as repeats.
+    sent_until: u64,
+    /// The same for the retained messages of subscriptions from an earlier connection.
+    repeats_retained: bool,
 }
 
 /// How far a client has the messages of the log, at one moment.
@@ -106,7 +111,7 @@ impl Stage {
 /// The way of a message that is about to leave at QoS 1 or 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sending {
-    /// Send it under this packet id. `again` = on an earlier connection it went out, too.
+    /// Send it under this packet id. `again` = it may have gone out on an earlier connection.
     Now { pkid: u16, again: bool },
     /// Another message has its packet id: when that is over.
     Later,
@@ -195,6 +200,21 @@ impl Outbox {
         self.is_behind = true;
     }
 
+    /// The session comes from the log, and its client may have got messages up to this frame.
+    pub(crate) fn expect_repeats_until(&mut self, frame: u64) {
+        self.sent_until = frame;
+    }
+
+    /// The client turns out to have been away from this frame on.
+    pub(crate) fn expect_no_repeats_after(&mut self, frame: u64) {
+        self.sent_until = self.sent_until.min(frame);
+    }
+
+    /// The retained messages of earlier subscriptions come again, until all are acknowledged.
+    pub(crate) fn expect_retained_repeats(&mut self) {
+        self.repeats_retained = true;
+    }
+
     /// A message is about to leave at QoS 1 or 2. `position`: its place, where it is to be sent
     /// again after a break; none if somebody else cares for that, such as the group of its `lease`.
     pub(crate) fn send(
@@ -254,7 +274,11 @@ impl Outbox {
         }
         let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
         self.under_way += 1;
-        let again = stage == Stage::Parked;
+        let may_be_repeat = match position.frame {
+            0 => self.repeats_retained,
+            frame => frame <= self.sent_until,
+        };
+        let again = stage == Stage::Parked || may_be_repeat;
         Sending::Now { pkid, again }
     }
 
@@ -470,6 +494,7 @@ impl Outbox {
     /// No retained message comes again.
     pub(crate) fn forget_retained(&mut self) {
         self.has.retain(|at| at.frame > 0);
+        self.repeats_retained = false;
     }
 
     /// The memory that it points to.

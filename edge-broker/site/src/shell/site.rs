@@ -71,6 +71,7 @@ struct Inner {
     reads: smol::lock::Semaphore,
     topic_ops: smol::lock::Semaphore,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    report: OpenReport,
 }
 
 impl Site {
@@ -162,6 +163,7 @@ impl Site {
             reads: smol::lock::Semaphore::new(READS_MAX),
             topic_ops: smol::lock::Semaphore::new(TOPIC_OPS_MAX),
             threads: Mutex::new(threads),
+            report: report.clone(),
         };
         Ok((
             Site {
@@ -169,6 +171,11 @@ impl Site {
             },
             report,
         ))
+    }
+
+    /// How the store was found when this site was opened.
+    pub fn open_report(&self) -> &OpenReport {
+        &self.inner.report
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
