@@ -74,6 +74,8 @@ pub(crate) struct SessionStore {
     /// Counts of dropped messages for which the log has to be read.
     unread: unread::Unread,
     cursors: cursors::Cursors,
+    /// The delayed wills of sessions that had to make room since the last tick.
+    evicted_wills: Mutex<Vec<DueWill>>,
 }
 
 /// A kept session.
@@ -168,6 +170,7 @@ impl SessionStore {
             known: Mutex::default(),
             groups: Groups::default(),
             cursors: Mutex::default(),
+            evicted_wills: Mutex::default(),
             awaited: Mutex::default(),
             next_id: AtomicU64::new(1),
             mark: AtomicU64::new(0),
@@ -330,7 +333,8 @@ impl SessionStore {
         if let Some(client_id) = longest {
             self.monitor.count_limit("mqtt.sessions_max", 1);
             let why = "there are more sessions than mqtt.sessions_max";
-            self.end_away(&client_id, LossCause::QueueLimit, why);
+            let will = self.end_away(&client_id, LossCause::QueueLimit, why);
+            lock(&self.evicted_wills).extend(will.map(|will| (client_id, will)));
         }
     }
 
@@ -371,7 +375,8 @@ impl SessionStore {
     /// due.
     pub(crate) fn tick(&self) -> Vec<DueWill> {
         let now_ms = self.monitor.now_ms() as i64;
-        let (mut wills, mut over) = (Vec::new(), Vec::new());
+        let mut wills = std::mem::take(&mut *lock(&self.evicted_wills));
+        let mut over = Vec::new();
         for (client_id, one) in lock(&self.known).iter_mut() {
             let Some(away) = &mut one.away else { continue };
             let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;

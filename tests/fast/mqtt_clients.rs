@@ -167,3 +167,39 @@ fn a_message_that_is_sent_again_after_a_restart_has_dup() {
     assert_eq!(unacknowledged(&mut hmi), (true, sent));
     assert_eq!(unacknowledged(&mut hmi), (true, new));
 }
+
+/// A client whose will says `payload` an hour after its connection, or when its session ends.
+fn with_delayed_will(payload: &str, expiry_s: u8) -> Hello {
+    Hello {
+        properties: vec![0x11, 0, 0, 0, expiry_s],
+        will_properties: vec![0x18, 0, 0, 0x0e, 0x10],
+        ..Hello::v5("press").will("state", payload, 1, false)
+    }
+}
+
+/// MQTT 5: MQTT-3.1.2-8, MQTT-3.1.3-9.
+#[test]
+fn a_delayed_will_is_sent_when_a_takeover_ends_its_session() {
+    let gateway = Gateway::fresh();
+    let mut watcher = gateway.subscriber(&Hello::v5("watcher"), "state", 1);
+    let _resumed = gateway.connect(&with_delayed_will("resumed", 200));
+    let _replaced = gateway.connect(&with_delayed_will("replaced", 200).persistent());
+    let _not_kept = gateway.connect(&with_delayed_will("not kept", 0));
+    let mut last = gateway.connect(&Hello::v5("press").persistent());
+    last.publish_acked("state", b"back");
+    for payload in ["replaced", "not kept", "back"] {
+        watcher.expect_message("state", payload.as_bytes(), false);
+    }
+}
+
+#[test]
+fn a_delayed_will_is_sent_when_its_session_has_to_make_room() {
+    let gateway = Setup::fresh().config("[mqtt]\nsessions_max = 1").start();
+    let mut watcher = gateway.subscriber(&Hello::v5("watcher"), "state", 1);
+    drop(gateway.connect(&with_delayed_will("evicted", 200)));
+    test_support::wait_until("the client is away", SOON, || {
+        gateway.status()["devices"]["sessions_away"] == 1
+    });
+    let _other = gateway.connect(&Hello::v3("other").persistent());
+    watcher.expect_message("state", b"evicted", false);
+}
