@@ -203,3 +203,14 @@ fn a_delayed_will_is_sent_when_its_session_has_to_make_room() {
     let _other = gateway.connect(&Hello::v3("other").persistent());
     watcher.expect_message("state", b"evicted", false);
 }
+
+#[test]
+fn a_new_subscriber_gets_the_clients_that_are_connected_now() {
+    const TOPIC: &str = "$SYS/broker/clients/connected";
+    let gateway = Gateway::fresh();
+    let _clients = ["1", "2", "3"].map(|count| {
+        let mut client = gateway.subscriber(&Hello::v3(count), TOPIC, 0);
+        client.expect_message(TOPIC, count.as_bytes(), true);
+        client
+    });
+}

@@ -16,6 +16,7 @@ use crate::protocol::{Close, Subscription, TooLarge};
 use crate::retained::Moment;
 use crate::session::clients::Signal;
 use crate::subscription::mailbox::Contents;
+use crate::subscription::sys;
 
 /// While retained messages wait, so many live ones may come one after the other…
 const LIVE_IN_A_ROW_MAX: u32 = 4;
@@ -33,7 +34,12 @@ impl<S: Transport> Connection<S> {
             let moment = hub
                 .subscriptions
                 .add(&self.mailbox, subscription, &hub.retained);
-            hub.sys.greet(&self.mailbox, subscription);
+            let is_sys = subscription.filter.filter.starts_with(sys::PREFIX);
+            if is_sys && hub.config.mqtt.sys_interval_s > 0 {
+                let (now_ms, connected) = (hub.monitor.now_ms(), hub.clients.len() as u64);
+                hub.sys.update(now_ms, connected, || hub.stats());
+                hub.sys.greet(&self.mailbox, subscription);
+            }
             if subscription.wants_retained() {
                 let client_id = self.protocol.client_id();
                 self.retained.add(subscription, client_id, moment);

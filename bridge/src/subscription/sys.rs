@@ -1,7 +1,7 @@
 //! The `$SYS` topics: the gateway's metrics as messages, under the names that Mosquitto uses.
 //!
 //! People have graphs of these topics, and container health checks wait for any one of them. They
-//! are not stored: who subscribes gets them at once, and again every `mqtt.sys_interval_s`.
+//! are not stored: a subscriber gets them at once, and again every `mqtt.sys_interval_s`.
 
 use std::sync::{Arc, Mutex};
 
@@ -29,7 +29,12 @@ struct Known {
     most_connected: u64,
     /// When the figures were taken, and what they were.
     before: (u64, BridgeStats),
+    /// When the messages were made, and how many clients were connected then.
+    described: (u64, u64),
 }
+
+/// A new subscriber gets figures of this age at most. Taking them looks at every session.
+const AGE_MS_MAX: u64 = 1000;
 
 /// An average per minute over about so many minutes.
 #[derive(Clone, Copy, Default)]
@@ -68,12 +73,18 @@ impl Sys {
         }
     }
 
-    /// The newest figures for a new subscription.
+    /// Takes the figures anew for a subscriber, if they are old or a client has come or gone.
+    pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BridgeStats) {
+        let (described_ms, were_connected) = lock(&self.0).described;
+        if connected != were_connected || now_ms >= described_ms + AGE_MS_MAX {
+            let stats = stats();
+            lock(&self.0).describe(now_ms, &stats);
+        }
+    }
+
+    /// Sends the newest figures to a new subscription.
     pub(crate) fn greet(&self, mailbox: &Mailbox, subscription: &Subscription) {
         let filter = &subscription.filter.filter;
-        if !filter.starts_with(PREFIX) {
-            return;
-        }
         let messages = lock(&self.0).messages.clone();
         let wanted = messages.into_iter();
         let wanted = wanted.filter(|message| filter_matches(filter, &message.publish.topic));
@@ -105,6 +116,12 @@ impl Known {
         for (load, (_, minutes)) in self.loads.iter_mut().zip(MINUTES) {
             load.add(minutes, passed_s, rates);
         }
+        self.describe(now_ms, stats);
+    }
+
+    /// Makes the messages. The averages stay as they are until the next interval.
+    fn describe(&mut self, now_ms: u64, stats: &BridgeStats) {
+        self.described = (now_ms, stats.connected);
         self.most_connected = self.most_connected.max(stats.connected);
         let all = self
             .figures(now_ms, stats)
