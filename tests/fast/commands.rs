@@ -3,8 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::Hello;
+use test_support::process::Process;
 use test_support::{assert_contains, assert_contains_all, scratch};
 
 fn check_config(toml: &str) -> (Option<i32>, String) {
@@ -228,4 +229,29 @@ fn health_ready_metrics_and_status_answer_over_http() {
         404,
         "what changes something is not here"
     );
+}
+
+#[test]
+fn a_new_folder_may_have_a_relative_path() {
+    let dir = scratch();
+    let commands = [
+        ("referee --listen 127.0.0.1:0 --data one", "one/peer.key"),
+        ("referee --listen 127.0.0.1:0 --data a/b", "a/b/peer.key"),
+        ("certificate --out tls", "tls/server.crt"),
+        ("certificate --data c/d", "c/d/tls/server.crt"),
+        (
+            "serve --mqtt 127.0.0.1:0 --kafka= --admin= --data e",
+            "e/admin.sock",
+        ),
+    ];
+    for (line, made) in commands {
+        let mut command = program();
+        command.args(line.split(' ')).current_dir(dir.path());
+        let mut process = Process::merged(&mut command);
+        let is_made = || dir.path().join(made).exists();
+        test_support::wait_until(line, test_support::mqtt::SOON, || {
+            is_made() || process.has_ended()
+        });
+        assert!(is_made(), "{line}: {:?}", process.printed());
+    }
 }

@@ -13,7 +13,8 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Makes a folder for such files, with those above it. Once this returns, it is on the disk.
 pub fn make_folder(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
+    // Above a relative path is the empty one, which stands for the current folder.
+    if folder.is_dir() || folder.as_os_str().is_empty() {
         return Ok(());
     }
     folder.parent().map_or(Ok(()), make_folder)?;
