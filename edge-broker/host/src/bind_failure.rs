@@ -13,7 +13,9 @@ use crate::machine;
 pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
     let failure = Failure::new(Exit::UNAVAILABLE, error.to_string());
     match (error.resolved, error.error.kind()) {
-        (Some(address), ErrorKind::AddrInUse) => in_use(address, flag),
+        (Some(address), ErrorKind::AddrInUse) => {
+            in_use(address, machine::port_owner(address), flag)
+        }
         (Some(_), ErrorKind::PermissionDenied) => failure
             .fix("ports below 1024 need root or CAP_NET_BIND_SERVICE")
             .fix(format!("or use another port: {flag} localhost:{port}")),
@@ -24,9 +26,8 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
 }
 
 /// `127.0.0.1:1883 is in use by mosquitto (pid 712)`.
-fn in_use(address: SocketAddr, flag: &str) -> Failure {
+fn in_use(address: SocketAddr, owner: Option<machine::Owner>, flag: &str) -> Failure {
     let other = address.port().saturating_add(1);
-    let owner = machine::port_owner(address);
     if owner.as_ref().is_some_and(|it| it.pid == process::id()) {
         let text = format!("{address} is in use by another door of this gateway");
         let fix = format!("give each door its own port: {flag} localhost:{other}");
@@ -37,20 +38,34 @@ fn in_use(address: SocketAddr, flag: &str) -> Failure {
         .map(|owner| format!(" by {} (pid {})", owner.name, owner.pid));
     let text = format!("{address} is in use{}", by.unwrap_or_default());
     let failure = Failure::new(Exit::UNAVAILABLE, text);
-    let failure = match owner {
-        Some(owner) if machine::is_service(&owner) => failure.fix(format!(
-            "stop it: sudo systemctl disable --now {}",
-            owner.name
-        )),
-        Some(owner) => failure.fix(format!("stop it: kill {}", owner.pid)),
-        None => failure,
+    let first = match owner {
+        Some(owner) if machine::is_service(&owner) => {
+            format!("stop it: sudo systemctl disable --now {}", owner.name)
+        }
+        Some(owner) => format!("stop it: kill {}", owner.pid),
+        // Only root sees the sockets of other users' processes.
+        None => {
+            let port = address.port();
+            format!("find the program, and stop it: sudo ss -ltnp 'sport = {port}'")
+        }
     };
-    failure.fix(format!("or use another port: {flag} localhost:{other}"))
+    let second = format!("or use another port: {flag} localhost:{other}");
+    failure.fix(first).fix(second)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_of_another_user_has_a_first_remedy_before_the_other() {
+        let failure = in_use("127.0.0.1:1883".parse().unwrap(), None, "--mqtt");
+        let fixes = [
+            "find the program, and stop it: sudo ss -ltnp 'sport = 1883'",
+            "or use another port: --mqtt localhost:1884",
+        ];
+        assert_eq!(failure.fixes, fixes);
+    }
 
     /// The hint was to kill the gateway that had just ended.
     #[test]
