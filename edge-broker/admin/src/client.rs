@@ -64,7 +64,7 @@ impl Gateway {
     ) -> Result<Response<Incoming>, Failure> {
         let stream = socket::connect(&self.data)
             .await
-            .map_err(|error| no_gateway(&self.data, &error))?;
+            .map_err(|error| no_gateway(&self.data, &error, has_service()))?;
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(FuturesIo::new(stream))
             .await
             .map_err(broken)?;
@@ -152,16 +152,37 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
     }
 }
 
-fn no_gateway(data: &Path, error: &std::io::Error) -> Failure {
+/// Whether systemd runs this machine, and has a unit for the gateway.
+fn has_service() -> bool {
+    let has_unit = |top: &str| {
+        Path::new(top)
+            .join("systemd/system/edge-broker.service")
+            .exists()
+    };
+    Path::new("/run/systemd/system").is_dir() && ["/usr/lib", "/etc"].into_iter().any(has_unit)
+}
+
+/// On the folder of the service, `serve` would make files as root that the service cannot use.
+fn no_gateway(data: &Path, error: &std::io::Error, has_service: bool) -> Failure {
+    const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
     let text = format!("no gateway answers in {}", data.display());
     let failure = Failure::new(Exit::NO_GATEWAY, text);
-    if error.kind() == std::io::ErrorKind::PermissionDenied {
+    let failure = if error.kind() == std::io::ErrorKind::PermissionDenied {
         return failure
             .fix("its socket belongs to another user: run this as that user, or as root");
-    }
-    failure
-        .fix("start it: edge-broker serve")
-        .fix("or name the folder of a running one: --data DIR")
+    } else if !has_service {
+        failure.fix("start it: edge-broker serve")
+    } else if SERVICE_FOLDERS.iter().any(|one| data == Path::new(one)) {
+        failure
+            .fix("start it: sudo systemctl start edge-broker")
+            .fix("see why it stopped: sudo journalctl -u edge-broker -n 20")
+    } else {
+        failure
+            .fix("for the service of this machine, run this command with sudo")
+            .fix("if that does not answer either: sudo systemctl start edge-broker")
+            .fix("or start a gateway of your own: edge-broker serve")
+    };
+    failure.fix("or name the folder of a running one: --data DIR")
 }
 
 fn went_away() -> Failure {
@@ -173,4 +194,24 @@ fn broken(error: impl std::fmt::Display) -> Failure {
         Exit::NO_GATEWAY,
         format!("the gateway does not answer: {error}"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_of_the_package_is_started_by_systemd() {
+        let advice = |data: &str, has_service| {
+            let error = std::io::ErrorKind::NotFound.into();
+            no_gateway(Path::new(data), &error, has_service).to_string()
+        };
+        let names = |text: String| (text.contains("systemctl start"), text.contains("serve"));
+        for data in ["/var/lib/edge-broker", "/var/lib/private/edge-broker"] {
+            assert_eq!(names(advice(data, true)), (true, false));
+            assert_eq!(names(advice(data, false)), (false, true));
+        }
+        let own = "/home/anna/.local/state/edge-broker";
+        assert_eq!(names(advice(own, true)), (true, true));
+    }
 }
