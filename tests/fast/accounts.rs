@@ -123,6 +123,35 @@ fn clients_log_in_by_name_and_password() {
 }
 
 #[test]
+fn status_counts_refused_logins_and_says_why() {
+    let gateway = Gateway::fresh();
+    let password = add(&gateway, "press-7", "--publish a");
+    let hello = |user: &str, password: &str| Hello::v5("c").login(user, password);
+    Client::connack_code(gateway.mqtt(), &hello("press-7", "wrong"));
+    let shown = gateway.command("status");
+    let parts = [
+        "   1 connection refused",
+        "\ndenied    1 × wrong password\n",
+    ];
+    assert_contains_all(&shown, &parts);
+
+    Client::connack_code(gateway.mqtt(), &hello("press-8", &password));
+    let mut client = gateway.connect(&hello("press-7", &password));
+    let id = client.publish("b", b"x", 1, false);
+    assert_eq!(client.puback(), (id, 0x87));
+    let shown = gateway.command("status");
+    let parts = [
+        "2 connections, 1 message refused",
+        "1 × unknown user",
+        "1 × not permitted",
+    ];
+    assert_contains_all(&shown, &parts);
+    assert!(!shown.contains("limits"), "{shown}");
+    let metric = "edge_mqtt_connections_refused_total 2\n";
+    assert_contains(&gateway.get("/metrics").1, metric);
+}
+
+#[test]
 fn a_client_is_told_what_it_may_not_do() {
     let gateway = closed_to_strangers();
     let rights = "--publish dev/%u/# --subscribe dev/%u/# --deny-subscribe dev/+/x";

@@ -188,6 +188,8 @@ impl Page<'_> {
         self.counter("mqtt_publishes", help, mqtt.received);
         let help = "Messages of devices that were refused";
         self.counter("mqtt_publishes_refused", help, mqtt.refused);
+        let help = "Connections of MQTT clients that were refused";
+        self.counter("mqtt_connections_refused", help, mqtt.connections_refused);
         let help = "Messages received from devices with firmware-client";
         self.counter("device_door_messages", help, devices.received);
         let help = "Messages of such devices that were refused for ever";

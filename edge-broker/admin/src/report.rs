@@ -178,6 +178,9 @@ pub struct Devices {
     pub received: u64,
     /// Publishes refused since the start.
     pub refused: u64,
+    /// Connections refused since the start, as for a wrong password or by a limit.
+    #[serde(default)]
+    pub connections_refused: u64,
     /// Connections closed since the start because two devices have one client id.
     #[serde(default)]
     pub id_conflicts: u64,
@@ -195,7 +198,7 @@ pub struct Devices {
 /// A setting that refused something.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitReached {
-    /// Its key in the configuration.
+    /// Its key in the configuration. For a login or a right, it is the command that changes that.
     pub key: String,
     /// How often.
     pub count: u64,

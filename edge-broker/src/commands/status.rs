@@ -2,6 +2,8 @@
 //!
 //! Shows a report; a figure that is not in it is not shown. Exit code = the verdict's degree.
 
+mod refusals;
+
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -168,7 +170,7 @@ fn head(report: &Report) -> String {
 fn lines(report: &Report) -> Vec<(&'static str, String)> {
     let mut lines = vec![("devices", devices(report))];
     lines.extend(device_door(report).map(|line| ("", line)));
-    lines.extend(limits(report));
+    lines.extend(refusals::lines(&report.devices));
     lines.extend(site(report).map(|line| ("site", line)));
     lines.push(("log", log(report)));
     match report.has_named_uplinks() {
@@ -198,7 +200,7 @@ fn devices(report: &Report) -> String {
         "{} connected{away}   {} msg/s in   {} refused{ack}",
         show_count(devices.connected),
         per_s(devices.in_per_s),
-        show_count(devices.refused)
+        refusals::counts(devices)
     )
 }
 
@@ -214,26 +216,6 @@ fn device_door(report: &Report) -> Option<String> {
             show_count(door.damaged)
         )
     })
-}
-
-/// Refusals to clients by setting, the most frequent first, and ids that two devices share.
-fn limits(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
-    let devices = &report.devices;
-    let mut limits: Vec<_> = devices.limits.iter().collect();
-    limits.sort_by_key(|limit| std::cmp::Reverse(limit.count));
-    let limits = limits.into_iter().map(|limit| (limit.count, &*limit.key));
-    let conflicts = (devices.id_conflicts, "two devices with one client id");
-    let all = [conflicts].into_iter().chain(limits);
-    let reached: Vec<String> = all
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, what)| format!("{} × {what}", show_count(count)))
-        .collect();
-    let lines = match reached.is_empty() {
-        true => Vec::new(),
-        false => wrap(&reached.join(", "), WIDTH - VERDICT_INDENT),
-    };
-    let names = std::iter::once("limits").chain(std::iter::repeat(""));
-    names.zip(lines)
 }
 
 fn log(report: &Report) -> String {

@@ -99,6 +99,7 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         in_per_s: rates.received_per_s(),
         received: stats.publishes_in,
         refused: stats.publishes_refused,
+        connections_refused: stats.connections_refused,
         id_conflicts: stats.id_conflicts,
         limits: limits.collect(),
         ack_us_p50: known(stats.puback_p50_us),

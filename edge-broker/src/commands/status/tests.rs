@@ -62,6 +62,7 @@ fn in_trouble() -> Report {
             in_per_s: 212.3,
             received: 9_000,
             refused: 0,
+            connections_refused: 0,
             id_conflicts: 12,
             limits: vec![limit("mqtt.packet_bytes_max", 1)],
             ack_us_p50: Some(6_000),
