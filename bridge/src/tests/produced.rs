@@ -85,7 +85,7 @@ fn a_topic_that_no_client_may_publish_to_reaches_nobody() {
     let mut client = door.subscriber("hmi", "#", 1);
     client.subscribe("$SYS/forged", 1);
     let long = vec![b'a'; 65_536];
-    let bad: [&[u8]; 9] = [
+    let bad: [&[u8]; 8] = [
         b"",
         b"a/+",
         b"a/#",
@@ -93,7 +93,6 @@ fn a_topic_that_no_client_may_publish_to_reaches_nobody() {
         b"a\x01",
         b"a\xff",
         b"$SYS/forged",
-        b"_users",
         &long,
     ];
     for topic in bad {

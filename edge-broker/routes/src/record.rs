@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use door::rights::{Resource, is_own};
+use door::rights::Resource;
 use edge_site::RecordView;
 
 use crate::{ReverseRoutes, Routes, is_mqtt_topic};
@@ -47,7 +47,7 @@ impl MqttTopics<'_> {
 }
 
 /// The MQTT topic of a record: that of its header, else that of its route. None if no client may
-/// publish there, and for the gateway's own names (`$…`, `_users`).
+/// publish there, and for names that begin with `$`.
 fn mqtt_topic<'r>(
     record: &RecordView<'r>,
     by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
@@ -59,7 +59,7 @@ fn mqtt_topic<'r>(
     let is_short = topic.len() <= usize::from(u16::MAX);
     // One with control characters is a topic, too. It is counted when it is withheld.
     let is_name = is_short && str::from_utf8(&topic).is_ok() && is_mqtt_topic(&topic);
-    (is_name && !topic.starts_with(b"$") && !is_own(&topic)).then_some(topic)
+    (is_name && !topic.starts_with(b"$")).then_some(topic)
 }
 
 /// Every MQTT topic that the headers of a record name. The first one counts here, but another

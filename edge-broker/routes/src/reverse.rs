@@ -14,7 +14,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use door::fits;
-use door::rights::{Resource, is_own};
+use door::rights::Resource;
 
 use super::template::{Part, Reading, Values};
 use super::{Route, Routes, capture, is_mqtt_topic, is_topic_name};
@@ -90,8 +90,6 @@ impl ReverseRoutes<'_> {
         may_write: &impl Fn(Resource<'_>) -> bool,
     ) -> Option<Bytes> {
         let is_denied = |filter: &[u8]| match is_mqtt_topic(filter) {
-            // No MQTT client can publish there.
-            true if is_own(filter) => false,
             true if needs_allowance => !may_write(Resource::Topic(filter)),
             _ => !may_write(Resource::Records(filter)),
         };
