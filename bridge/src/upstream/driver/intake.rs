@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use door::filter_matches;
-use door::rights::is_own;
 use edge_site::{AckLevel, LossCause, TopicError, Unpacked};
 
 use super::Shared;
@@ -123,7 +122,7 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
         Some("its topic has more levels than mqtt.topic_levels_max")
     } else if mqtt.refuse_control_characters && !is_accepted(topic) {
         Some("its topic has control characters, see mqtt.refuse_control_characters")
-    } else if (is_own(topic) || topic.starts_with(b"$SYS")) && !is_state() {
+    } else if topic.starts_with(b"$SYS") && !is_state() {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
     } else {
         None
