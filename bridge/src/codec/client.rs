@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::connect::{LEVEL_OF_BRIDGES, put_length};
+use super::lengths;
 use super::packet::{Connect, Publish, QoS, Reason, SubscribeFilter, Version, Violation};
 use super::publishing::{put_text, read_publish};
 use super::walk::Walk;
@@ -121,29 +122,13 @@ impl Decoder {
     }
 }
 
-/// The lengths of the first packet's fixed header and of the whole packet, once they are known.
+/// The [`lengths`] of the first packet, if a server may send its type.
 fn frame(bytes: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
     match bytes.first() {
-        None => return Ok(None),
-        Some(0x20 | 0x30..=0x3f | 0x40 | 0x62 | 0x90 | 0xb0 | 0xd0 | 0xe0) => {}
-        Some(_) => {
-            return Err(Violation::malformed(
-                "the answer is no packet of an MQTT broker",
-            ));
-        }
-    }
-    let mut remaining = 0;
-    for (at, byte) in bytes[1..].iter().take(4).enumerate() {
-        remaining |= usize::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Ok(Some((at + 2, at + 2 + remaining)));
-        }
-    }
-    match bytes.len() > 4 {
-        true => Err(Violation::malformed(
-            "remaining length has more than four bytes",
+        None | Some(0x20 | 0x30..=0x3f | 0x40 | 0x62 | 0x90 | 0xb0 | 0xd0 | 0xe0) => lengths(bytes),
+        Some(_) => Err(Violation::malformed(
+            "the answer is no packet of an MQTT broker",
         )),
-        false => Ok(None),
     }
 }
 

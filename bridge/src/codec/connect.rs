@@ -64,8 +64,8 @@ impl ConnectRefusal {
 ///
 /// One that is only too large is answered where its version is known by then.
 pub(crate) fn refuse_unread(received: &[u8], violation: Violation) -> ConnectRefusal {
-    let length_bytes = received.iter().skip(1).take_while(|b| **b & 0x80 != 0);
-    let head = received.get(length_bytes.count() + 2..);
+    let lengths = super::lengths(received).ok().flatten();
+    let head = lengths.map(|(header, _)| &received[header..]);
     let spoken = head.and_then(|head| version(&mut Walk::new(head)).ok());
     let is_too_large = violation.reason == Reason::PACKET_TOO_LARGE;
     ConnectRefusal {

@@ -44,19 +44,26 @@ pub(crate) fn frame_bytes(
         return Ok(None);
     };
     version.map_or_else(|| foreign::check(buffer), |v| check_first_byte(*first, v))?;
-    let mut remaining = 0_usize;
-    for (at, byte) in buffer[1..].iter().take(4).enumerate() {
+    let Some((header, length)) = lengths(buffer)? else {
+        return Ok(None);
+    };
+    // 3.1.1 does not forbid it.
+    if header > 2 && buffer[header - 1] == 0 && version == Some(Version::V5) {
+        return Err(Violation::malformed(LONG));
+    }
+    if length > bytes_max {
+        return Err(too_large(length, bytes_max));
+    }
+    Ok(Some((header, length)))
+}
+
+/// The lengths of the first packet's fixed header and of the whole packet, once they are known.
+fn lengths(buffer: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
+    let mut remaining = 0;
+    for (at, byte) in buffer.iter().skip(1).take(4).enumerate() {
         remaining |= usize::from(byte & 0x7f) << (7 * at);
         if byte & 0x80 == 0 {
-            let header = at + 2;
-            // 3.1.1 does not forbid it.
-            if *byte == 0 && at > 0 && version == Some(Version::V5) {
-                return Err(Violation::malformed(LONG));
-            }
-            if header + remaining > bytes_max {
-                return Err(too_large(header + remaining, bytes_max));
-            }
-            return Ok(Some((header, header + remaining)));
+            return Ok(Some((at + 2, at + 2 + remaining)));
         }
     }
     if buffer.len() > 4 {
