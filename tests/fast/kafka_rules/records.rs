@@ -251,3 +251,17 @@ fn deleted_records_move_the_start_also_into_a_batch() {
     assert_eq!(ErrorCode(gone.error_code), ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(client.fetched(&fetching("t", 2)).log_start_offset, 2);
 }
+
+#[test]
+fn a_partition_that_fills_its_limit_counts_whole_towards_min_bytes() {
+    let (_door, mut client) = Door::open();
+    let large = batch_of(Compression::None, &[record(vec![0; 400_000])]);
+    (0..3).for_each(|_| assert!(client.produce("t", &large).is_ok()));
+    let waiting = |offset| {
+        let request = fetching("t", offset).with_max_wait_ms(60_000);
+        request.with_min_bytes(1 << 20)
+    };
+    assert_eq!(offsets(&client.fetched(&waiting(0))), [0, 1]);
+    client.send(12, &waiting(1));
+    assert!(client.is_waiting(), "there is room for more");
+}

@@ -214,16 +214,16 @@ fn needed_bytes(client: &Client, options: &ReadOptions, places: &Places) -> Opti
     Some(asked.min(options.bytes_max).max(batch_bytes))
 }
 
-/// Each partition with its records, and the bytes of them all.
+/// Each partition with its records, and the bytes that count towards `min_bytes`. A partition that
+/// has more than fits counts with its whole limit, as in Kafka, which fills that with a cut batch.
 async fn read_all(
     client: &mut Client,
     options: &ReadOptions,
     places: &Places,
 ) -> (Vec<PartitionData>, usize) {
     let wanted = &client.consumer.session.wanted;
-    let (door, mut bytes) = (&client.door, 0);
+    let (door, mut bytes, mut counted_bytes) = (&client.door, 0, 0_usize);
     let needed = needed_bytes(client, options, places);
-    let has_records = needed.is_some();
     if let Some(needed) = needed {
         client.answer = door.answers.take(Need::Usual, needed).await;
     }
@@ -231,18 +231,17 @@ async fn read_all(
     for (one, place) in wanted.iter().zip(places) {
         let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
         // The first batch of an answer comes whatever its size (KIP-74).
-        let limit = (
-            if has_records { limit } else { 0 },
-            has_records && bytes == 0,
-        );
-        let data = options.partition(door, *place, one.offset, limit).await;
-        bytes += data.records.as_ref().map_or(0, |records| records.len());
+        let limit = needed.map_or((0, false), |_| (limit, bytes == 0));
+        let (data, is_full) = options.partition(door, *place, one.offset, limit).await;
+        let served = data.records.as_ref().map_or(0, |records| records.len());
+        bytes += served;
+        counted_bytes = counted_bytes.saturating_add(served.max(usize::from(is_full) * limit.0));
         found.push(PartitionData {
             partition_index: one.key.index,
             ..data
         });
     }
-    (found, bytes)
+    (found, counted_bytes)
 }
 
 /// The topics of the answer. Neighbours stand together, and a session leaves out what it has told.

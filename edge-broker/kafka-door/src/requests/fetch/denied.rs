@@ -10,6 +10,8 @@ use door::rights::{Action, Resource};
 use kafka_wire::protocol::{ErrorCode, PartitionData};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 
+use super::partition::placeholder;
+
 /// Takes the denied records out of an answer.
 pub(super) async fn leave_out(access: &Access, found: &mut [PartitionData]) {
     if access.allows(Action::Read, Resource::Records(b"#")) {
@@ -39,11 +41,9 @@ async fn readable(access: &Access, mut batches: Bytes) -> Result<Bytes, BatchErr
         smol::future::yield_now().await;
     }
     if let Some(last) = skipped {
-        // A commit marker of no producer takes every client past these offsets. KafkaJS would ask
-        // for an empty batch again and again.
-        let marker = RecordBatch::marker(-1, -1, true, last.max_timestamp_ms());
         let epoch = last.header().partition_leader_epoch;
-        left.extend_from_slice(marker.with_base_offset(last.last_offset(), epoch).bytes());
+        let passed = placeholder(last.last_offset(), epoch, last.max_timestamp_ms());
+        left.extend_from_slice(passed.bytes());
     }
     Ok(left.freeze())
 }

@@ -5,7 +5,7 @@
 //! limits of the request count the batches as they are served.
 
 use bytes::{Bytes, BytesMut};
-use edge_site::{Marks, TopicPartition};
+use edge_site::{Aborted, Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
 use kafka_wire::{Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
 
@@ -76,21 +76,16 @@ impl ReadOptions {
         marks.is_some_and(|marks| (marks.start..self.end(marks)).contains(&offset))
     }
 
-    /// Everything about a partition but its number.
+    /// Everything about a partition but its number, and whether it has more than the limit let in.
     pub async fn partition(
         &self,
         door: &Door,
         place: Result<TopicPartition, ErrorCode>,
         offset: i64,
         limit: Limit,
-    ) -> PartitionData {
+    ) -> (PartitionData, bool) {
         let read = async { self.read(door, place?, offset, limit).await };
-        read.await.unwrap_or_else(|code| PartitionData {
-            error_code: code.0,
-            high_watermark: -1,
-            records: Some(Bytes::new()),
-            ..PartitionData::default()
-        })
+        read.await.unwrap_or_else(|code| (failed(code), false))
     }
 
     async fn read(
@@ -99,7 +94,7 @@ impl ReadOptions {
         tp: TopicPartition,
         offset: i64,
         limit: Limit,
-    ) -> Result<PartitionData, ErrorCode> {
+    ) -> Result<(PartitionData, bool), ErrorCode> {
         let marks = marks_around(door, tp, offset).await?;
         let end = self.end(marks);
         let wants = offset < end && (limit.0 > 0 || limit.1);
@@ -114,15 +109,13 @@ impl ReadOptions {
         };
         let next = batches.last().map_or(i64::MIN, RecordBatch::next_offset);
         aborted.retain(|one| one.first_offset < next);
-        let aborted = aborted.into_iter().map(|one| AbortedTransaction {
-            producer_id: one.producer_id,
-            first_offset: one.first_offset,
-        });
-        Ok(PartitionData {
+        let aborted = aborted.iter().map(listed);
+        let data = PartitionData {
             aborted_transactions: self.is_committed.then(|| aborted.collect()),
             records: Some(joined(batches)),
             ..told(marks)
-        })
+        };
+        Ok((data, next.max(offset) < end))
     }
 
     async fn batches(
@@ -145,7 +138,7 @@ impl ReadOptions {
             if stored.is_empty() && served.batches.is_empty() {
                 // These offsets have no records, as after a damaged disk. The consumer has to pass
                 // them.
-                return Ok(vec![RecordBatch::empty(end - 1)]);
+                return Ok(vec![placeholder(end - 1, -1, -1)]);
             }
             let has_more =
                 !stored.is_empty() && stored.into_iter().all(|one| served.add(one, limit));
@@ -183,6 +176,28 @@ async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Ma
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     Ok(known)
+}
+
+/// A batch that takes every client past an offset without a record: a commit marker of no producer.
+/// KafkaJS would ask for an empty batch again and again.
+pub(super) fn placeholder(offset: i64, leader_epoch: i32, timestamp_ms: i64) -> RecordBatch {
+    RecordBatch::marker(-1, -1, true, timestamp_ms).with_base_offset(offset, leader_epoch)
+}
+
+fn listed(aborted: &Aborted) -> AbortedTransaction {
+    AbortedTransaction {
+        producer_id: aborted.producer_id,
+        first_offset: aborted.first_offset,
+    }
+}
+
+fn failed(code: ErrorCode) -> PartitionData {
+    PartitionData {
+        error_code: code.0,
+        high_watermark: -1,
+        records: Some(Bytes::new()),
+        ..PartitionData::default()
+    }
 }
 
 fn told(marks: Marks) -> PartitionData {
