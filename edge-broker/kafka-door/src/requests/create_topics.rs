@@ -10,7 +10,7 @@ use kafka_wire::protocol::{
     CreateTopicsResponse, ErrorCode,
 };
 
-use super::describe_configs::{is_shown, source};
+use super::describe_configs::{is_read_only, is_shown, source};
 use super::incremental_alter_configs::check_route;
 use super::{Api, Client, api, each_once, text};
 use crate::brokers::Cluster;
@@ -175,6 +175,7 @@ fn created(client: &Client, topic: &Topic) -> CreatableTopicResult {
         name: text(setting.name),
         value: Some(topic.config.get(setting).into()),
         config_source: source(client, topic, setting),
+        read_only: is_read_only(setting),
         ..Default::default()
     });
     CreatableTopicResult {

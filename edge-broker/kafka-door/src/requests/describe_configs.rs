@@ -95,6 +95,12 @@ pub(super) fn is_shown(setting: &&TopicSetting) -> bool {
     setting.name != "edge.forward.default"
 }
 
+/// Whether a setting is marked as read-only, although it can be changed. MirrorMaker copies every
+/// other setting to its target, and Apache Kafka refuses a topic with one that it does not know.
+pub(super) fn is_read_only(setting: &TopicSetting) -> bool {
+    setting.name.starts_with("edge.")
+}
+
 /// The source of a setting's value.
 pub(super) fn source(client: &Client, topic: &Topic, setting: &TopicSetting) -> i8 {
     let value = topic.config.get(setting);
@@ -120,6 +126,7 @@ fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
             .synonyms
             .push(synonym(setting.name, &default, BUILT_IN));
     }
+    entry.read_only = is_read_only(setting);
     entry.with_documentation(Some(text(setting.about)))
 }
 
