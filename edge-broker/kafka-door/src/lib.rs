@@ -20,6 +20,7 @@ mod listener;
 mod metrics;
 mod pattern;
 mod requests;
+mod reserved;
 mod settings;
 
 use std::sync::atomic::AtomicUsize;

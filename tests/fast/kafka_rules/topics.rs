@@ -273,3 +273,33 @@ fn the_old_alter_configs_replaces_all_keys() {
     assert_eq!(config(&mut client, "segment.ms"), ("8000".to_owned(), 1));
     assert_eq!(config(&mut client, "retention.ms"), default);
 }
+
+#[test]
+fn kafkas_internal_topics_are_not_created_and_take_no_records() {
+    let (_door, mut client) = Door::open();
+    let invalid = ErrorCode::INVALID_TOPIC_EXCEPTION;
+    for name in ["__consumer_offsets", "__transaction_state"] {
+        let request = metadata_of(name).with_allow_auto_topic_creation(true);
+        assert_eq!(client.ask(12, &request).topics[0].error_code, invalid.0);
+        let request = creating(vec![new_topic(name, 1, &[])]);
+        assert_eq!(client.ask(7, &request).topics[0].error_code, invalid.0);
+        assert_eq!(client.produce(name, &batch(&["v"])), Err(invalid));
+        assert!(!exists(&mut client, name));
+    }
+    client.create("__debezium-heartbeat.plant", 1, &[]);
+}
+
+/// MirrorMaker 2 leaves out the settings that are read-only or come from the broker's file.
+#[test]
+fn mirror_maker_finds_no_setting_to_copy_that_kafka_does_not_know() {
+    let (_door, mut client) = Door::open();
+    for (key, value) in [("edge.priority", "high"), ("retention.ms", "9000")] {
+        assert_eq!(alter(&mut client, key, 0, value), ErrorCode::NONE);
+        assert_eq!(config(&mut client, key), (value.to_owned(), 1));
+    }
+    let mut copied = client.ask(4, &configs_of("t")).results.remove(0).configs;
+    copied.retain(|one| !one.read_only && one.config_source != 4);
+    let names: Vec<&str> = copied.iter().map(|one| one.name.as_str()).collect();
+    assert!(names.contains(&"retention.ms"));
+    assert!(!names.iter().any(|it| it.starts_with("edge.")), "{names:?}");
+}

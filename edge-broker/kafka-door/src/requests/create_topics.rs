@@ -17,6 +17,7 @@ use crate::brokers::Cluster;
 use crate::budget::Permit;
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
+use crate::reserved::check_not_reserved;
 use crate::{NODE, PARTITIONS_MAX};
 
 pub(super) const API: Api = api!(
@@ -71,6 +72,7 @@ async fn create(
 ) -> Result<Topic, ApiError> {
     let (name, site) = (asked.name.as_str(), client.site());
     check_topic_name(name)?;
+    check_not_reserved(name)?;
     if !client.may(Resource::Topic(name, Action::Manage)) {
         client.check(Resource::Topic(name, Action::Write))?;
     }

@@ -15,6 +15,7 @@ use super::{Api, Client, api, code, each_once, text};
 use crate::brokers::{Broker, Cluster};
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
+use crate::reserved::check_not_reserved;
 
 pub(super) const API: Api = api!(
     MetadataRequest,
@@ -120,6 +121,7 @@ async fn find(
     let Some(until) = until.filter(|_| may_create) else {
         return found;
     };
+    check_not_reserved(name.as_str()).map_err(|error| error.code)?;
     let left = until.checked_duration_since(Instant::now());
     let left = left.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
     let settings = client.door.forward_rules.settings_for(name.as_str());

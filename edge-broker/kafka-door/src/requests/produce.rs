@@ -15,7 +15,7 @@ use door::accounts::Access;
 use door::{rights, wall_ms, within};
 use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
 use kafka_wire::protocol::{
-    ApiKey, BatchIndexAndErrorMessage, ErrorCode, Message, PartitionProduceData,
+    ApiKey, BatchIndexAndErrorMessage, ErrorCode, KafkaString, Message, PartitionProduceData,
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
     response_frame,
 };
@@ -24,6 +24,7 @@ use kafka_wire::{BatchHeader, BatchRules, Compression, InvalidBatch, RecordBatch
 use super::{Answer, Api, Client, Closed};
 use crate::client::rights::{Action, Resource, partition};
 use crate::error::ApiError;
+use crate::reserved::check_not_reserved;
 
 /// Versions 0 to 2 are only named: an older librdkafka does not compress without them
 /// (KAFKA-18659).
@@ -122,7 +123,7 @@ fn time_out_all(request: &ProduceRequest) -> Parts {
 async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -> Parts {
     let mut parts = Vec::new();
     for data in std::mem::take(&mut request.topic_data) {
-        let (topic, mut sent) = (client.topic(&data.name, Action::Write), Vec::new());
+        let (topic, mut sent) = (writable(client, &data.name), Vec::new());
         for part in data.partition_data {
             let header = BatchHeader::read(part.records.as_deref().unwrap_or_default());
             let (index, tp) = (part.index, partition(&topic, part.index));
@@ -139,6 +140,20 @@ async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -
         parts.push((TopicProduceResponse::default().with_name(name), sent));
     }
     parts
+}
+
+/// The topic of that name, if it takes records from this client.
+fn writable(client: &Client, name: &KafkaString) -> Result<Arc<Topic>, ErrorCode> {
+    check_not_reserved(name.as_str()).map_err(|error| error.code)?;
+    client.topic(name, Action::Write)
+}
+
+/// Counts a refused batch, of which its client hears no more than the end of its connection.
+async fn count_refused(client: &Client, tp: Result<TopicPartition, ErrorCode>, records: &[u8]) {
+    let header = BatchHeader::read(records);
+    let count = header.map_or(0, |header| header.record_count.max(0) as u64);
+    let cause = LossCause::QueueLimit;
+    client.site().shed(cause, tp.ok(), count).await;
 }
 
 /// Hands one batch to the site; waits while its queue is full.
