@@ -39,7 +39,12 @@ fn lies() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         ("a size of 2 GiB", MAX.to_vec()),
         ("a negative size", vec![0xff; 4]),
-        ("one byte above the limit", vec![0, 0x80, 0, 1, 0, 0, 0, 9]),
+        ("9 MB of Metadata", metadata_1(&[&vec![0; 9_000_000]])),
+        ("9 MB of partitions", produce_3(&[MAX, &vec![0; 9_000_000]])),
+        (
+            "9 MB with records of 2 GiB",
+            produce_3(&[&[0, 0, 0, 1, 0, 0, 0, 0], MAX, &vec![0; 9_000_000]]),
+        ),
         ("an empty frame", framed(&[])),
         ("half a header", framed(&[0, 3, 0, 1])),
         ("HTTP", b"GET / HTTP/1.1\r\n\r\n".to_vec()),

@@ -5,6 +5,7 @@
 
 mod consumers;
 mod groups;
+mod large;
 mod metrics;
 mod quotas;
 mod records;
@@ -131,6 +132,24 @@ fn a_version_that_is_not_served_closes_the_connection() {
         frame[4..8].copy_from_slice(&[0, key, 0, version]);
         client.send_bytes(&frame, PATIENCE);
         assert_eq!(client.frame(PATIENCE), Err(End::Closed), "{key} v{version}");
+    }
+}
+
+#[test]
+fn the_log_names_a_client_that_is_too_old_and_what_it_needs() {
+    for (key, version, words) in [
+        (0, 2, "it sends Produce version 2, and needs 3 to 11"),
+        (1, 3, "it sends Fetch version 3, and needs 4 to 17"),
+    ] {
+        let gateway = Gateway::fresh();
+        let mut client = gateway.kafka();
+        let mut frame = frame_of(1, &metadata_of("t"));
+        frame[4..8].copy_from_slice(&[0, key, 0, version]);
+        client.send_bytes(&frame, PATIENCE);
+        assert_eq!(client.frame(PATIENCE), Err(End::Closed));
+        gateway.wait_for_line(words, PATIENCE);
+        let named = ["client \"raw\" from 127.0.0.1", "too old", "Kafka 2.1"];
+        test_support::assert_contains_all(&gateway.said().join("\n"), &named);
     }
 }
 

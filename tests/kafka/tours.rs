@@ -16,11 +16,12 @@
 use std::ops::Range;
 use std::process::Command;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, create_topic};
 use crate::clients::{consume, go, kcat, node, produce, python};
 use crate::clients::{facts, sorted};
+use test_support::gateway::Setup;
 use test_support::process::run;
-use test_support::proved;
+use test_support::{proved, scratch};
 
 /// The timestamp of message 0; each further one is a millisecond later.
 const TIME_MS: u64 = 1_700_000_000_000;
@@ -70,6 +71,26 @@ fn each(numbers: Range<u64>, line: impl Fn(u64) -> String) -> Vec<String> {
 fn kafkajs_makes_the_tour() {
     let client = node("kafkajs", "tests/kafka/js/kafkajs_tour.js");
     whole_tour("KafkaJS", client, "SCRAM-SHA-256");
+}
+
+#[test]
+fn kafkajs_sends_ten_megabytes_at_once_and_passes_a_hole() {
+    let folder = scratch();
+    let setup = Setup::on(&folder.path().join("data"));
+    let gateway = setup.start();
+    create_topic(&gateway, "wide", 12);
+    produce(&gateway.kafka_address().to_string(), "-t holed", "before");
+    gateway.stop();
+    // A store that has lost its identity lets the offsets of all partitions jump.
+    std::fs::remove_file(folder.path().join("data/identity")).unwrap();
+    let gateway = setup.start();
+    let mut client = node("kafkajs", "tests/kafka/js/extremes.js");
+    let lines = run(client.arg(gateway.kafka_address().to_string()));
+    let expected = ["partitions 12", "refused MESSAGE_TOO_LARGE", "read before"];
+    assert_eq!(lines, expected);
+    let stored = gateway.log("wide");
+    assert!(stored.len() == 1000 && stored.iter().all(|one| one.offset >= 1 << 32));
+    proved!("KafkaJS: 10 MB in one request, MESSAGE_TOO_LARGE for 9 MiB, a hole in the log");
 }
 
 #[test]

@@ -5,10 +5,11 @@
 //!                                                  Produce ─▶ line ───▶ answers, once committed
 //! ```
 //! Produce and OffsetCommit requests are read ahead, so that those of one client share a sync. Any
-//! other request waits for the answers before it, as in Kafka.
+//! other request waits for the answers before it, as in Kafka. A very large Produce is not held in
+//! memory: its handler reads the rest of it, one batch at a time.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use door::{Stream, within};
@@ -16,30 +17,36 @@ use kafka_wire::protocol::ApiKey;
 use smol::future::{or, pending, poll_once};
 use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::budget::{Budget, Need};
+use super::budget::Need;
 use super::client::{Answer, Client, Closed, Later, Sasl};
 use super::requests;
+use super::socket::{Body, STEP_BYTES, Socket, in_step};
 
 /// So much of a request is read without room for it. A client that is not logged in sends no more.
 const HEAD_BYTES: usize = 4096;
+
+/// No larger request is read whole.
+const WHOLE_BYTES_MAX: usize = 8 << 20;
+
+/// From this size on the bytes are those of another protocol.
+const ANNOUNCED_BYTES_MAX: usize = (1 << 28) - 1;
 
 /// A request without records takes up to so many times its size once it is decoded, and at most
 /// so many bytes more.
 const DECODED_TIMES: usize = 70;
 const DECODED_BYTES_MAX: usize = 2 << 20;
 
-/// While others wait for memory, its holder has to move so many bytes in a second.
-const STEP_BYTES: usize = 64 << 10;
-const STEP: Duration = Duration::from_secs(1);
-
-/// Without others it has so long for them.
-const STEP_MAX: Duration = Duration::from_secs(60);
+const TOO_LARGE: &str = "its request is too large; send less at once";
 
 /// Requests of one connection that wait for their answers.
 const AHEAD_MAX: usize = 64;
 
-/// The socket, with a small buffer for reading.
-pub(super) type Socket = BufReader<Stream>;
+/// A request without its size, as far as it was read.
+struct Request {
+    read: Bytes,
+    /// Only a Produce has any.
+    unread_bytes: usize,
+}
 
 /// Answers requests until the client needs no SASL any more.
 pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket, Closed> {
@@ -108,17 +115,22 @@ fn is(key: ApiKey, request: &[u8]) -> bool {
 async fn answer(
     client: &mut Client,
     socket: &mut Socket,
-    request: Bytes,
+    Request { read, unread_bytes }: Request,
 ) -> Result<Option<Later>, Closed> {
-    let is_produce = is_produce(&request);
-    // A long poll or a join ends when its client does. Records are stored all the same.
-    let gone = async {
-        if is_produce || socket.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
-            return pending().await;
+    let outcome = match unread_bytes {
+        0 => answer_whole(client, socket, read).await?,
+        _ => {
+            let budget = client.door.requests.clone();
+            let body = Body {
+                socket,
+                budget,
+                read,
+                unread_bytes,
+            };
+            requests::answer_streamed(client, body).await?
         }
-        Err(Closed::Gone)
     };
-    let frame = match or(requests::answer(client, request), gone).await? {
+    let frame = match outcome {
         Answer::Now(frame) => frame,
         Answer::Later(later) => return Ok(Some(later)),
     };
@@ -130,13 +142,46 @@ async fn answer(
     }
 }
 
-/// The next request, without its size. Its memory is taken before the body is read.
-async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed> {
-    let (mut size, budget) = ([0; 4], client.door.requests.clone());
+async fn answer_whole(
+    client: &mut Client,
+    socket: &mut Socket,
+    request: Bytes,
+) -> Result<Answer, Closed> {
+    let is_produce = is_produce(&request);
+    // A long poll or a join ends when its client does. Records are stored all the same.
+    let gone = async {
+        if is_produce || socket.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
+            return pending().await;
+        }
+        Err(Closed::Gone)
+    };
+    or(requests::answer(client, request), gone).await
+}
+
+/// The next request.
+async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Closed> {
+    let mut size = [0; 4];
     in_step(None, socket.read_exact(&mut size)).await?;
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
     in_step(None, socket.read_exact(&mut head)).await?;
+    let whole_bytes_max = client.door.settings.request_bytes_max.min(WHOLE_BYTES_MAX);
+    let (read, unread_bytes) = match size <= whole_bytes_max {
+        true => (read_rest(client, socket, head, size).await?, 0),
+        false if is_produce(&head) => (head.into(), size - HEAD_BYTES),
+        false => return Err(Closed::For(TOO_LARGE, format!("{size} bytes announced"))),
+    };
+    Ok(Request { read, unread_bytes })
+}
+
+/// A whole request. Its memory is taken before the body is read.
+async fn read_rest(
+    client: &mut Client,
+    socket: &mut Socket,
+    head: Vec<u8>,
+    size: usize,
+) -> Result<Bytes, Closed> {
+    let budget = client.door.requests.clone();
     let decoded = (size * DECODED_TIMES).min(size + DECODED_BYTES_MAX);
     client.request = match is_produce(&head) {
         true => budget.take(Need::Usual, size).await,
@@ -161,7 +206,7 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Bytes, Closed>
 fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
     let size = u32::from_be_bytes(bytes) as usize;
     let bytes_max = match client.may_come_in() {
-        true => client.door.settings.request_bytes_max,
+        true => ANNOUNCED_BYTES_MAX,
         false => HEAD_BYTES,
     };
     let what = match bytes {
@@ -170,7 +215,7 @@ fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
         [0x10, ..] => "it speaks MQTT, and this is the port for Kafka clients",
         [b'A'..=b'Z', ..] => "it speaks HTTP, and this is the port for Kafka clients",
         _ if !client.may_come_in() => "it sends a large request before its login",
-        _ => "its request is too large; send less at once, or raise kafka.request_bytes_max",
+        _ => TOO_LARGE,
     };
     Err(Closed::For(what, format!("{size} bytes announced")))
 }
@@ -187,22 +232,4 @@ async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Resul
     }
     client.answer.set(0);
     Ok(())
-}
-
-/// Waits for a step of reading or writing. Its bytes hold a part of `budget` meanwhile.
-async fn in_step(
-    budget: Option<&Budget>,
-    step: impl Future<Output = std::io::Result<()>>,
-) -> Result<(), Closed> {
-    let stalled = async {
-        let begun = Instant::now();
-        loop {
-            smol::Timer::after(STEP).await;
-            if budget.is_some_and(Budget::is_wanted) || begun.elapsed() >= STEP_MAX {
-                let what = "it stalls in the middle of a request or an answer";
-                return Err(Closed::For(what, String::new()));
-            }
-        }
-    };
-    or(async { Ok(step.await?) }, stalled).await
 }

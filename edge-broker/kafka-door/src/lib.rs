@@ -22,6 +22,7 @@ mod pattern;
 mod requests;
 mod reserved;
 mod settings;
+mod socket;
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};

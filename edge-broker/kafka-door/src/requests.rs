@@ -54,6 +54,7 @@ use kafka_wire::protocol::{ApiKey, ErrorCode, KafkaString, parse_request_header}
 
 use super::client::Client;
 use crate::client::{Answer, Closed};
+use crate::socket::Body;
 
 /// A request that the door serves.
 struct Api {
@@ -148,22 +149,63 @@ pub(super) async fn answer(client: &mut Client, mut frame: Bytes) -> Result<Answ
     if client.speaks_bare() {
         return Ok(Answer::Now(bare(client, &frame).await));
     }
-    let header = parse_request_header(&mut frame)?;
-    let (key, version, id) = (header.api_key, header.api_version, header.correlation_id);
-    client.note_id(header.client_id.as_ref());
-    drop(header);
-    let api = APIS.iter().find(|api| api.key as i16 == key);
-    let Some(api) = api.filter(|api| api.versions.contains(&version)) else {
-        if key == ApiKey::ApiVersions as i16 {
+    let (key, version, id) = read_header(client, &mut frame)?;
+    let api = match find_api(key, version) {
+        Err(_) if key == ApiKey::ApiVersions as i16 => {
             return api_versions::too_new(id).map(Answer::Now);
         }
-        let what = "its request is not one of those that ApiVersions names";
-        return Err(Closed::For(what, format!("key {key}, version {version}")));
+        found => found?,
     };
     if !OPEN.contains(&api.key) {
         client.admit().await?;
     }
     (api.serve)(client, version, id, frame).await
+}
+
+/// Answers a Produce of which only the beginning was read.
+pub(super) async fn answer_streamed(
+    client: &mut Client,
+    mut body: Body<'_>,
+) -> Result<Answer, Closed> {
+    let size = body.bytes_left();
+    let (key, version, id) = read_header(client, &mut body.read)?;
+    find_api(key, version)?;
+    client.admit().await?;
+    produce::stream::serve(client, (version, id), size, body).await
+}
+
+/// The key, the version and the correlation id of a request.
+fn read_header(client: &mut Client, frame: &mut Bytes) -> Result<(i16, i16, i32), Closed> {
+    let header = parse_request_header(frame)?;
+    client.note_id(header.client_id.as_ref());
+    Ok((header.api_key, header.api_version, header.correlation_id))
+}
+
+/// The row that serves a request, or the reason for which none does.
+fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
+    let Some(api) = APIS.iter().find(|api| api.key as i16 == key) else {
+        let what = "its request is not one of those that ApiVersions names";
+        let name = ApiKey::from_i16(key).map_or(format!("key {key}"), |key| format!("{key:?}"));
+        return Err(Closed::For(what, format!("{name}, version {version}")));
+    };
+    let (oldest, newest) = match api.key {
+        ApiKey::Produce => (produce::OLDEST_VERSION, *api.versions.end()),
+        _ => api.versions.clone().into_inner(),
+    };
+    let what = match version {
+        _ if version < oldest => {
+            "it is too old; update its library to one for Kafka 2.1 or later, or raise the broker \
+             version that it is set to (api_version in kafka-python, Version in Sarama)"
+        }
+        _ if version > newest => {
+            "it is set to a newer broker than this one; let it ask for the versions, or set it to \
+             Kafka 3.9 or earlier"
+        }
+        _ => return Ok(api),
+    };
+    let name = api.key;
+    let sent = format!("it sends {name:?} version {version}, and needs {oldest} to {newest}");
+    Err(Closed::For(what, sent))
 }
 
 /// The answer to a message of SASL that has no header; nothing if the login fails.

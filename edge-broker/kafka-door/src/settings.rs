@@ -18,7 +18,7 @@ settings::settings! {
             "a consumer with group.protocol=consumer loses its partitions after so long without a \
              heartbeat; classic ones bring their own session.timeout.ms";
         #[serde(with = "settings::size")]
-        request_bytes_max: usize = 8 << 20, Bytes(64 * KIB, 100 * MIB),
+        request_bytes_max: usize = 100 << 20, Bytes(64 * KIB, 100 * MIB),
             "largest request; a topic has its own limit for each batch, max.message.bytes";
         #[serde(with = "settings::size")]
         in_flight_bytes_max: usize = 24 << 20, Bytes(8 * MIB, 1024 * MIB),

@@ -7,6 +7,8 @@
 //! Repeats, sequences and transactions are judged by the leader of the site, before it gives
 //! offsets.
 
+pub(super) mod stream;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,6 +37,9 @@ pub(super) const API: Api = Api {
               have 16 MiB at most",
     serve: |client, version, id, body| Box::pin(serve(client, version, id, body)),
 };
+
+/// Earlier versions carry message sets instead of record batches.
+pub(super) const OLDEST_VERSION: i16 = 3;
 
 /// The records of one batch are not larger once they are decompressed.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
@@ -78,14 +83,35 @@ async fn serve(
     let count = request.topic_data.iter();
     let count: usize = count.map(|topic| 1 + topic.partition_data.len()).sum();
     client.request.set(bytes + count * PART_BYTES);
-    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    let until = Instant::now() + timeout.max(TIMEOUT_MIN);
+    let until = deadline(&request);
     let parts = match request.acks == NO_ACKS || await_leader(client.site(), until).await {
         true => send_all(client, version, &mut request).await,
         false => time_out_all(&request),
     };
-    let (site, acks) = (client.site().clone(), request.acks);
-    Ok(client.later(async move {
+    Ok(answer_later(
+        client,
+        (version, correlation_id),
+        request.acks,
+        parts,
+        until,
+    ))
+}
+
+/// The time by which a request that begins now has its answer.
+fn deadline(request: &ProduceRequest) -> Instant {
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    Instant::now() + timeout.max(TIMEOUT_MIN)
+}
+
+fn answer_later(
+    client: &mut Client,
+    (version, correlation_id): (i16, i32),
+    acks: i16,
+    parts: Parts,
+    until: Instant,
+) -> Answer {
+    let site = client.site().clone();
+    client.later(async move {
         let response = settle_all(&site, parts, until).await;
         match acks {
             NO_ACKS => no_answer(&response),
@@ -95,7 +121,7 @@ async fn serve(
                 &response,
             )?),
         }
-    }))
+    })
 }
 
 /// Whether the site has a leader by this time. Without one, the retries of a producer would fill
@@ -125,14 +151,10 @@ async fn send_all(client: &Client, version: i16, request: &mut ProduceRequest) -
     for data in std::mem::take(&mut request.topic_data) {
         let (topic, mut sent) = (writable(client, &data.name), Vec::new());
         for part in data.partition_data {
-            let header = BatchHeader::read(part.records.as_deref().unwrap_or_default());
-            let (index, tp) = (part.index, partition(&topic, part.index));
+            let (index, records) = (part.index, part.records.clone().unwrap_or_default());
             let outcome = send(client, (version, request), &topic, part).await;
             if request.acks == NO_ACKS && outcome.is_err() {
-                // Its client hears no more than the end of its connection.
-                let count = header.map_or(0, |header| header.record_count.max(0) as u64);
-                let cause = LossCause::QueueLimit;
-                client.site().shed(cause, tp.ok(), count).await;
+                count_refused(client, partition(&topic, index), &records).await;
             }
             sent.push((index, outcome));
         }
