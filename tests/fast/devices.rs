@@ -1,5 +1,7 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
+mod serial_ports;
+
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt;
@@ -15,7 +17,7 @@ use test_support::mqtt::SOON;
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::sensor::{KEY_HEX, Sensor, serial_line};
-use test_support::{eventually, scratch};
+use test_support::{assert_contains_all, eventually, scratch};
 
 /// A gateway with an open device door, and a device that may connect.
 fn start(dir: &std::path::Path) -> (Gateway, SocketAddr) {
@@ -81,6 +83,49 @@ fn a_device_may_use_its_own_topics_until_it_is_revoked() {
     });
     // Keys are shown to nobody.
     gateway.refusal(&["tail", "_devices", "--from-beginning", "-e"]);
+}
+
+#[test]
+fn the_list_shows_who_is_connected_and_when_each_was_last_heard() {
+    let dir = scratch();
+    let (gateway, address) = start(dir.path());
+    add(&gateway, "press-7");
+    let listed = || gateway.json("device list")[0].clone();
+    let heard_ms = || listed()["heard_ms"].as_i64();
+    assert!(listed()["connected"] == false && heard_ms().is_none());
+
+    let mut sensor = Sensor::new("press-7");
+    let topic = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.drive_until(address, |sensor| sensor.client.is_open());
+    let opened_ms = heard_ms().unwrap();
+    let list = gateway.ask(&["device", "list"]);
+    assert_contains_all(&list, &["CONNECTED", "LAST HEARD", "127.0.0.1:"]);
+    std::thread::sleep(Duration::from_millis(300));
+    sensor.publish(address, topic, "1");
+    sensor.drive_until(address, |sensor| sensor.client.is_empty());
+    sensor.cut();
+    eventually("it has left", SOON, || {
+        (listed()["connected"] == false).then_some(())
+    });
+    assert!(heard_ms().unwrap() > opened_ms + 150);
+
+    gateway.ask(&["device", "revoke", "press-7"]);
+    add(&gateway, "press-7");
+    assert_eq!(heard_ms(), None);
+}
+
+#[test]
+fn two_devices_with_one_name_are_named_in_the_log() {
+    let dir = scratch();
+    let (gateway, address) = start(dir.path());
+    add(&gateway, "press-7");
+    let mut twins = [Sensor::new("press-7"), Sensor::new("press-7")];
+    for twin in [0, 1, 0] {
+        twins[twin].events.clear();
+        twins[twin].drive_until(address, |twin| !twin.events.is_empty());
+    }
+    gateway.wait_for_line("which ends its session on 127.0.0.1:", SOON);
+    gateway.wait_for_line("two devices are called press-7, on 127.0.0.1:", SOON);
 }
 
 /// Carries out commands until `count` are done; their texts.

@@ -136,6 +136,15 @@ pub struct DeviceInfo {
     pub allow: Vec<String>,
     /// When it was added.
     pub added_ms: i64,
+    /// Whether it is connected to this gateway.
+    #[serde(default)]
+    pub connected: bool,
+    /// The network address or the port of its last session here since the gateway started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<String>,
+    /// When its last frame came in that session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heard_ms: Option<i64>,
     /// Its key; only where it was just added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,

@@ -21,7 +21,7 @@ use smol::future::or;
 
 use super::central_acks::CentralAcks;
 use super::commands::{Command, Commands};
-use super::presence::Lease;
+use super::presence::{Arrival, Lease, Takeover};
 use super::registry::Device;
 use super::{Door, PAUSE};
 
@@ -74,6 +74,8 @@ pub struct Client {
     held: Held,
     under_way: Option<Appending>,
     looked_ms: u64,
+    /// Frames of the session at the last look.
+    frames: u64,
     /// Until then nobody is let in.
     closed_to_ms: u64,
 }
@@ -167,6 +169,7 @@ impl Client {
             open: None,
             under_way: None,
             looked_ms: 0,
+            frames: 0,
             closed_to_ms: 0,
         }
     }
@@ -306,8 +309,23 @@ impl Client {
         }
     }
 
+    fn warn_of_takeover(&self, name: &str, arrival: &Arrival) {
+        let (door, line) = (&self.door, &self.line);
+        match door.presence.takeover(name, arrival) {
+            Some(Takeover::Twin(other)) if door.may_say(name, "twin") => log::warn!(
+                "two devices are called {name}, on {other} and on {line}, and disconnect each \
+                 other; give one of them its own name and key: edge-broker device add NAME"
+            ),
+            Some(Takeover::Alive(other)) if door.may_say(name, "takeover") => log::info!(
+                "device {name} connects on {line}, which ends its session on {other}; it has \
+                 restarted or moved, or two devices have this name"
+            ),
+            _ => {}
+        }
+    }
+
     /// The device whose key was proved, and its lease, if there is room for it.
-    async fn admit(&mut self, name: &str) -> Option<(Arc<Device>, Lease)> {
+    async fn admit(&mut self, name: &str, boot: u64) -> Option<(Arc<Device>, Lease)> {
         // Messages of an earlier session on this line come again.
         self.waiting.clear();
         self.held.set(0);
@@ -319,8 +337,11 @@ impl Client {
             log::warn!("device {name} has to wait: device.connections_max devices are connected");
         }
         let (_, device) = self.asked.take().filter(|_| !is_full)?;
+        let (line, now_ms) = (self.line.clone(), self.door.now_ms());
+        let arrival = Arrival { line, boot, now_ms };
+        self.warn_of_takeover(name, &arrival);
         // Its earlier connection may wait for something itself.
-        let lease = within(ENTER_MAX, self.door.presence.enter(name)).await?;
+        let lease = within(ENTER_MAX, self.door.presence.enter(name, arrival)).await?;
         // It may have been revoked since it said who it is.
         let now = self.door.registry.get(name).await.ok()??;
         (now == device).then_some((device, lease))
@@ -336,7 +357,7 @@ impl Client {
         filters: Vec<String>,
     ) -> Result<(), End> {
         let name = &numbers.device;
-        let Some((device, lease)) = self.admit(name).await else {
+        let Some((device, lease)) = self.admit(name, numbers.boot).await else {
             session.deny(Denial::Busy);
             return Ok(());
         };
@@ -501,8 +522,13 @@ impl Client {
         Ok(())
     }
 
-    /// Looks whether the device is still welcome, and how far central has its messages.
+    /// Notes whether the device was heard. From time to time it also looks whether the device is
+    /// still welcome, and how far central has its messages.
     pub async fn look(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
+        let before = std::mem::replace(&mut self.frames, session.counters().frames);
+        if let Some(open) = self.open.as_ref().filter(|_| before != self.frames) {
+            open.lease.note_heard(now_ms);
+        }
         let is_due = self.deadline_ms().is_some_and(|at_ms| now_ms >= at_ms);
         let Some(open) = self.open.as_mut().filter(|_| is_due) else {
             return Ok(());

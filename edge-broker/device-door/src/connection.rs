@@ -19,6 +19,7 @@ use smol::Timer;
 use smol::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::client::{Client, ClientEvent, End};
+use super::metrics::Errors;
 use super::sessions::Sessions;
 use super::{Door, PAUSE};
 
@@ -40,6 +41,8 @@ pub struct Connection<S> {
     line: S,
     name: Arc<str>,
     sessions: Sessions,
+    /// The part of their errors that the door's counters have.
+    counted: Errors,
     /// Boxed: a map has room for eleven from the first one on.
     clients: BTreeMap<u8, Box<Client>>,
     /// Its place among connections that have not proved a key.
@@ -75,6 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             line,
             name: name.into(),
             sessions,
+            counted: Errors::default(),
             clients: BTreeMap::new(),
             is_connection: guest.is_some(),
             guest,
@@ -91,9 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 break end;
             }
         };
-        for address in self.clients.keys() {
-            count(&self.door, &mut self.sessions, *address);
-        }
+        self.count();
         if let End::Refused(why) = &end {
             log::debug!(
                 "{} is sent away, the store takes nothing now: {why}",
@@ -108,6 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     async fn turn(&mut self) -> Result<(), End> {
         // Boxed: ten thousand quiet devices wait in `next`, which takes little.
         Box::pin(self.handle_outputs()).await?;
+        self.count();
         self.write().await?;
         match self.next().await {
             Event::Read(0) => return Err(End::Gone),
@@ -164,7 +167,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let others = others.filter(|(at, client)| **at != address && client.name() == name);
         let others: Vec<u8> = others.map(|(at, _)| *at).collect();
         for other in others {
-            log::warn!("two devices on {} are called {name}", self.name);
+            if self.door.may_say(name, "twin") {
+                log::warn!("two devices on {} are called {name}", self.name);
+            }
             self.restart(other, false)?;
         }
         Ok(())
@@ -203,7 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Begins anew with one device of the line, at once or after a pause.
     fn restart(&mut self, address: u8, has_pause: bool) -> Result<(), End> {
-        count(&self.door, &mut self.sessions, address);
+        self.count();
         self.clients.remove(&address);
         if has_pause {
             let mut client = Client::new(self.door.clone(), self.name.clone());
@@ -211,7 +216,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.clients.insert(address, Box::new(client));
         }
         let restarted = self.sessions.restart(address, self.door.now_ms());
+        self.counted = self.sessions.errors();
         restarted.map_err(|_| End::Gone)
+    }
+
+    /// Adds the new errors of the line to the door's counters.
+    fn count(&mut self) {
+        let before = std::mem::replace(&mut self.counted, self.sessions.errors());
+        self.door.counters.add(before, self.counted);
     }
 
     /// Waits for the next thing to happen.
@@ -273,12 +285,5 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Some(Ok(())) => Ok(()),
             _ => Err(End::Gone),
         }
-    }
-}
-
-/// Adds the sums of a session that ends to those of the door.
-fn count(door: &Door, sessions: &mut Sessions, address: u8) {
-    if let Some(session) = sessions.get(address) {
-        door.counters.add(&session.counters());
     }
 }

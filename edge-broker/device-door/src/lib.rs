@@ -21,6 +21,7 @@ mod settings;
 mod unix;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -39,6 +40,7 @@ use self::connection::Connection;
 use self::metrics::Counters;
 pub use self::metrics::DeviceStats;
 use self::presence::Presence;
+pub use self::presence::Seen;
 use self::registry::Registry;
 use self::sessions::Sessions;
 use self::settings::Seal;
@@ -60,8 +62,22 @@ struct Door {
     watchers: Watchers,
     guests: Guests,
     counters: Counters,
+    /// By the key of the configuration that names the port.
+    faults: Mutex<BTreeMap<String, PortFault>>,
     said: Mutex<SaidLately>,
     begun: Instant,
+}
+
+/// A serial port or the Unix socket, while no device gets through it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PortFault {
+    /// Its path.
+    pub path: String,
+    /// The cause in words.
+    pub message: String,
+    /// The remedy.
+    pub fix: String,
 }
 
 /// The running door.
@@ -102,11 +118,10 @@ async fn open(
         let accept = accept(door.clone(), listener);
         site.spawn("device listener", accept)
     });
-    let lines = settings.serial.iter().filter(|line| !line.path.is_empty());
-    let lines = lines.map(|line| {
-        let serve = serial::serve(door.clone(), line.clone());
-        site.spawn("serial line", serve)
-    });
+    let lines = settings.serial.iter().cloned().enumerate();
+    let lines = lines
+        .filter(|(_, line)| !line.path.is_empty())
+        .map(|(at, line)| site.spawn("serial line", serial::serve(door.clone(), at, line)));
     let commands = site.spawn("commands for devices", commands.follow());
     let unix = site.spawn("device socket", unix::serve(door.clone()));
     let tasks = listeners.chain(lines).chain([commands, unix]);
@@ -153,6 +168,7 @@ impl Door {
             watchers: Watchers::default(),
             guests: Guests::default(),
             counters: Counters::default(),
+            faults: Mutex::default(),
             said: Mutex::new(SaidLately::new(60_000)),
             begun: Instant::now(),
         }
@@ -186,6 +202,14 @@ impl Door {
         self.begun.elapsed().as_millis() as u64
     }
 
+    fn set_fault(&self, key: &str, fault: Option<PortFault>) {
+        let mut faults = lock(&self.faults);
+        match fault {
+            Some(fault) => faults.insert(key.to_owned(), fault),
+            None => faults.remove(key),
+        };
+    }
+
     /// Whether to log this about a device now: once a minute.
     fn may_say(&self, name: &str, what: &'static str) -> bool {
         let mut said = lock(&self.said);
@@ -208,7 +232,7 @@ impl Devices {
     pub async fn revoke(&self, name: &str) -> Result<(), TopicError> {
         self.door.registry.remove(name).await?;
         // Its connection ends first, and cannot leave anything behind.
-        drop(self.door.presence.enter(name).await);
+        self.door.presence.remove(name).await;
         self.door.commands.forget(name).await?;
         Ok(())
     }
@@ -221,6 +245,16 @@ impl Devices {
     /// The metrics at this moment.
     pub fn stats(&self) -> DeviceStats {
         self.door.counters.stats(self.door.presence.count())
+    }
+
+    /// The ports through which no device gets now.
+    pub fn faults(&self) -> Vec<PortFault> {
+        lock(&self.door.faults).values().cloned().collect()
+    }
+
+    /// The last contact with a device, if there was one at this gateway since its start.
+    pub fn seen(&self, name: &str) -> Option<Seen> {
+        self.door.presence.seen(name, self.door.now_ms())
     }
 
     /// Stops listening and ends every connection; what is not acknowledged comes again.

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use firmware_client::gateway;
 use serde::{Deserialize, Serialize};
 
 /// Counters of the door.
@@ -14,7 +13,14 @@ pub struct Counters {
     damaged: AtomicU64,
 }
 
-/// The same for status and metrics.
+/// The errors of a line, as its sessions have counted them.
+#[derive(Clone, Copy, Default)]
+pub struct Errors {
+    pub repeats: u64,
+    pub damaged: u64,
+}
+
+/// The counters of the door for status and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceStats {
     /// Devices that are connected.
@@ -23,9 +29,9 @@ pub struct DeviceStats {
     pub received: u64,
     /// Messages that were refused for ever.
     pub refused: u64,
-    /// Messages that came again; of sessions that ended.
+    /// Messages that came again.
     pub repeats: u64,
-    /// Frames that were damaged on the line; of sessions that ended.
+    /// Frames that were damaged on the line.
     pub damaged: u64,
 }
 
@@ -40,10 +46,12 @@ impl Counters {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    /// Adds the counters of a session that ended.
-    pub fn add(&self, of_session: &gateway::Counters) {
-        self.repeats.fetch_add(of_session.repeats, Relaxed);
-        self.damaged.fetch_add(of_session.damaged, Relaxed);
+    /// Adds what the sessions of a line have counted since `before`.
+    pub fn add(&self, before: Errors, now: Errors) {
+        let repeats = now.repeats - before.repeats;
+        self.repeats.fetch_add(repeats, Relaxed);
+        let damaged = now.damaged - before.damaged;
+        self.damaged.fetch_add(damaged, Relaxed);
     }
 
     /// All of them.

@@ -1,21 +1,61 @@
 //! The connected devices, with one connection for each name. A new connection closes the previous
-//! one, and begins once that is gone.
+//! one, and begins once that is gone. Of a device that has left, the last contact is kept.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use door::{Signal, lock};
 
+/// A connection that was heard within this time is probably not a dead one.
+const ALIVE_MS: u64 = 10_000;
+
 /// The connected devices.
 #[derive(Default)]
 pub struct Presence {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
+    /// The line and the last frame of each registered device that has left.
+    left: Mutex<HashMap<String, (Arc<str>, u64)>>,
 }
 
+/// A connection on which a device has just proved its key.
 #[derive(Default)]
+pub struct Arrival {
+    pub line: Arc<str>,
+    /// The boot value tells two devices with one name apart.
+    pub boot: u64,
+    pub now_ms: u64,
+}
+
+/// A connection that has to make way for a new one of the same name, by its line.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// It had itself closed a connection of the device that now returns, so there are two devices.
+    Twin(Arc<str>),
+    /// It was heard a moment ago. The device has restarted or moved, or there are two.
+    Alive(Arc<str>),
+}
+
+/// The last contact with a device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Seen {
+    /// Whether it is still connected.
+    pub is_connected: bool,
+    /// Its network address, or the path of its serial port or socket.
+    pub line: String,
+    /// The time since its last frame.
+    pub silent_ms: u64,
+}
+
 struct Slot {
+    line: Arc<str>,
+    boot: u64,
+    /// The boot value of the connection that this one has closed.
+    displaced: Option<u64>,
+    heard_ms: AtomicU64,
     /// The connection has to end.
     end: Signal,
     /// It is over.
@@ -40,9 +80,38 @@ impl Presence {
         lock(&self.slots).len()
     }
 
+    /// The last contact with a device, if there was one.
+    pub fn seen(&self, name: &str, now_ms: u64) -> Option<Seen> {
+        let connected = lock(&self.slots).get(name).map(|slot| slot.contact());
+        let is_connected = connected.is_some();
+        let (line, heard_ms) = connected.or_else(|| lock(&self.left).get(name).cloned())?;
+        Some(Seen {
+            is_connected,
+            line: line.to_string(),
+            silent_ms: now_ms.saturating_sub(heard_ms),
+        })
+    }
+
+    /// The connection that an arrival will close, unless that is long silent.
+    pub fn takeover(&self, name: &str, arrival: &Arrival) -> Option<Takeover> {
+        let slot = lock(&self.slots).get(name)?.clone();
+        let (line, heard_ms) = slot.contact();
+        if slot.boot != arrival.boot && slot.displaced == Some(arrival.boot) {
+            return Some(Takeover::Twin(line));
+        }
+        (arrival.now_ms < heard_ms + ALIVE_MS).then_some(Takeover::Alive(line))
+    }
+
     /// Takes the slot of a device; waits until its earlier connection is gone.
-    pub async fn enter(self: &Arc<Self>, name: &str) -> Lease {
-        let slot = Arc::<Slot>::default();
+    pub async fn enter(self: &Arc<Self>, name: &str, arrival: Arrival) -> Lease {
+        let slot = Arc::new(Slot {
+            line: arrival.line,
+            boot: arrival.boot,
+            displaced: lock(&self.slots).get(name).map(|before| before.boot),
+            heard_ms: arrival.now_ms.into(),
+            end: Signal::default(),
+            gone: Signal::default(),
+        });
         let before = lock(&self.slots).insert(name.to_owned(), slot.clone());
         let lease = Lease {
             presence: self.clone(),
@@ -56,13 +125,30 @@ impl Presence {
         lease
     }
 
+    /// Ends the connection of a device, and forgets the device.
+    pub async fn remove(self: &Arc<Self>, name: &str) {
+        drop(self.enter(name, Arrival::default()).await);
+        lock(&self.left).remove(name);
+    }
+
     /// Ends every connection.
     pub fn clear(&self) {
         lock(&self.slots).values().for_each(|one| one.end.give());
     }
 }
 
+impl Slot {
+    fn contact(&self) -> (Arc<str>, u64) {
+        (self.line.clone(), self.heard_ms.load(Relaxed))
+    }
+}
+
 impl Lease {
+    /// Notes that a frame came.
+    pub fn note_heard(&self, now_ms: u64) {
+        self.slot.heard_ms.store(now_ms, Relaxed);
+    }
+
     /// Ready once the connection has to end.
     pub fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
         self.slot.end.poll(cx)
@@ -76,6 +162,8 @@ impl Drop for Lease {
         // Another connection may have it by now.
         if slot.is_some_and(|slot| Arc::ptr_eq(slot, &self.slot)) {
             slots.remove(&self.name);
+            let name = std::mem::take(&mut self.name);
+            lock(&self.presence.left).insert(name, self.slot.contact());
         }
         drop(slots);
         self.slot.gone.give();
@@ -92,9 +180,9 @@ mod tests {
     fn a_device_that_comes_again_waits_for_the_end_of_its_last_conversation() {
         smol::block_on(async {
             let presence = Arc::new(Presence::default());
-            let first = presence.enter("press-7").await;
-            let other = presence.enter("press-8").await;
-            let mut second = Box::pin(presence.enter("press-7"));
+            let first = presence.enter("press-7", Arrival::default()).await;
+            let other = presence.enter("press-8", Arrival::default()).await;
+            let mut second = Box::pin(presence.enter("press-7", Arrival::default()));
             assert!(poll_once(&mut second).await.is_none());
             poll_fn(|cx| first.poll_lost(cx)).await;
             assert!(poll_once(poll_fn(|cx| other.poll_lost(cx))).await.is_none());
@@ -104,5 +192,22 @@ mod tests {
             drop((second, other));
             assert_eq!(presence.count(), 0);
         });
+    }
+
+    #[test]
+    fn only_a_device_that_returns_after_it_was_displaced_is_a_twin() {
+        let arrival = |boot, now_ms| {
+            let line = format!("line {boot}").into();
+            Arrival { line, boot, now_ms }
+        };
+        let presence = Arc::new(Presence::default());
+        let takeover = |boot, now_ms| presence.takeover("press-7", &arrival(boot, now_ms));
+        let _first = smol::block_on(presence.enter("press-7", arrival(1, 0)));
+        assert_eq!(takeover(2, 1), Some(Takeover::Alive("line 1".into())));
+        let mut second = Box::pin(presence.enter("press-7", arrival(2, 0)));
+        assert!(smol::block_on(poll_once(&mut second)).is_none());
+        assert_eq!(takeover(2, ALIVE_MS), None, "the same device again");
+        assert_eq!(takeover(3, ALIVE_MS), None, "another restart");
+        assert_eq!(takeover(1, ALIVE_MS), Some(Takeover::Twin("line 2".into())));
     }
 }

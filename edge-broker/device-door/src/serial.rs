@@ -1,71 +1,84 @@
 //! Serial lines: opened when they are there, again when they were unplugged.
 
-use std::fs::{File, OpenOptions};
-use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+mod port;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::termios::{ControlModes, OptionalActions, tcgetattr, tcsetattr};
-use smol::Async;
+use smol::Timer;
+use smol::future::or;
 
+use self::port::{Fault, Port};
 use super::connection::Connection;
 use super::sessions::Sessions;
 use super::{Door, SerialSettings};
 
-/// How often a line that is not there is looked for.
+/// How often a port is looked for, or looked at while it is open.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves the devices at the end of a line, for good.
-pub(super) async fn serve(door: Arc<Door>, settings: SerialSettings) {
-    let path = &settings.path;
-    let mut said = String::new();
+/// One `[[device.serial]]` section at work.
+struct Line {
+    door: Arc<Door>,
+    settings: SerialSettings,
+    /// The key of its path, which tells two sections with one path apart.
+    key: String,
+}
+
+/// Serves the devices at the end of a line, for good. `index` is the place of its section.
+pub(super) async fn serve(door: Arc<Door>, index: usize, settings: SerialSettings) {
+    let key = format!("device.serial[{index}].path");
+    let line = Line {
+        door,
+        settings,
+        key,
+    };
     loop {
-        match open(&settings).and_then(Async::new) {
-            Ok(port) => {
-                log::info!("serial line {path} is open, {} baud", settings.baud);
-                said.clear();
-                match sessions(&door, &settings) {
-                    Ok(sessions) => {
-                        let connection = Connection::new(door.clone(), port, path, sessions, None);
-                        connection.run().await;
-                    }
-                    Err(error) => log::error!("serial line {path}: {error}"),
-                }
-                log::warn!("serial line {path} is gone; it is opened again when it is back");
+        let fault = match Port::open(&line.settings) {
+            Ok(port) => or(line.guard(&port), line.talk(&port)).await,
+            Err(fault) => fault,
+        };
+        line.report(Some(fault));
+        Timer::after(LOOK_AGAIN).await;
+    }
+}
+
+impl Line {
+    /// Talks to the devices until the port is gone.
+    async fn talk(&self, port: &Port) -> Fault {
+        let (door, path, baud) = (&self.door, &self.settings.path, self.settings.baud);
+        log::info!("serial line {path} is open, {baud} baud");
+        // Frames on a serial line are not sealed: whoever reaches the wire can cut it as well.
+        let rules = door.rules(false);
+        let sessions = match self.settings.addresses.as_slice() {
+            [] => Sessions::one(rules, door.now_ms()),
+            addresses => Sessions::many(rules, addresses, baud, door.now_ms()),
+        };
+        let connection = match sessions {
+            Ok(sessions) => Connection::new(door.clone(), port.stream(), path, sessions, None),
+            Err(error) => return error.into(),
+        };
+        connection.run().await;
+        Fault::Gone
+    }
+
+    /// Looks out for other programs. No lock stops root, or a program that had the port first.
+    async fn guard(&self, port: &Port) -> Fault {
+        let path = &self.settings.path;
+        loop {
+            match port.restore_mode() {
+                Ok(true) if self.door.may_say(path, "mode") => log::warn!(
+                    "another program changed the settings of serial port {path}; they are restored"
+                ),
+                Ok(_) => {}
+                Err(_) => return Fault::Gone,
             }
-            Err(error) => {
-                let why = error.to_string();
-                if why != said {
-                    log::warn!("serial line {path} cannot be opened, tried each second: {why}");
-                    said = why;
-                }
-            }
+            self.report(port.has_other_reader().then_some(Fault::OtherReader));
+            Timer::after(LOOK_AGAIN).await;
         }
-        smol::Timer::after(LOOK_AGAIN).await;
     }
-}
 
-/// Frames on a serial line are not sealed: whoever reaches the wire can cut it as well.
-fn sessions(door: &Door, settings: &SerialSettings) -> io::Result<Sessions> {
-    let rules = door.rules(false);
-    match settings.addresses.as_slice() {
-        [] => Sessions::one(rules, door.now_ms()),
-        addresses => Sessions::many(rules, addresses, settings.baud, door.now_ms()),
+    fn report(&self, fault: Option<Fault>) {
+        let fault = fault.map(|fault| fault.describe(&self.settings));
+        self.door.set_fault(&self.key, fault);
     }
-}
-
-fn open(settings: &SerialSettings) -> io::Result<File> {
-    let flags = rustix::fs::OFlags::NOCTTY | rustix::fs::OFlags::NONBLOCK;
-    let port = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .custom_flags(flags.bits() as i32)
-        .open(&settings.path)?;
-    let mut mode = tcgetattr(&port)?;
-    mode.make_raw();
-    mode.control_modes |= ControlModes::CLOCAL | ControlModes::CREAD;
-    mode.set_speed(settings.baud)?;
-    tcsetattr(&port, OptionalActions::Now, &mode)?;
-    Ok(port)
 }

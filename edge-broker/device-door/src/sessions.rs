@@ -2,7 +2,9 @@
 
 use std::io;
 
-use firmware_client::gateway::{Line, LineRules, Output, Rules, Session};
+use firmware_client::gateway::{Counters, Line, LineRules, Output, Rules, Session};
+
+use super::metrics::Errors;
 
 /// The address of a device that has its line for itself.
 pub const ALONE: u8 = 0;
@@ -91,10 +93,29 @@ impl Sessions {
         }
     }
 
-    /// Bytes for the line.
+    /// The sums of all sessions. They fall when one is restarted.
+    pub fn errors(&self) -> Errors {
+        let add = |sum: Errors, one: Counters| Errors {
+            repeats: sum.repeats + one.repeats,
+            damaged: sum.damaged + one.damaged,
+        };
+        match self {
+            Sessions::One(session, _) => add(Errors::default(), session.counters()),
+            Sessions::Many(line, _) => line.counters().fold(Errors::default(), add),
+        }
+    }
+
+    /// Bytes for the line. A zero in front ends whatever else the device has heard, such as the
+    /// text of a console on the same port.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         match self {
-            Sessions::One(session, _) => session.take_bytes(),
+            Sessions::One(session, _) => {
+                let mut bytes = session.take_bytes();
+                if !bytes.is_empty() {
+                    bytes.insert(0, 0);
+                }
+                bytes
+            }
             Sessions::Many(line, _) => line.take_bytes(),
         }
     }

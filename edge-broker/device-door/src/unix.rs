@@ -9,7 +9,7 @@ use std::sync::Arc;
 use door::Stream;
 use smol::Async;
 
-use super::Door;
+use super::{Door, PortFault};
 
 /// Serves the socket of the configuration, if it names one, for good.
 pub(super) async fn serve(door: Arc<Door>) {
@@ -25,7 +25,14 @@ pub(super) async fn serve(door: Arc<Door>) {
     let listener = match bound {
         Ok(listener) => listener,
         Err(error) => {
-            log::error!("device.socket {path}: {error}; no device connects there");
+            let fault = PortFault {
+                message: format!("devices cannot connect to the socket {path}: {error}"),
+                fix: "set device.socket to a free name in a folder that the gateway may write to, \
+                      and restart"
+                    .to_owned(),
+                path,
+            };
+            door.set_fault("device.socket", Some(fault));
             return std::future::pending().await;
         }
     };

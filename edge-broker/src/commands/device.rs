@@ -120,6 +120,13 @@ fn list(devices: &[DeviceInfo]) -> String {
     Table::of(devices)
         .left("DEVICE", |one| &one.name)
         .left("ADDED", |one| show_time(one.added_ms))
+        .left("CONNECTED", |one| {
+            let line = one.line.as_deref();
+            line.filter(|_| one.connected).unwrap_or("no")
+        })
+        .left("LAST HEARD", |one| {
+            one.heard_ms.map_or_else(|| "-".to_owned(), show_time)
+        })
         .left("MAY USE", |one| one.allow.join(" "))
         .to_string()
 }

@@ -207,7 +207,7 @@ fn devices(report: &Report) -> String {
 /// Devices with `firmware-client`, where there are any.
 fn device_door(report: &Report) -> Option<String> {
     let door = &report.device_door;
-    (door.connected + door.received > 0).then(|| {
+    (door.connected + door.received + door.damaged > 0).then(|| {
         format!(
             "{} with firmware-client   {} messages   {} refused   {} frames damaged",
             show_count(door.connected),

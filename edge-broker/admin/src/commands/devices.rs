@@ -54,10 +54,19 @@ fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
     })
 }
 
-/// All devices, by name.
+/// All devices by name, each with its last contact.
 pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
     let devices = app.devices.registry().all().await.map_err(unread)?;
-    let info = |(name, device): (&String, &Arc<Device>)| info(name.clone(), device);
+    let now_ms = door::wall_ms();
+    let info = |(name, device): (&String, &Arc<Device>)| match app.devices.seen(name) {
+        Some(seen) => DeviceInfo {
+            connected: seen.is_connected,
+            line: Some(seen.line),
+            heard_ms: Some(now_ms.saturating_sub_unsigned(seen.silent_ms)),
+            ..info(name.clone(), device)
+        },
+        None => info(name.clone(), device),
+    };
     Ok(devices.iter().map(info).collect())
 }
 

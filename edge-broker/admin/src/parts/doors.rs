@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alarm_codes::AlarmCode;
 use bridge::Bridge;
 use device_door::Devices;
 use door::Tls;
@@ -54,6 +55,11 @@ impl Part for Kafka {
 impl Part for Devices {
     fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
         report.device_door = self.stats();
+        for fault in self.faults() {
+            let code = AlarmCode::DevicePort;
+            let alarm = report::Alarm::new(code, report.time_ms, fault.message, fault.fix);
+            report.alarms.push(alarm.about(&fault.path));
+        }
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {

@@ -65,13 +65,13 @@ fn served(report: &Report, worst: &Alarm) -> String {
 
 /// Without a leader, some of what devices do has to wait.
 fn devices(report: &Report) -> &'static str {
-    match report
-        .alarms
-        .iter()
-        .any(|one| one.code == AlarmCode::SiteSpooling)
-    {
-        true => "Devices are served, except for what the alarm site.spooling lists",
-        false => "Devices are served",
+    let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
+    if is_raised(AlarmCode::SiteSpooling) {
+        "Devices are served, except for what the alarm site.spooling lists"
+    } else if is_raised(AlarmCode::DevicePort) {
+        "Devices are served, except at the port that the alarm device.port names"
+    } else {
+        "Devices are served"
     }
 }
 
