@@ -8,7 +8,7 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 
 use crate::TopicPartition;
 use crate::compaction::CompactTo;
-use crate::compaction::markers::Markers;
+use crate::compaction::markers::{Emptied, Markers};
 use crate::compaction::offset_map::OffsetMap;
 
 /// The newest offsets, and up to where they may be used.
@@ -30,8 +30,9 @@ pub enum Left {
 }
 
 impl Filter {
-    /// Leaves out what is dead. A batch that cannot be read stays.
-    pub fn reduce(&self, partition: TopicPartition, batch: &[u8]) -> Left {
+    /// Leaves out what is dead. A batch that cannot be read stays. Batches come in the order of
+    /// their offsets.
+    pub fn reduce(&self, partition: TopicPartition, batch: &[u8], emptied: &mut Emptied) -> Left {
         let Some(to) = self.to.get(&partition) else {
             return Left::Whole;
         };
@@ -41,15 +42,17 @@ impl Filter {
         if batch.base_offset() >= to.below {
             return Left::Whole;
         }
-        if let Some(goes) = self.goes_whole(partition, to, &batch) {
+        if let Some(goes) = self.goes_whole(partition, to, &batch, emptied) {
             return if goes { Left::Nothing } else { Left::Whole };
         }
         let keep = |view: &RecordView<'_>| !self.is_dead(partition, to, view);
-        match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
-            Ok(None) => Left::Nothing,
+        let left = match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
+            Ok(None) => return Left::Nothing,
             Ok(Some(left)) if left.record_count() < batch.record_count() => Left::Part(left),
             Ok(Some(_)) | Err(_) => Left::Whole,
-        }
+        };
+        emptied.note_kept(partition, &batch.header());
+        left
     }
 
     /// Takes the keys of a batch into the map, also of records that stay as they are: what they
@@ -82,8 +85,9 @@ impl Filter {
         partition: TopicPartition,
         to: &CompactTo,
         batch: &RecordBatch,
+        emptied: &mut Emptied,
     ) -> Result<u64, BatchError> {
-        if let Some(goes) = self.goes_whole(partition, to, batch) {
+        if let Some(goes) = self.goes_whole(partition, to, batch, emptied) {
             return Ok(u64::from(goes) * u64::from(batch.record_count()));
         }
         let mut dead = 0;
@@ -97,6 +101,9 @@ impl Filter {
                 self.map.note_older(partition, key);
             }
         }
+        if dead < u64::from(batch.record_count()) {
+            emptied.note_kept(partition, &batch.header());
+        }
         Ok(dead)
     }
 
@@ -106,12 +113,14 @@ impl Filter {
         partition: TopicPartition,
         to: &CompactTo,
         batch: &RecordBatch,
+        emptied: &mut Emptied,
     ) -> Option<bool> {
         let header = batch.header();
-        match header.is_control() {
-            true => Some(!self.tombstones_stay && self.markers.is_spare(partition, batch)),
-            false => to.is_aborted(&header).then_some(true),
+        if !header.is_control() {
+            return to.is_aborted(&header).then_some(true);
         }
+        let is_empty = emptied.note_marker(partition, &header);
+        Some(is_empty && !self.tombstones_stay && self.markers.is_spare(partition, batch))
     }
 
     fn is_dead(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView<'_>) -> bool {

@@ -1,19 +1,21 @@
 //! The markers of transactions that compaction leaves out.
 //!
 //! ```text
-//! one producer   data commit  data commit  data abort  data commit  data commit
-//! afterwards     data         data commit       abort  data         data commit
+//! one producer   data commit  dead commit  dead commit  data abort  dead commit  data commit
+//! afterwards     data commit                    commit       abort               data commit
 //! ```
-//! A commit marker goes when the next marker of its producer commits, too. The two transactions
-//! then look like one, and every reader comes to the same result. So ten commits a second leave one
-//! marker for each producer, and two for each abort.
+//! A commit marker stays as long as a record of its transaction does, because MQTT subscribers get
+//! the records at the marker. After that it goes if the next marker of its producer commits, too.
+//! So ten commits a second leave a marker for each record that is left, and two for each abort.
+//! Each producer's first marker among the slices that are rewritten together stays as well, because
+//! its records may be in an earlier one.
 //!
 //! An abort marker stays. A consumer is told of the aborted transaction with each fetch, and
 //! without the marker it would skip all later records of that producer. Pure.
 
 use std::collections::{HashMap, HashSet};
 
-use kafka_wire::RecordBatch;
+use kafka_wire::{BatchHeader, RecordBatch};
 
 use crate::TopicPartition;
 
@@ -69,5 +71,29 @@ impl Markers {
         known.is_some_and(|known| offset < known.last_commit)
             && !self.before_abort.contains(&(partition, offset))
             && marker.marker_commits() == Some(true)
+    }
+}
+
+/// During a walk over neighbouring slices: the producers that have no record left behind their last
+/// marker, by partition and producer id.
+#[derive(Debug, Default)]
+pub struct Emptied(HashSet<(TopicPartition, i64)>);
+
+impl Emptied {
+    /// A batch keeps some of its records.
+    pub fn note_kept(&mut self, partition: TopicPartition, batch: &BatchHeader) {
+        if batch.is_transactional() {
+            self.0.remove(&(partition, batch.producer_id));
+        }
+    }
+
+    /// Notes a marker. Returns whether its transaction is known to have no record left.
+    pub fn note_marker(&mut self, partition: TopicPartition, marker: &BatchHeader) -> bool {
+        let key = (partition, marker.producer_id);
+        let is_empty = self.0.contains(&key);
+        if self.0.len() < KNOWN_MAX {
+            self.0.insert(key);
+        }
+        is_empty
     }
 }

@@ -10,6 +10,7 @@ use kafka_wire::{BatchError, RecordBatch};
 
 use crate::compaction::CompactTo;
 use crate::compaction::filter::Filter;
+use crate::compaction::markers::Emptied;
 use crate::shared::Shared;
 use crate::{Disk, DiskError, TopicPartition, value};
 
@@ -69,11 +70,11 @@ impl Pass {
         let filter = Arc::make_mut(&mut self.filter);
         let phase = self.phase;
         let to = Arc::clone(&filter.to);
-        let mut dead_bytes = 0;
+        let (mut dead_bytes, emptied) = (0, &mut Emptied::default());
         let mut look = |partition, to: &CompactTo, batch: &RecordBatch| {
             let dead = match phase {
                 Phase::Map => filter.note(partition, to, batch).map(|()| 0),
-                Phase::Measure | Phase::Rewrite => filter.count_dead(partition, to, batch),
+                _ => filter.count_dead(partition, to, batch, emptied),
             };
             dead_bytes += share_of(batch, dead.as_ref().map_or(0, |dead| *dead));
             // A batch that cannot be read stays. It may hold records that a tombstone still hides.

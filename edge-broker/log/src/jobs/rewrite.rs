@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::{Outcome, Source};
 use crate::compaction::filter::{Filter, Left};
+use crate::compaction::markers::Emptied;
 use crate::copy::{self, Plan};
 use crate::opened::Opened;
 use crate::reduce::{is_dead, reduced};
@@ -29,6 +30,8 @@ pub fn rewrite<D: Disk>(
     let old = sources.iter().map(|source| source.number).collect();
     let opened = open_all(shared, sources)?;
     let (taken, compacted) = (RefCell::default(), RefCell::default());
+    let emptied = RefCell::default();
+    let filter = filter.map(|filter| (filter, &emptied));
     let mut frames = opened.iter().flat_map(|(source, index, slice)| {
         let frames = read_all(slice, index).filter(move |frame| is_alive(shared, source, frame));
         let reduce = |frame| reduce(frame, starts, filter, &taken, &compacted);
@@ -115,7 +118,7 @@ fn read_all<'a, V: Values>(
 fn reduce(
     mut frame: Found,
     starts: &BTreeMap<TopicPartition, i64>,
-    filter: Option<&Filter>,
+    filter: Option<(&Filter, &RefCell<Emptied>)>,
     taken: &RefCell<BTreeMap<TopicPartition, u64>>,
     compacted: &RefCell<BTreeMap<TopicPartition, u64>>,
 ) -> Option<Found> {
@@ -125,7 +128,9 @@ fn reduce(
             taken.borrow_mut().insert(partition, index);
             return;
         }
-        match filter.map_or(Left::Whole, |filter| filter.reduce(partition, batch)) {
+        let left =
+            filter.map(|(it, emptied)| it.reduce(partition, batch, &mut emptied.borrow_mut()));
+        match left.unwrap_or(Left::Whole) {
             Left::Whole => return builder.push_batch(partition, batch),
             Left::Part(left) => builder.push_batch(partition, left.bytes()),
             Left::Nothing => {}

@@ -52,7 +52,7 @@ impl World {
 }
 
 #[test]
-fn of_many_commits_one_marker_is_left_and_an_aborted_record_replaces_nothing() {
+fn of_many_commits_few_markers_are_left_and_an_aborted_record_replaces_nothing() {
     let mut world = World::new(config());
     let [committed, before_abort] = world.commit_many(7, "a");
     let aborted = world.write(7, "a");
@@ -67,8 +67,23 @@ fn of_many_commits_one_marker_is_left_and_an_aborted_record_replaces_nothing() {
     let before = [committed, before_abort, other, abort, commit_of_other];
     // The last slice has too few dead records to be worth a rewriting.
     let (rewritten, last) = left.split_at(left.partition_point(|at| *at < newest - 40));
-    assert_eq!(rewritten, before);
+    let (needed, firsts): (Vec<i64>, Vec<i64>) =
+        rewritten.iter().partition(|at| before.contains(at));
+    assert_eq!(needed, before);
+    // The first marker of each rewriting stays, because its records might be in an earlier slice.
+    let are_markers = firsts.iter().all(|at| at % 2 == 1);
+    assert!(are_markers && firsts.len() <= 10, "{firsts:?}");
     assert!(last.ends_with(&[newest, last_commit]), "{last:?}");
+}
+
+/// MQTT subscribers get the records of a transaction at its marker.
+#[test]
+fn a_commit_marker_stays_as_long_as_a_record_of_its_transaction() {
+    let mut world = World::new(config());
+    let kept = ["a", "b", "c"].map(|key| world.commit_many(7, key));
+    let left = world.compacted(CompactTo::below(kept[2][1] + 1));
+    assert!(kept.concat().iter().all(|at| left.contains(at)), "{left:?}");
+    assert!(left.len() < 60, "{left:?}");
 }
 
 #[test]
