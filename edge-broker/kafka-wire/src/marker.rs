@@ -4,24 +4,53 @@
 //! key    version i16 = 0 | kind i16: 0 aborts, 1 commits
 //! value  version i16 = 0 | epoch of the coordinator i32
 //! ```
+//! A commit marker may also have the header `edge.span`, which tells a gateway where the records of
+//! the transaction are. Kafka's clients read only the key.
 
 use bytes::Bytes;
 
 use crate::header::{
     ATTRIBUTES_AT, CONTROL_BIT, CRC_AT, LENGTH_PREFIX_BYTES, TRANSACTIONAL_BIT, put,
 };
-use crate::{BATCH_HEADER_BYTES, BatchBuilder, BatchHeader, Compression, Record, RecordBatch};
+use crate::{
+    BATCH_HEADER_BYTES, BatchBuilder, BatchHeader, Compression, Header, Record, RecordBatch,
+};
 
 impl RecordBatch {
     /// A marker as Kafka writes it, at offset 0 and without a leader epoch.
     #[must_use]
     pub fn marker(producer_id: i64, producer_epoch: i16, commits: bool, timestamp_ms: i64) -> Self {
+        let key = if commits { COMMIT } else { ABORT };
+        Self::control((producer_id, producer_epoch), key, Vec::new(), timestamp_ms)
+    }
+
+    /// A commit marker with these bytes in its header `edge.span`.
+    #[must_use]
+    pub fn marker_with_span(
+        producer_id: i64,
+        producer_epoch: i16,
+        span: Bytes,
+        timestamp_ms: i64,
+    ) -> Self {
+        let headers = vec![Header {
+            key: Bytes::from_static(SPAN),
+            value: Some(span),
+        }];
+        Self::control((producer_id, producer_epoch), COMMIT, headers, timestamp_ms)
+    }
+
+    fn control(
+        (producer_id, producer_epoch): (i64, i16),
+        key: &'static [u8],
+        headers: Vec<Header>,
+        timestamp_ms: i64,
+    ) -> Self {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
             timestamp_ms,
-            key: Some(Bytes::from_static(if commits { COMMIT } else { ABORT })),
+            key: Some(Bytes::from_static(key)),
             value: Some(Bytes::from_static(VALUE)),
-            headers: Vec::new(),
+            headers,
         });
         builder.build(0, -1).with_header(|header| {
             header.attributes |= CONTROL_BIT | TRANSACTIONAL_BIT;
@@ -61,13 +90,26 @@ impl RecordBatch {
             _ => None,
         }
     }
+
+    /// The bytes that were given to [`marker_with_span`](Self::marker_with_span).
+    #[must_use]
+    pub fn marker_span(&self) -> Option<Bytes> {
+        if !self.header().is_control() {
+            return None;
+        }
+        let records = self.decompress(MARKER_BYTES_MAX).ok()?;
+        let record = records.views().next()?.ok()?;
+        let (_, span) = record.headers().find(|(name, _)| *name == SPAN)?;
+        span.map(Bytes::copy_from_slice)
+    }
 }
 
+const SPAN: &[u8] = b"edge.span";
 const ABORT: &[u8] = &[0, 0, 0, 0];
 const COMMIT: &[u8] = &[0, 0, 0, 1];
 /// The epoch of the coordinator stays 0: only brokers read it.
 const VALUE: &[u8] = &[0; 6];
-/// Kafka does not compress markers; the record of one has 17 bytes.
+/// Kafka does not compress markers; the record of one has less than 100 bytes.
 const MARKER_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]
@@ -99,6 +141,17 @@ mod tests {
             assert_eq!((record.sequence, record.timestamp), (-1, 1234));
             assert_eq!(record.key.as_deref(), Some(&[0, 0, 0, kind][..]));
         }
+    }
+
+    #[test]
+    fn a_marker_with_a_span_is_still_a_commit_marker() {
+        let marker = RecordBatch::marker_with_span(7, 3, "span".into(), 1234);
+        assert_eq!(marker.marker_commits(), Some(true));
+        assert_eq!(marker.marker_span(), Some("span".into()));
+        assert_eq!(RecordBatch::marker(7, 3, true, 1234).marker_span(), None);
+        let read = RecordBatchDecoder::decode(&mut marker.into_bytes()).unwrap();
+        assert!(read.records[0].control);
+        assert_eq!(read.records[0].value.as_deref(), Some(VALUE));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod frame_builder;
 mod membership;
 mod proposer;
 mod retention;
+mod spans;
 mod submissions;
 mod topics;
 
@@ -29,13 +30,14 @@ use self::cursors::PendingPlans;
 use self::fences::Fences;
 pub use self::frame_builder::Proposed;
 pub use self::proposer::Proposer;
+use self::spans::OpenSpans;
 use self::submissions::Submissions;
 pub use self::topics::{PendingTopics, Planned, TopicIds};
 use super::append::Backlog;
 use super::rpc::{Asker, UNAVAILABLE};
 use super::{Outbox, Replica};
 use crate::model::cursor::PlanError;
-use crate::model::{Applied, Control, Writer, Written};
+use crate::model::{Applied, Control, State, Writer, Written};
 
 /// All that a gateway has planned or proposed as the leader, and that is not applied yet.
 ///
@@ -61,6 +63,7 @@ pub struct Leader<T> {
     proposed: BTreeMap<Writer, (u64, Written)>,
     /// The same for the sessions of MQTT clients.
     fences: Fences,
+    spans: OpenSpans,
 }
 
 /// A control entry that is not in a frame yet, and those who wait for it.
@@ -84,11 +87,13 @@ impl<T> Leader<T> {
             ends: HashMap::new(),
             proposed: BTreeMap::new(),
             fences: Fences::default(),
+            spans: OpenSpans::default(),
         }
     }
 
     /// Takes appends from now on. `resumes` says that another gateway may have led before.
-    pub fn begin(&mut self, resumes: bool) {
+    pub fn begin(&mut self, resumes: bool, state: &State) {
+        self.spans = OpenSpans::of(state);
         (self.is_ready, self.resumes) = (true, resumes);
     }
 
@@ -152,10 +157,11 @@ impl<T> Leader<T> {
     pub fn handle_applied(&mut self, applied: &Applied, replica: &Replica, out: &mut Outbox<T>) {
         let (state, index) = (&replica.state, replica.state.applied_index);
         self.topics.handle_applied(applied, state);
-        if applied.topics_changed
-            && let Some((coordinator, ..)) = &mut self.coordination.coordinator
-        {
-            coordinator.handle_topics(|tp| state.partition(tp).is_some());
+        if applied.topics_changed {
+            self.spans.handle_topics(state);
+            if let Some((coordinator, ..)) = &mut self.coordination.coordinator {
+                coordinator.handle_topics(|tp| state.partition(tp).is_some());
+            }
         }
         self.plans.complete(applied, replica, out);
         self.is_declaring &= !applied.cursors_changed;

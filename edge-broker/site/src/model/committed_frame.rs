@@ -9,8 +9,8 @@
 //! `tail` does not walk over frames: it reads one partition after the other (`Site::read`). It
 //! shares only [`Unpacked`], the records of one batch.
 //!
-//! Markers of transactions have no records here. The records of a transaction come at their place,
-//! whether it is committed later or not.
+//! Markers of transactions have no records here. The records of a transaction are in the frame that
+//! wrote them, unless the reader has moved them to that of their commit (`commits`).
 
 use edge_log::{TopicId, TopicPartition};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView, RecordsBytes};

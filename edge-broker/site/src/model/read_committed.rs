@@ -46,7 +46,8 @@ impl Committed {
         Some(next)
     }
 
-    fn counts(&self, batch: &RecordBatch) -> bool {
+    /// Whether a batch has records that count.
+    pub fn counts(&self, batch: &RecordBatch) -> bool {
         let header = batch.header();
         let is_of = |one: &Aborted| {
             one.producer_id == header.producer_id

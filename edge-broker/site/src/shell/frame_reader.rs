@@ -1,12 +1,16 @@
 //! Committed frames in log order, from memory while a reader keeps up, from the log when behind.
 
+mod transactions;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use edge_log::{Entry, Frame, Item};
 use kafka_wire::RecordBatch;
 
+use self::transactions::ReadCommitted;
 use crate::model::FrameReadError;
+use crate::model::commits::Commits;
 use crate::model::committed_frame::CommittedFrame;
 use crate::shell::frame_cache::{Found, WithProposal};
 use crate::shell::notify::Listener;
@@ -26,6 +30,8 @@ pub struct FrameReader {
     read_bytes: usize,
     read_ahead: VecDeque<WithProposal>,
     own_parcel: u64,
+    /// None if transactions come as they were written.
+    read_committed: Option<Box<ReadCommitted>>,
 }
 
 impl FrameReader {
@@ -39,6 +45,7 @@ impl FrameReader {
             read_bytes: READ_BYTES,
             read_ahead: VecDeque::new(),
             own_parcel: 0,
+            read_committed: None,
         }
     }
 
@@ -73,6 +80,9 @@ impl FrameReader {
             if let Some(frame) = self.try_next() {
                 return Ok(Some(frame));
             }
+            if let Some(piece) = self.next_piece().await? {
+                return Ok(Some(Arc::new(piece)));
+            }
             // A binding of its own: the lock must not live across an await.
             let found = self.shared.recent().find(self.next_index);
             match found {
@@ -85,6 +95,9 @@ impl FrameReader {
 
     /// The next one if it is committed already and in memory.
     pub fn try_next(&mut self) -> Option<Arc<CommittedFrame>> {
+        if self.is_midway() {
+            return None;
+        }
         let (frame, own_parcel) = match self.read_ahead.pop_front() {
             Some(frame) => frame,
             None => match self.shared.recent().find(self.next_index) {
@@ -98,7 +111,7 @@ impl FrameReader {
         };
         self.next_index = self.next_index.max(frame.index + 1);
         self.own_parcel = own_parcel;
-        Some(frame)
+        Some(self.first_piece(frame))
     }
 
     /// The number of the proposal in the last frame that was returned, if this gateway took its
@@ -110,7 +123,8 @@ impl FrameReader {
     /// The index that `next` looks for first.
     pub fn next_index(&self) -> u64 {
         let read_ahead = self.read_ahead.front();
-        read_ahead.map_or(self.next_index, |(frame, _)| frame.index)
+        let next = read_ahead.map_or(self.next_index, |(frame, _)| frame.index);
+        self.commits().map_or(next, Commits::index)
     }
 
     async fn read_log(&mut self, to: u64) -> Result<(), FrameReadError> {

@@ -5,10 +5,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
-use edge_log::{Checkpoint, TopicPartition};
+use edge_log::{Checkpoint, TopicId, TopicPartition};
 
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{Lack, PeerMessage};
+use crate::model::commits::CommitLag;
 use crate::model::cursor::{CursorConfig, CursorStatus};
 use crate::model::memory::Memory;
 use crate::model::referee::Question;
@@ -54,6 +55,8 @@ pub(crate) struct Shared {
     pub marks: RwLock<HashMap<TopicPartition, Marks>>,
     /// Aborted transactions of the partitions that have any; published before their marks.
     pub aborted: RwLock<HashMap<TopicPartition, Vec<Aborted>>>,
+    /// Of the topics in which readers have met commits, for those who watch removals.
+    pub commit_lags: Mutex<HashMap<TopicId, CommitLag>>,
     pub watchers: Watchers,
     /// The cursors of this gateway's configuration. `marks` has those of the first one.
     pub own_cursors: Vec<CursorConfig>,

@@ -126,6 +126,7 @@ impl Site {
             memory,
             marks: RwLock::default(),
             aborted: RwLock::default(),
+            commit_lags: Mutex::default(),
             watchers: Default::default(),
             own_cursors: config.cursors(),
             cursor_marks: Default::default(),

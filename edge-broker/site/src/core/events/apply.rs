@@ -93,7 +93,7 @@ impl<T> SiteCore<T> {
         // Applying the news leads back here.
         if is_due && !self.proposer.announce_news(replica, consensus) {
             let leader = self.leader.get_or_insert_with(Leader::new);
-            leader.begin(!consensus.is_alone(replica));
+            leader.begin(!consensus.is_alone(replica), &replica.state);
             self.appender
                 .uncommitted_mut()
                 .turn_to(Some((replica.store_id, term)));

@@ -17,13 +17,13 @@ use super::proposer::Proposer;
 use crate::core::coordinator::{Call, Coordinator, Decided, Outcome};
 use crate::core::rpc::{CALLS_MAX, Requester, UNAVAILABLE};
 use crate::core::{Consensus, Disk, FRAME_BYTES_MAX, Outbox, Replica};
-use crate::model::{Aborted, Control, Level, Now, ProducerEpoch, Refused, State};
+use crate::model::{Aborted, Control, Level, Now, Refused, State};
 
 /// The memory of the state is counted no more often.
 const COUNT_MS: u64 = 1000;
 
 /// A marker with its place in a frame, about.
-const MARKER_BYTES: usize = 128;
+const MARKER_BYTES: usize = 144;
 
 /// The memory that Kafka clients take in the state. Every gateway counts it, leader or not.
 #[derive(Default)]
@@ -243,11 +243,8 @@ impl<T> Leader<T> {
         let exists = |tp: TopicPartition| {
             replica.state.partition(tp).is_some() && !self.topics.deleting.contains(&tp.topic)
         };
-        let batch = |&(tp, producer, commits): &(_, ProducerEpoch, _)| {
-            let marker = RecordBatch::marker(producer.id, producer.epoch, commits, now.wall_ms);
-            (tp, marker)
-        };
-        markers.filter(|one| exists(one.0)).map(batch).collect()
+        let markers = markers.copied().filter(|one| exists(one.0));
+        self.spans.markers(markers, now.wall_ms)
     }
 
     /// Tells the replies whose decisions are committed.

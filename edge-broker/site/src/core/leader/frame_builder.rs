@@ -224,6 +224,7 @@ impl<T> Leader<T> {
         proposer.count_records(records.map(u64::from).sum(), payload_bytes);
         self.resumes = false;
         out.touch(draft.ends.keys().copied());
+        self.spans.note(index, &draft.batches);
         self.ends.extend(draft.ends);
         self.fences.add(draft.fences);
         let writers = draft.writers.into_iter();

@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use edge_log::sim::MemDisk;
 use edge_log::{StoreConfig, TopicPartition};
-use kafka_wire::{Compression, Record};
+use kafka_wire::{BatchBuilder, Compression, Record};
 
 use super::*;
+use crate::coordinator::{Call, TransactionCall};
+use crate::state::ProducerEpoch;
 use crate::{AckLevel, AppendRequest, LogPosition, Site, SiteConfig, Unpacked};
 
 fn config(bytes_max: u64) -> SiteConfig {
@@ -139,6 +141,106 @@ fn one_retained_topic_set_again_and_again_pushes_nothing_out_of_a_small_store() 
         let (found, gone) = read_all(&site, orders, 40).await;
         assert_eq!((found.len(), gone), (40, vec![]));
         assert_eq!(site.status().await.ledger, []);
+        site.stop().await;
+    });
+}
+
+/// Begins a transaction, and writes batches of 100 kB.
+async fn transact(site: &Site, tp: TopicPartition, count: i32) -> ProducerEpoch {
+    let init = TransactionCall::Init {
+        timeout_ms: 900_000,
+        was: None,
+        fresh_id: 7,
+    };
+    let producer: ProducerEpoch = site.call(call(init)).await.unwrap();
+    let add = TransactionCall::AddPartitions(producer, vec![tp]);
+    site.call::<()>(call(add)).await.unwrap();
+    for sequence in 0..count {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&Record {
+            value: Some(vec![7; 100_000].into()),
+            ..Record::default()
+        });
+        let batch = builder.build(0, -1).in_transaction();
+        let batch = batch.with_producer(producer.id, producer.epoch, sequence);
+        let request = AppendRequest::batches(vec![(tp, batch)], AckLevel::Disk);
+        site.append(request).await.unwrap().await.unwrap();
+    }
+    producer
+}
+
+fn call(call: TransactionCall) -> Call {
+    Call::Transaction("job".into(), call)
+}
+
+/// Commits, and returns the index of the frame with the marker.
+async fn commit(site: &Site, producer: ProducerEpoch) -> u64 {
+    let end = TransactionCall::End(producer, true);
+    site.call::<()>(call(end)).await.unwrap();
+    site.committed_index()
+}
+
+#[test]
+fn a_large_transaction_comes_in_small_pieces_with_the_frame_that_commits_it() {
+    smol::block_on(async {
+        let disk = MemDisk::new(1);
+        let (site, _) = Site::open_on(disk.clone(), config(48 << 20)).unwrap();
+        let tp = topic(&site, "orders", &[]).await;
+        let producer = transact(&site, tp, 30).await;
+        append(&site, tp, "plain", 1).await;
+        site.stop().await;
+        let (site, _) = Site::open_on(disk.restarted(), config(48 << 20)).unwrap();
+        append(&site, tp, "plain", 1).await;
+        let index = commit(&site, producer).await;
+        let mut frames = site.frames(Some(1)).reading(250_000).read_committed();
+        let mut found = Vec::new();
+        while let Some(piece) = frames.next_committed().await.unwrap() {
+            assert!(piece.batches.len() <= 2);
+            assert_eq!(frames.is_midway(), frames.next_index() == piece.index);
+            let offsets = piece.batches.iter().map(|(_, batch)| batch.base_offset());
+            found.extend(offsets.map(|offset| (piece.index == index, offset)));
+        }
+        let committed = (0..30).map(|offset| (true, offset));
+        let expected = [(false, 30), (false, 31)].into_iter().chain(committed);
+        assert_eq!(found, expected.collect::<Vec<_>>());
+        site.stop().await;
+    });
+}
+
+#[test]
+fn the_removal_of_a_transactions_records_is_told_for_the_frame_of_its_commit() {
+    smol::block_on(async {
+        let disk = MemDisk::new(1);
+        let (site, _) = Site::open_on(disk.clone(), config(48 << 20)).unwrap();
+        let (tp, other) = (
+            topic(&site, "orders", &[]).await,
+            topic(&site, "other", &[]).await,
+        );
+        let producer = transact(&site, tp, 30).await;
+        for _ in 0..250 {
+            append(&site, other, "", 100_000).await;
+        }
+        let index = commit(&site, producer).await;
+        let reader = || site.frames(Some(index)).read_committed();
+        reader().next().await.unwrap();
+        let mut removals = site.watch_removals();
+        site.trim(tp, 30).await.unwrap();
+        let mut last = None;
+        until(&disk, "removed", async || {
+            last = removals().remove(&tp.topic);
+            last.is_some()
+        })
+        .await;
+        assert!(last >= Some(index), "{last:?} is before {index}");
+        let (mut frames, partitions) = (reader(), vec![tp]);
+        frames.next().await.unwrap();
+        assert_eq!(
+            frames.next().await.err(),
+            Some(FrameReadError::Gone { partitions })
+        );
+        while frames.is_midway() {
+            frames.next().await.ok();
+        }
         site.stop().await;
     });
 }

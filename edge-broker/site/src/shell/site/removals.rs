@@ -23,10 +23,12 @@ impl RemovalWatch {
         if let Some(removals) = reader.map(|reader| reader.removals())
             && !Arc::ptr_eq(&removals, &self.removals)
         {
+            let lags = self.site.shared().commit_lags.lock();
             for (tp, removal) in removals.iter() {
                 if self.removals.get(tp) != Some(removal) && topics.is_ordinary(tp.topic) {
                     let last = changed.entry(tp.topic).or_default();
-                    *last = removal.last_index.max(*last);
+                    let lag = lags.get(&tp.topic).copied().unwrap_or_default();
+                    *last = lag.last_delivery(removal.last_index).max(*last);
                 }
             }
             self.removals = removals;
@@ -35,6 +37,8 @@ impl RemovalWatch {
             let before = self.topics.iter().filter(|topic| !topic.is_internal());
             let deleted = before.filter(|topic| topics.by_id(topic.id).is_none());
             changed.extend(deleted.map(|topic| (topic.id, u64::MAX)));
+            let mut lags = self.site.shared().commit_lags.lock();
+            lags.retain(|topic, _| topics.by_id(*topic).is_some());
             self.topics = topics;
         }
         changed

@@ -1,0 +1,156 @@
+//! Reads the records of transactions when their frame of markers comes (`model::commits`).
+
+use std::sync::Arc;
+
+use edge_log::TopicPartition;
+use kafka_wire::RecordBatch;
+
+use super::FrameReader;
+use crate::model::FrameReadError;
+use crate::model::commits::Commits;
+use crate::model::committed_frame::{CommittedFrame, LogPosition};
+use crate::shell::shared::Shared;
+
+/// The state of a reader that gets transactions at their commit.
+pub(super) struct ReadCommitted {
+    /// The records before this position are not read again.
+    from: LogPosition,
+    /// Those of the last frame, until its last piece was returned.
+    commits: Option<Commits>,
+}
+
+impl FrameReader {
+    /// The same as subscribers see the log: the records of a transaction are in the frame that
+    /// commits it, and in none if it aborts. No other record waits for them.
+    ///
+    /// Such a frame comes in pieces of the size of one read, which all have its index and are in
+    /// the order of their positions. A frame or a piece may have no batches.
+    pub fn read_committed(self) -> Self {
+        self.read_committed_from(LogPosition::start_of(0))
+    }
+
+    /// The same for a reader that begins inside its first frame, and wants nothing before there.
+    pub fn read_committed_from(mut self, from: LogPosition) -> Self {
+        let commits = None;
+        self.read_committed = Some(Box::new(ReadCommitted { from, commits }));
+        self
+    }
+
+    /// Whether the last frame that was returned has further pieces.
+    pub fn is_midway(&self) -> bool {
+        self.commits().is_some()
+    }
+
+    /// Leaves out the further pieces of the last frame.
+    pub fn skip_pieces(&mut self) {
+        if let Some(reading) = &mut self.read_committed {
+            reading.commits = None;
+        }
+    }
+
+    pub(super) fn commits(&self) -> Option<&Commits> {
+        self.read_committed.as_ref()?.commits.as_ref()
+    }
+
+    /// The part of a frame that is there without a further read.
+    pub(super) fn first_piece(&mut self, frame: Arc<CommittedFrame>) -> Arc<CommittedFrame> {
+        let mut batches = frame.batches.iter();
+        let Some(reading) = &mut self.read_committed else {
+            return frame;
+        };
+        if !batches.any(|(_, batch)| batch.header().is_transactional()) {
+            return frame;
+        }
+        let (plain, commits) = Commits::split(&frame);
+        for commit in commits.iter().flat_map(|commits| &commits.left) {
+            let mut lags = self.shared.commit_lags.lock();
+            lags.entry(commit.tp.topic)
+                .or_default()
+                .note(commit, frame.index);
+        }
+        reading.commits = commits;
+        Arc::new(plain)
+    }
+
+    /// The next piece of the last frame, if it has one. Dropping the future midway loses nothing.
+    pub(super) async fn next_piece(&mut self) -> Result<Option<CommittedFrame>, FrameReadError> {
+        let Some(reading) = self.read_committed.as_deref_mut() else {
+            return Ok(None);
+        };
+        let Some(commits) = &mut reading.commits else {
+            return Ok(None);
+        };
+        search_spans(&self.shared, commits, self.read_bytes).await?;
+        commits.skip_to(reading.from);
+        let Some(from) = commits.next() else {
+            return Ok(reading.commits.take().map(Commits::finish));
+        };
+        let batches = read(&self.shared, from, self.read_bytes).await?;
+        check_start(&self.shared, commits, from, &batches)?;
+        let piece = commits.take(from, batches);
+        reading.commits.take_if(|commits| commits.next().is_none());
+        Ok(Some(piece))
+    }
+}
+
+/// Finds the spans of markers that have none.
+async fn search_spans(
+    shared: &Arc<Shared>,
+    commits: &mut Commits,
+    bytes_max: usize,
+) -> Result<(), FrameReadError> {
+    for commit in commits.left.iter_mut().filter(|one| one.span.is_none()) {
+        let (shared, wanted) = (shared.clone(), commit.clone());
+        let search = move || wanted.search(|at| read_stored(&shared, wanted.tp, at, bytes_max));
+        commit.span = Some(smol::unblock(search).await?);
+    }
+    Ok(())
+}
+
+/// Batches of a partition. Like frames, they may be below a start that has moved since.
+async fn read(
+    shared: &Arc<Shared>,
+    from: LogPosition,
+    bytes_max: usize,
+) -> Result<Vec<RecordBatch>, FrameReadError> {
+    let recent = shared.recent().read(from.partition, from.offset, bytes_max);
+    if let Some(batches) = recent {
+        return Ok(batches);
+    }
+    let shared = shared.clone();
+    smol::unblock(move || read_stored(&shared, from.partition, from.offset, bytes_max)).await
+}
+
+fn read_stored(
+    shared: &Shared,
+    tp: TopicPartition,
+    from: i64,
+    bytes_max: usize,
+) -> Result<Vec<RecordBatch>, FrameReadError> {
+    let reader = shared.reader().ok_or(FrameReadError::Stopping)?;
+    let read = reader.read(tp, from, bytes_max);
+    read.map_err(|error| FrameReadError::Storage(error.to_string()))
+}
+
+/// An error if a read begins later than it should, unless compaction is the reason. Records that
+/// retention took are skipped.
+fn check_start(
+    shared: &Shared,
+    commits: &mut Commits,
+    from: LogPosition,
+    batches: &[RecordBatch],
+) -> Result<(), FrameReadError> {
+    let start = shared.marks(from.partition).map_or(i64::MAX, |it| it.start);
+    let offset = batches.first().map_or(start, RecordBatch::base_offset);
+    if from.offset < start.min(offset) {
+        commits.skip_to(LogPosition { offset, ..from });
+        let partitions = vec![from.partition];
+        return Err(FrameReadError::Gone { partitions });
+    }
+    if batches.is_empty() {
+        // Even the marker is missing, so the store has not yet taken in the end of its log.
+        let text = format!("offset {} of a transaction is not there yet", from.offset);
+        return Err(FrameReadError::Storage(text));
+    }
+    Ok(())
+}
