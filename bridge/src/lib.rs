@@ -133,7 +133,7 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
 /// Finds sessions, wills and retained messages, and starts the dispatcher behind the last frame.
 async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     // Frames from here on are the dispatcher's, also those that come while the index is loaded.
-    let frames = hub.site.frames(None);
+    let frames = hub.site.frames(None).read_committed();
     let committed = frames.next_index().saturating_sub(1);
     hub.spool.note_logged(hub.spool.committed().await);
     let asked = hub.sessions.load(committed).await;

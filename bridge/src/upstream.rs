@@ -4,8 +4,8 @@
 //!  log ──cursor──▶ driver ──▶ session (pure) ──▶ socket ──▶ broker      out lines
 //!  log ◀──routes── driver ◀── session        ◀── socket ◀── broker      in lines
 //! ```
-//! Messages go out at least once, in the order of each partition. The log is the only queue: the
-//! cursor moves when the broker has acknowledged a message, or when that has become a dead letter.
+//! Messages go out at least once, in the order of each partition (`place`). The log is the only
+//! queue: the cursor moves when the broker has acknowledged a message, or that is a dead letter.
 //! A message that comes in is acknowledged when it is stored. In a site, the leader does both.
 
 mod address;
@@ -16,6 +16,7 @@ mod driver;
 mod iot_hub;
 mod limits;
 mod mapping;
+mod place;
 mod profile;
 mod session;
 mod settings;

@@ -33,6 +33,7 @@ mod refusals;
 mod restarts;
 mod rights;
 mod signals;
+mod transactions;
 mod uplinks;
 mod verify;
 mod version_0_1;

@@ -1,16 +1,19 @@
-//! Transactions of Kafka clients when a gateway joins: what was aborted stays hidden.
+//! Transactions of Kafka clients when a gateway joins or dies: what was aborted stays hidden.
 
 use std::net::SocketAddr;
 
 use kafka_wire::protocol::ErrorCode;
 
 use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, PICTURES, SMALL, has_all_pictures, invite, join};
+use test_support::gateways::{
+    AGREED, Network, PICTURES, SMALL, all_may_fail, found, has_all_pictures, invite, join, leads,
+};
 use test_support::load::value;
 use test_support::mqtt::Hello;
 use test_support::raw_kafka::Client;
 use test_support::raw_kafka::groups::{Member, Transactor, offsets_of};
 use test_support::raw_kafka::topics::{aborted, batch, fetching};
+use test_support::transaction::Job;
 use test_support::{eventually, reserved_address, wait_until};
 
 /// A gateway, and its Kafka door, which is at the same address after it joined.
@@ -89,4 +92,36 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
         client.end(&producer, true) == ErrorCode::NONE
     });
     assert_eq!(values_up_to(&second, "open"), ["committed", "open"]);
+}
+
+#[test]
+fn subscribers_at_other_gateways_get_a_transaction_that_outlives_the_leader() {
+    let network = Network::new();
+    let mut site = Vec::from([1, 2, 3].map(|number| start(&network, number).0));
+    found(&site);
+    all_may_fail(&site[0], 3);
+    let leader = site.remove(site.iter().position(leads).unwrap());
+    let away = Hello::v3("away").persistent();
+    site[0].subscriber(&away, "set", 1).disconnect();
+    let mut live = site[0].subscriber(&Hello::v3("live"), "set", 1);
+    let (mut job, mut failing) = (Job::new(&leader, "job"), Job::new(&leader, "failing"));
+    job.send("set", &["first"]);
+    failing.send("set", &["aborted"]);
+    leader
+        .connect(&Hello::v3("hmi"))
+        .publish_acked("set", b"plain");
+    live.expect_message("set", b"plain", false);
+    leader.kill9();
+    wait_until("a new leader", AGREED, || site.iter().any(leads));
+    failing.move_to(&site[0]);
+    failing.end(false);
+    job.move_to(&site[1]);
+    job.send("set", &["second"]);
+    job.end(true);
+    let mut back = site[1].connect(&away);
+    back.expect_message("set", b"plain", false);
+    for client in [&mut live, &mut back] {
+        client.expect_message("set", b"first", false);
+        client.expect_message("set", b"second", false);
+    }
 }

@@ -1,9 +1,16 @@
-//! Transactions of a producer, written straight to a site.
+//! Transactions of a producer, written straight to a site or through the Kafka door.
 
 use edge_site::coordinator::{Call, TransactionCall};
 use edge_site::state::ProducerEpoch;
 use edge_site::{AckLevel, AppendRequest, Record, Site, TopicPartition};
-use kafka_wire::{BatchBuilder, Compression};
+use kafka_wire::protocol::ErrorCode;
+use kafka_wire::{BatchBuilder, Compression, Header};
+
+use crate::gateway::Gateway;
+use crate::raw_kafka::groups::{Transactor, initing};
+use crate::raw_kafka::topics::{batch_of, record};
+use crate::raw_kafka::{Client, PATIENCE};
+use crate::{eventually, wait_until};
 
 /// A producer writes one record in a transaction; `commits`: none = it stays open.
 pub async fn transact(site: &Site, tp: TopicPartition, value: &'static str, commits: Option<bool>) {
@@ -28,5 +35,54 @@ pub async fn transact(site: &Site, tp: TopicPartition, value: &'static str, comm
     if let Some(commits) = commits {
         let end = TransactionCall::End(producer, commits);
         site.call::<()>(call(end)).await.unwrap();
+    }
+}
+
+/// A transactional producer of MQTT messages. They share partition 0 of `mqtt` with the others.
+pub struct Job {
+    client: Client,
+    producer: Transactor,
+    sequence: i32,
+}
+
+impl Job {
+    pub fn new(gateway: &Gateway, id: &str) -> Job {
+        let mut client = gateway.kafka();
+        let given = eventually("a coordinator", PATIENCE, || {
+            Some(client.ask(4, &initing(Some(id)))).filter(|given| given.error_code == 0)
+        });
+        Job {
+            client,
+            producer: Transactor::of(id, &given),
+            sequence: 0,
+        }
+    }
+
+    /// Goes on with its transaction at another gateway, or after a restart.
+    pub fn move_to(&mut self, gateway: &Gateway) {
+        self.client = gateway.kafka();
+    }
+
+    /// Writes one batch with a message for each payload.
+    pub fn send(&mut self, mqtt_topic: &str, payloads: &[impl ToString]) {
+        wait_until("the partition is added", PATIENCE, || {
+            self.client.add(&self.producer, "mqtt") == ErrorCode::NONE
+        });
+        let (key, value) = ("mqtt.topic".into(), Some(mqtt_topic.to_owned().into()));
+        let header = Header { key, value };
+        let records = payloads.iter().map(|payload| Record {
+            headers: vec![header.clone()],
+            ..record(payload.to_string())
+        });
+        let batch = batch_of(Compression::None, &records.collect::<Vec<_>>());
+        let request = self.producer.producing("mqtt", batch, self.sequence);
+        self.client.produced(&request).unwrap();
+        self.sequence += payloads.len() as i32;
+    }
+
+    pub fn end(&mut self, commits: bool) {
+        wait_until("the transaction ends", PATIENCE, || {
+            self.client.end(&self.producer, commits) == ErrorCode::NONE
+        });
     }
 }

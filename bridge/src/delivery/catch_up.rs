@@ -71,6 +71,11 @@ pub(crate) enum Caught {
     Failed(String),
 }
 
+fn reader_at(hub: &Hub, from: LogPosition, read_bytes: usize) -> FrameReader {
+    let frames = hub.site.frames(Some(from.frame));
+    frames.reading(read_bytes).read_committed_from(from)
+}
+
 fn piece_bytes_max(mailbox: &Mailbox) -> usize {
     match mailbox.is_memory_short() {
         true => PIECE_BYTES_MIN,
@@ -88,7 +93,7 @@ impl CatchUp {
     pub(crate) fn new(hub: &Hub, from: LogPosition) -> CatchUp {
         CatchUp {
             from,
-            reader: Some(hub.site.frames(Some(from.frame)).reading(READ_BYTES)),
+            reader: Some(reader_at(hub, from, READ_BYTES)),
             reading: None,
             found: VecDeque::new(),
             found_bytes: 0,
@@ -170,7 +175,8 @@ impl CatchUp {
             for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
                 if self.found_bytes >= bytes_max {
                     self.from = at;
-                    return self.read_from(hub, frame.index);
+                    self.reader = Some(reader_at(hub, at, READ_BYTES));
+                    return;
                 }
                 match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
                     Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
@@ -180,11 +186,20 @@ impl CatchUp {
                 }
             }
         }
-        self.passed = frame.index;
+        self.pass(frame);
     }
 
-    fn read_from(&mut self, hub: &Hub, index: u64) {
-        self.reader = Some(hub.site.frames(Some(index)).reading(READ_BYTES));
+    /// All of a frame was found, or all of one piece of a frame that commits transactions.
+    fn pass(&mut self, frame: &CommittedFrame) {
+        if !self.reader.as_ref().is_some_and(FrameReader::is_midway) {
+            self.passed = frame.index;
+        } else if let Some((partition, last)) = frame.batches.last() {
+            self.from = self.from.max(LogPosition {
+                frame: frame.index,
+                partition: *partition,
+                offset: last.next_offset(),
+            });
+        }
     }
 
     /// Everything up to this frame was given to the session.
@@ -238,6 +253,12 @@ impl CatchUp {
         let mut contents = mailbox.lock();
         // First: a place that is noted from now on may not be behind what is under way.
         (contents.cursor, contents.read_to) = (cursor, self.passed);
+        if let Standing::Behind { from } = &mut contents.standing
+            && from.frame == self.from.frame
+        {
+            // A session that ends inside a large transaction has lost only the rest of it.
+            *from = self.from.max(*from);
+        }
         let is_live = match contents.standing {
             Standing::Noted => {
                 contents.backlog.pass(self.passed);
@@ -245,7 +266,8 @@ impl CatchUp {
                 let next = contents.backlog.first();
                 if let Some(next) = next.filter(|next| *next > self.passed + 1) {
                     self.passed = next - 1;
-                    self.reader = Some(hub.site.frames(Some(next)).reading(SPARSE_BYTES));
+                    let from = self.from.max(LogPosition::start_of(next));
+                    self.reader = Some(reader_at(hub, from, SPARSE_BYTES));
                 }
                 next.is_none()
             }

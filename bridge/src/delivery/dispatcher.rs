@@ -5,6 +5,8 @@
 //! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
 //! while there is a subscription, the headers of all of them are looked at.
 //!
+//! The records of a transaction come with the frame that commits it, in pieces.
+//!
 //! While nobody leads the site there are no new frames. Messages at QoS 1 are then acknowledged
 //! from the spool, and dispatched from there (`spool`).
 
@@ -55,10 +57,25 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
             None
         };
         goes_on = match or(grown, async { Some(frames.next().await) }).await {
-            Some(read) => dispatcher.handle(&hub, read, frames.own_parcel()).await,
+            Some(read) => dispatcher.handle(&hub, read, &mut frames).await,
             None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
         };
     }
+}
+
+/// Whether records have to be looked at.
+fn is_heard(hub: &Hub) -> bool {
+    hub.subscriptions.len() > 0
+}
+
+/// Tells all who wait for a frame that it is dispatched.
+fn finish_frame(hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+    hub.spool.note_logged(parcel);
+    hub.subscriptions.set_dispatched(frame.index);
+    // First, because the QoS 0 messages that go next name this frame to other gateways.
+    hub.relay.frame_delivered(frame.index, frame.last_append);
+    hub.sequencer
+        .frame_delivered(frame.index, frame.last_append);
 }
 
 /// Counts that records left the log before they were dispatched.
@@ -88,23 +105,24 @@ struct Topic {
 }
 
 impl Dispatcher {
-    /// Delivers a frame that holds this parcel of this gateway. False = the site stops.
+    /// Delivers the frame, or the piece of one, that was just read. False = the site stops.
     async fn handle(
         &mut self,
         hub: &Hub,
         read: Result<Arc<CommittedFrame>, FrameReadError>,
-        parcel: u64,
+        frames: &mut FrameReader,
     ) -> bool {
         match read {
             Ok(frame) => {
+                let parcel = frames.own_parcel();
                 hub.retained.follow(&frame, parcel);
                 self.dispatch(hub, &frame, parcel).await;
-                hub.spool.note_logged(parcel);
-                hub.subscriptions.set_dispatched(frame.index);
-                // First, because the QoS 0 messages that go next name this frame to other gateways.
-                hub.relay.frame_delivered(frame.index, frame.last_append);
-                hub.sequencer
-                    .frame_delivered(frame.index, frame.last_append);
+                if !is_heard(hub) {
+                    frames.skip_pieces();
+                }
+                if !frames.is_midway() {
+                    finish_frame(hub, &frame, parcel);
+                }
                 // Frames can follow each other without a pause; connections have to run, too.
                 smol::future::yield_now().await;
             }
@@ -125,7 +143,7 @@ impl Dispatcher {
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
         let table = hub.site.topics();
-        let is_heard = hub.subscriptions.len() > 0;
+        let is_heard = is_heard(hub);
         for (first, batch) in frame.batches_from(start, |_| is_heard) {
             if !self.wants(hub, &table, first.partition.topic, batch) {
                 continue;

@@ -1,8 +1,8 @@
 //! Decodes the MQTT messages in a committed batch, for live delivery and for catching up.
 //!
 //! The gateway's own batches hold messages in the form of `message`. In the batch of a Kafka client
-//! a record is a message if its header or its route gives it an MQTT topic. Transactions do not
-//! count here: a record is delivered when it is in the log, as with `read_uncommitted`.
+//! a record is a message if its header or its route gives it an MQTT topic. The readers of frames
+//! have dealt with transactions already (`FrameReader::read_committed`).
 
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
 use routes::MqttTopics;

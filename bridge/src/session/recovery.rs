@@ -232,7 +232,7 @@ impl SessionStore {
         }
         let empty = |id| (id, Backlog::default());
         let mut found: Found = sessions.into_iter().map(empty).collect();
-        let mut frames = self.site.frames(Some(from));
+        let mut frames = self.site.frames(Some(from)).read_committed();
         // A topic that is deleted meanwhile still counts here, so that its loss is noticed.
         let topics = self.site.topics();
         while frames.next_index() <= to {

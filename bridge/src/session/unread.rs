@@ -378,10 +378,14 @@ impl SessionStore {
         for count in counts {
             by_session.entry(count.mailbox.id).or_default().push(count);
         }
-        let mut frames = self.site.frames(Some(0));
+        let mut frames = self.site.frames(Some(0)).read_committed();
         for (from, to) in ranges {
             if frames.next_index() < from {
-                frames = self.site.frames(Some(from)).reading(READ_BYTES);
+                frames = self
+                    .site
+                    .frames(Some(from))
+                    .reading(READ_BYTES)
+                    .read_committed();
             }
             while frames.next_index() <= to {
                 match frames.next_committed().await {

@@ -262,9 +262,10 @@ impl Driver {
                 Event::Dialed(shared.endpoints[address].dial(&shared.settings).await)
             }),
             Output::Close(last) => self.close(last),
-            Output::Read(request) => {
-                self.spawn(async move { Event::Read(request, reader::read(shared, request).await) })
-            }
+            Output::Read(request) => self.spawn(async move {
+                let read = reader::read(shared, request.clone()).await;
+                Event::Read(request, read)
+            }),
             Output::ReadRetained { number, after } => self.spawn(async move {
                 Event::Retained(number, reader::read_retained(&shared, moment, after).await)
             }),

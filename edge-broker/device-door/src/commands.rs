@@ -7,7 +7,7 @@
 //! Everybody's messages are found in one walk over the log, also for devices that sleep. The place
 //! of a device in the log is part of the site's state, so a start goes on where the last one was.
 //! A device never gets its own messages. Records of Kafka clients come as they do to MQTT
-//! subscribers.
+//! subscribers, those of a transaction with the frame that commits it.
 
 mod drops;
 mod mailboxes;
@@ -19,8 +19,8 @@ use bridge::Bridge;
 use door::lock;
 use edge_site::state::Session;
 use edge_site::{
-    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, LogPosition, LossCause,
-    Refused, Site, TopicPartition, Unpacked,
+    AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
+    LossCause, Refused, Site, TopicPartition, Unpacked,
 };
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -91,11 +91,12 @@ impl Commands {
     }
 
     async fn follow_log(&self) {
-        let mut frames = self.site.frames(Some(lock(&self.mailboxes).looked_to));
+        let looked_to = lock(&self.mailboxes).looked_to;
+        let mut frames = self.site.frames(Some(looked_to)).read_committed();
         let mut noted = Instant::now();
         loop {
             match frames.next().await {
-                Ok(frame) => self.look_through(&frame),
+                Ok(frame) => self.look_through(&frame, frames.is_midway()),
                 Err(FrameReadError::Gone { partitions }) => {
                     lock(&self.mailboxes)
                         .iter()
@@ -118,7 +119,8 @@ impl Commands {
         }
     }
 
-    fn look_through(&self, frame: &CommittedFrame) {
+    /// `is_midway` says that the frame has further pieces.
+    fn look_through(&self, frame: &CommittedFrame, is_midway: bool) {
         let (mut mailboxes, topics) = (lock(&self.mailboxes), self.site.topics());
         self.walk(
             frame,
@@ -134,7 +136,7 @@ impl Commands {
                 true
             },
         );
-        mailboxes.looked_to = frame.index + 1;
+        mailboxes.note_looked(frame.index, is_midway);
         self.count_too_large(&mut mailboxes);
     }
 
@@ -303,13 +305,19 @@ impl Commands {
         }
     }
 
+    /// Reads the log for one device.
+    fn reader_at(&self, from: LogPosition) -> FrameReader {
+        let frames = self.site.frames(Some(from.frame));
+        frames.reading(READ_BYTES).read_committed_from(from)
+    }
+
     /// Fills the mailbox of a device from the log.
     async fn read_again(&self, name: &str, from: LogPosition) {
-        let mut frames = self.site.frames(Some(from.frame)).reading(READ_BYTES);
+        let mut frames = self.reader_at(from);
         while self.is_behind(name, frames.next_index()) {
             match frames.next().await {
                 Ok(frame) => {
-                    if !self.fill(name, &frame, from) {
+                    if !self.fill(name, &frame, from, frames.is_midway()) {
                         return;
                     }
                 }
@@ -326,7 +334,7 @@ impl Commands {
     /// Whether the mailbox lacks frames from this one on, though the walk for all passed them.
     fn is_behind(&self, name: &str, index: u64) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
-        let is_behind = index < mailboxes.looked_to;
+        let is_behind = index < mailboxes.begun_to();
         match mailboxes.of(name) {
             Some(_) if is_behind => true,
             Some(one) => {
@@ -338,9 +346,9 @@ impl Commands {
     }
 
     /// Puts one frame's messages for a device into its mailbox; false = it is full.
-    fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition) -> bool {
+    fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition, is_midway: bool) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
-        if frame.index >= mailboxes.looked_to {
+        if frame.index >= mailboxes.begun_to() {
             // The walk for all comes here next.
             return true;
         }
@@ -355,7 +363,7 @@ impl Commands {
             has_room
         });
         self.count_too_large(&mut mailboxes);
-        if let Some(one) = mailboxes.of(name).filter(|_| has_room) {
+        if let Some(one) = mailboxes.of(name).filter(|_| has_room && !is_midway) {
             // A walk that is given up midway goes on from here.
             one.behind = Some(LogPosition::start_of(frame.index + 1));
         }

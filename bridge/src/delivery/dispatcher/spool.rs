@@ -45,7 +45,7 @@ impl Dispatcher {
     /// Delivers all frames that are committed. False = the site stops.
     async fn drain(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
         while let Some(read) = frames.next_committed().await.transpose() {
-            if !self.handle(hub, read, frames.own_parcel()).await {
+            if !self.handle(hub, read, frames).await {
                 return false;
             }
         }

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use edge_site::{LogPosition, ReadError, RecordBatch, RecordView, TopicPartition, Unpacked};
+use edge_site::{
+    Committed, LogPosition, ReadError, RecordBatch, RecordView, TopicPartition, Unpacked,
+};
 use routes::MqttTopics;
 
 use super::Shared;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord, name};
 use crate::retained::{Moment, PAGE};
+use crate::upstream::place::{Batches, Place};
 use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage};
 
 /// The stored bytes of one read.
@@ -23,23 +26,30 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 /// A producer's timestamp before 2020 is from a clock that was not set.
 const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
 
-pub(super) async fn read(shared: Arc<Shared>, request: ReadRequest) -> Result<Read, String> {
-    let read = shared
-        .hub
-        .site
-        .read_unbroken(request.tp, request.from, READ_BYTES_MAX);
-    let (batches, next) = match read.await {
-        // Compaction has left nothing up to the end.
-        Ok((_, next)) if next == request.from => (Vec::new(), request.end),
-        Ok(read) => read,
+pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Result<Read, String> {
+    let (site, tp, from) = (&shared.hub.site, request.tp, request.place.reads_from());
+    let marks = site.marks(tp);
+    let marks = marks.ok_or_else(|| ReadError::UnknownTopic.to_string())?;
+    let (end, aborted) = (i64::MAX, site.aborted(tp, from, marks.committed_end));
+    let list = match site.read_to_hole(tp, from, READ_BYTES_MAX).await {
+        Ok(list) => list,
         // Retention has taken the records, and has counted them.
-        Err(ReadError::OffsetOutOfRange { start, .. }) if start > request.from => {
-            (Vec::new(), start)
+        Err(ReadError::OffsetOutOfRange { start, .. }) if start > from => {
+            request.place.skip_to(start);
+            return Ok(Read::default().ending_at(request.place));
         }
         Err(error) => return Err(error.to_string()),
     };
-    let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-    let unpack = move || unpack(&shared, request, &batches, next);
+    request.place.skip_to(marks.start);
+    let bytes: usize = list.iter().map(|batch| batch.bytes().len()).sum();
+    let batches = Batches {
+        // Without a batch, compaction has left nothing up to the end.
+        offsets: from..list.last().map_or(request.end, RecordBatch::next_offset),
+        list,
+        marks,
+        committed: Committed { end, aborted },
+    };
+    let unpack = move || unpack(&shared, tp, request.place, &batches);
     Ok(if bytes <= INLINE_BYTES_MAX {
         unpack()
     } else {
@@ -47,22 +57,24 @@ pub(super) async fn read(shared: Arc<Shared>, request: ReadRequest) -> Result<Re
     })
 }
 
-fn unpack(shared: &Shared, request: ReadRequest, batches: &[RecordBatch], next: i64) -> Read {
+fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batches) -> Read {
     let (table, routes) = (shared.hub.site.topics(), &shared.hub.router.routes);
-    let name = table.by_id(request.tp.topic).map_or("", |it| &it.name);
+    let name = table.by_id(tp.topic).map_or("", |it| &it.name);
     let (mut read, mut bytes) = (Read::default(), 0);
-    for batch in batches {
+    while let Some((batch, from)) = place.next_in(batches) {
         if bytes >= MESSAGES_BYTES_MAX {
-            return read.ending_at(batch.base_offset());
+            place.move_to(batch.base_offset().max(from));
+            break;
         }
         let topics = batch.is_of_client().then(|| routes.mqtt_topics(name));
-        for (offset, record) in Unpacked::new(batch, request.from).records() {
+        for (offset, record) in Unpacked::new(batch, from).records() {
             if bytes >= 2 * MESSAGES_BYTES_MAX {
-                return read.ending_at(offset);
+                place.move_to(offset);
+                return read.ending_at(place);
             }
             match record.map(|record| wanted(shared, record, topics.as_ref())) {
                 Ok(message) => {
-                    let outgoing = message.and_then(|it| outgoing(shared, it, request.tp, offset));
+                    let outgoing = message.and_then(|it| outgoing(shared, it, tp, offset));
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -70,7 +82,7 @@ fn unpack(shared: &Shared, request: ReadRequest, batches: &[RecordBatch], next: 
             }
         }
     }
-    read.ending_at(next)
+    read.ending_at(place)
 }
 
 /// The message of a record, if an `out` line matches it. `topics` is for those of Kafka clients.

@@ -139,7 +139,7 @@ impl Outbox {
         {
             for (&partition, state) in &mut topic.partitions {
                 state.backlog_end = state.end;
-                if state.mark() < state.end {
+                if state.first_unsent() < state.end {
                     self.behind.insert(TopicPartition {
                         topic: id,
                         partition,
@@ -385,7 +385,7 @@ impl Outbox {
         }
         let moving = topic.filter(|topic| topic.retry_at.is_none());
         let moving = moving.and_then(|topic| topic.partitions.get(&tp.partition));
-        if !moving.is_some_and(|it| it.mark() < it.backlog_end && it.trouble.is_none()) {
+        if !moving.is_some_and(|it| it.first_unsent() < it.backlog_end && it.trouble.is_none()) {
             self.behind.remove(&tp);
         }
     }
@@ -402,11 +402,11 @@ impl Outbox {
                 };
                 (self.reads, self.counter) = (self.reads + 1, self.counter + 1);
                 partition.reading = Some(self.counter);
-                let (number, from, end) = (self.counter, partition.read_to, partition.end);
+                let (number, place, end) = (self.counter, partition.place.clone(), partition.end);
                 return Some(ReadRequest {
                     tp,
                     number,
-                    from,
+                    place,
                     end,
                 });
             }

@@ -1,10 +1,11 @@
 //! The place of the uplink in one partition: what was read, and what is not settled yet.
 //!
 //! ```text
-//!  mark                                 read_to                 end
+//!  mark                                 place                   end
 //!   │ in flight, held, letters │ waiting │ only in the log       │
 //! ```
-//! The mark is the first offset that is open, so it follows the unbroken run of PUBACKs.
+//! The mark is the first offset that is open, so it follows the unbroken run of PUBACKs. It also
+//! waits at the first record of an open transaction, while later records are sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,6 +13,7 @@ use edge_site::Marks;
 use uplink::Ms;
 
 use super::types::{Outgoing, Read};
+use crate::upstream::place::Place;
 
 /// The next read is made when fewer bytes than this wait in memory.
 const WAITING_BYTES_LOW: usize = 256 << 10;
@@ -20,7 +22,7 @@ const LETTERS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Partition {
-    pub(super) read_to: i64,
+    pub(super) place: Place,
     /// The offset up to which it can be read.
     pub(super) end: i64,
     /// The end when the connection was made.
@@ -33,8 +35,8 @@ pub(super) struct Partition {
     open: BTreeSet<i64>,
     /// The open ones that are to become dead letters, with their reasons.
     letters: BTreeMap<i64, String>,
-    /// The last offset among the letters that are being written.
-    writing_to: Option<i64>,
+    /// The offsets of the letters that are being written.
+    writing: Vec<i64>,
     /// The number of the read that is under way.
     pub(super) reading: Option<u64>,
     /// A read or a write has failed for this reason.
@@ -47,17 +49,24 @@ impl Partition {
     /// Takes new marks. Retention may have moved the cursor ahead of what was read.
     pub(super) fn handle_marks(&mut self, marks: &Marks) {
         let forwarded = marks.forwarded.unwrap_or(0).max(marks.start);
-        if forwarded > self.read_to {
-            (self.read_to, self.reading) = (forwarded, None);
+        if forwarded > self.place.first_unread() {
+            self.place.skip_to(forwarded);
+            self.reading = None;
         }
         self.recorded = self.recorded.max(forwarded);
-        self.end = self.end.max(marks.stable_end);
+        self.end = self.end.max(marks.committed_end);
     }
 
     /// The first offset that the broker may lack.
     pub(super) fn mark(&self) -> i64 {
-        let first_open = self.open.first().copied();
-        first_open.unwrap_or(self.read_to).max(self.recorded)
+        let first = self.first_unsent().min(self.place.first_unread());
+        first.max(self.recorded)
+    }
+
+    /// The same without the records of open transactions.
+    pub(super) fn first_unsent(&self) -> i64 {
+        let first_open = self.open.first().copied().unwrap_or(i64::MAX);
+        first_open.min(self.place.reads_from()).max(self.recorded)
     }
 
     pub(super) fn has_waiting(&self) -> bool {
@@ -67,11 +76,11 @@ impl Partition {
     /// Whether it has more to send, in memory or in the log.
     pub(super) fn has_more(&self) -> bool {
         let can_read = self.trouble.is_none() && self.letters.len() < LETTERS_MAX;
-        self.has_waiting() || self.read_to < self.end && can_read
+        self.has_waiting() || self.place.reads_from() < self.end && can_read
     }
 
     pub(super) fn wants_read(&self) -> bool {
-        self.read_to < self.end
+        self.place.reads_from() < self.end
             && self.reading.is_none()
             && self.paused_until.is_none()
             && self.waiting_bytes < WAITING_BYTES_LOW
@@ -88,7 +97,7 @@ impl Partition {
             self.open.insert(offset);
             self.add_letter(offset, format!("it cannot be decoded: {reason}"));
         }
-        self.read_to = self.read_to.max(read.next);
+        self.place = read.place;
     }
 
     pub(super) fn take(&mut self) -> Option<Outgoing> {
@@ -112,33 +121,32 @@ impl Partition {
     /// The letters at the mark. Later ones wait, so that a restart or a rewind does not write them
     /// a second time.
     pub(super) fn take_letters(&mut self) -> Option<Vec<(i64, String)>> {
-        if self.letters.is_empty() || self.writing_to.is_some() || self.paused_until.is_some() {
+        if self.letters.is_empty() || !self.writing.is_empty() || self.paused_until.is_some() {
             return None;
         }
         let letter = |offset: &i64| Some((*offset, self.letters.get(offset)?.clone()));
         let letters: Vec<_> = self.open.iter().map_while(letter).collect();
-        self.writing_to = Some(letters.last()?.0);
-        Some(letters)
+        self.writing = letters.iter().map(|(offset, _)| *offset).collect();
+        (!letters.is_empty()).then_some(letters)
     }
 
     /// Ends a write of letters, and returns how many are settled by it.
     pub(super) fn finish_letters(&mut self, are_written: bool) -> u64 {
-        let Some(last) = self.writing_to.take().filter(|_| are_written) else {
-            return 0;
-        };
-        let count = self.open.len();
-        self.open = self.open.split_off(&(last + 1));
-        self.letters = self.letters.split_off(&(last + 1));
-        (count - self.open.len()) as u64
+        let mut written = std::mem::take(&mut self.writing);
+        written.retain(|offset| are_written && self.letters.remove(offset).is_some());
+        written.iter().for_each(|offset| self.settle(*offset));
+        written.len() as u64
     }
 
     /// Forgets all from the first message on that may still be sent. It is read again later.
     pub(super) fn rewind(&mut self) {
         let mut open = self.open.iter().copied();
         if let Some(first) = open.find(|offset| !self.letters.contains_key(offset)) {
+            let first = first.min(self.place.reads_from());
             self.open.split_off(&first);
             self.letters.split_off(&first);
-            self.read_to = first.max(self.recorded);
+            self.place.rewind_to(first);
+            self.place.skip_to(self.recorded);
         }
         (self.waiting, self.waiting_bytes, self.reading) = (VecDeque::new(), 0, None);
     }

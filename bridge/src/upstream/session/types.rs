@@ -6,6 +6,7 @@ use uplink::Ms;
 
 use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
+use crate::upstream::place::Place;
 
 /// Work for the shell.
 #[derive(Debug)]
@@ -38,12 +39,12 @@ pub(in crate::upstream) struct LocalTopic {
     pub(in crate::upstream) is_high: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::upstream) struct ReadRequest {
     pub(in crate::upstream) tp: TopicPartition,
     pub(in crate::upstream) number: u64,
-    pub(in crate::upstream) from: i64,
-    /// The stable end of the partition when the request was made.
+    pub(in crate::upstream) place: Place,
+    /// The end of the partition when the request was made.
     pub(in crate::upstream) end: i64,
 }
 
@@ -53,12 +54,13 @@ pub(in crate::upstream) struct Read {
     pub(in crate::upstream) messages: Vec<Outgoing>,
     /// Records that cannot be decoded, each with the error.
     pub(in crate::upstream) unreadable: Vec<(i64, String)>,
-    pub(in crate::upstream) next: i64,
+    /// The place behind them.
+    pub(in crate::upstream) place: Place,
 }
 
 impl Read {
-    pub(in crate::upstream) fn ending_at(self, next: i64) -> Read {
-        Read { next, ..self }
+    pub(in crate::upstream) fn ending_at(self, place: Place) -> Read {
+        Read { place, ..self }
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use door::lock;
 use edge_site::{FrameReadError, LogPosition, LossCause, TopicId};
 
+use super::Commands;
 use super::mailboxes::{Command, Mailbox, Mailboxes, Message, is_matched};
-use super::{Commands, READ_BYTES};
 
 /// The log is asked this often whether records were removed.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -75,7 +75,7 @@ impl Commands {
     pub(super) async fn unwanted(&self, name: &str, filters: &[String]) -> u64 {
         let (mut count, before, behind, to) = {
             let mut mailboxes = lock(&self.mailboxes);
-            let to = mailboxes.looked_to;
+            let to = mailboxes.begun_to();
             let Some(one) = mailboxes.of(name) else {
                 return 0;
             };
@@ -84,7 +84,7 @@ impl Commands {
             (count, one.session.filters.clone(), one.behind, to)
         };
         let Some(from) = behind else { return count };
-        let mut frames = self.site.frames(Some(from.frame)).reading(READ_BYTES);
+        let mut frames = self.reader_at(from);
         while frames.next_index() < to {
             match frames.next_committed().await {
                 Ok(Some(frame)) => self.walk(&frame, from, |_, message| {

@@ -54,6 +54,8 @@ pub struct Mailboxes {
     held: Held,
     /// All frames before this one are in the mailboxes.
     pub looked_to: u64,
+    /// The last frame of which at least a piece is in them.
+    last_begun: Option<u64>,
     /// The topic of each command that was too large for a device, until it is counted.
     pub too_large: Vec<TopicId>,
 }
@@ -88,8 +90,21 @@ impl Mailboxes {
             next_id: 0,
             held: Held::of(doors),
             looked_to,
+            last_begun: None,
             too_large: Vec::new(),
         }
+    }
+
+    /// A frame is in the mailboxes, or a piece of it if `is_midway` says that more follow.
+    pub fn note_looked(&mut self, frame: u64, is_midway: bool) {
+        self.looked_to = frame + u64::from(!is_midway);
+        self.last_begun = Some(frame);
+    }
+
+    /// A mailbox that lacks frames before this one has to read them by itself.
+    pub fn begun_to(&self) -> u64 {
+        let begun_to = self.last_begun.map_or(0, |frame| frame + 1);
+        begun_to.max(self.looked_to)
     }
 
     /// Whether no device subscribed to anything.
@@ -109,7 +124,7 @@ impl Mailboxes {
             name: name.to_owned(),
             session: Session { place, ..session },
             waiting: VecDeque::new(),
-            behind: (from.frame < self.looked_to).then_some(from),
+            behind: (from.frame < self.begun_to()).then_some(from),
             has_gap: false,
             counted: Vec::new(),
             too_large_at: before.as_ref().and_then(|before| before.too_large_at),

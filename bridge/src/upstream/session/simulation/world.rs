@@ -310,7 +310,7 @@ impl World {
         match output {
             Output::Dial(address) => self.dial(address),
             Output::Read(request) => {
-                let read = self.read(request);
+                let read = self.read(request.clone());
                 self.session.handle_read(request, read, self.now);
             }
             Output::ReadRetained { number, .. } => self.read_retained(number),
@@ -375,13 +375,15 @@ impl World {
         if self.is_log_unreadable {
             return Err("the disk fails".into());
         }
-        let next = request.end.min(request.from + self.random.i64(1..=50));
+        let (from, mut place) = (request.place.reads_from(), request.place);
+        let next = request.end.min(from + self.random.i64(1..=50));
         let log = &self.log[index(request.tp)];
-        let messages = (request.from..next).filter_map(|at| self.outgoing(&log[at as usize], at));
+        let messages = (from..next).filter_map(|at| self.outgoing(&log[at as usize], at));
+        place.move_to(next);
         Ok(Read {
             messages: messages.collect(),
             unreadable: Vec::new(),
-            next,
+            place,
         })
     }
 }
