@@ -126,6 +126,10 @@ settings::settings! {
             "a message with control characters or noncharacters in its topic: false = it is stored \
              and forwarded, but withheld from MQTT subscribers | true = it is refused, as by \
              Mosquitto, also for such characters in its properties";
+        withhold_misrouted: bool = false, Bool,
+            "a record of a Kafka client whose header mqtt.topic is routed to another topic here, \
+             such as the output of a stream job: false = it is an MQTT message | true = it is \
+             counted, and withheld from subscribers, devices and the MQTT bridge";
         ..
         /// The `[[mqtt.listener]]` sections.
         listener: Vec<ListenerConfig> = vec![ListenerConfig::default()];

@@ -109,6 +109,7 @@ fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartEr
 
 async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     let routes = Routes::compile(&config.site_name, &config.routes)?;
+    let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
     let bound = listener::bind(&config.mqtt)?;
     let hub = Arc::new(Hub::new(config, routes, site));
     create_topics(&hub).await;

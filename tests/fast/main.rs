@@ -26,6 +26,7 @@ mod kafka_hostile;
 mod kafka_rules;
 mod ledger;
 mod legal;
+mod misrouted;
 mod mqtt_clients;
 mod old_data;
 mod private;

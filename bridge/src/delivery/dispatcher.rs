@@ -63,9 +63,18 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
     }
 }
 
-/// Whether records have to be looked at.
+/// Whether records have to be looked at, for a subscriber or for a count.
 fn is_heard(hub: &Hub) -> bool {
-    hub.subscriptions.len() > 0
+    hub.subscriptions.len() > 0 || hub.config.mqtt.withhold_misrouted
+}
+
+/// Only the dispatcher counts them, because it sees each record once.
+fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
+    if hub.config.mqtt.withhold_misrouted
+        && let count @ 1.. = opened.misrouted()
+    {
+        hub.monitor.count_limit("mqtt.withhold_misrouted", count);
+    }
 }
 
 /// Tells all who wait for a frame that it is dispatched.
@@ -149,6 +158,7 @@ impl Dispatcher {
                 continue;
             }
             let opened = hub.router.open(&table, frame, first, batch);
+            count_misrouted(hub, &opened);
             deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;
             burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
             if burst.is_over() {

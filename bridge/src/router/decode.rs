@@ -90,6 +90,15 @@ impl<'b> DecodedBatch<'b> {
         })
     }
 
+    /// The number of records that `mqtt.withhold_misrouted` keeps from being messages.
+    pub(crate) fn misrouted(&self) -> u64 {
+        let Some(topics) = &self.mqtt_topics else {
+            return 0;
+        };
+        let records = self.unpacked.records().flat_map(|(_, record)| record);
+        records.filter(|record| topics.withholds(record)).count() as u64
+    }
+
     fn message<'r>(&'r self, mut record: RecordView<'r>) -> Option<MqttRecord<'r>> {
         match &self.mqtt_topics {
             Some(topics) => {

@@ -35,6 +35,8 @@ pub struct Routes {
     routes: Vec<Route>,
     /// Settings of topics that they name.
     settings: HashMap<String, TopicSettings>,
+    /// See [`Routes::withholding_misrouted`].
+    withholds_misrouted: bool,
 }
 
 /// One route.
@@ -107,6 +109,7 @@ impl Routes {
         Ok(Routes {
             site: Bytes::copy_from_slice(site.as_bytes()),
             routes,
+            withholds_misrouted: false,
             settings: topic_settings::gather(configs).map_err(|conflict| vec![conflict])?,
         })
     }

@@ -12,19 +12,31 @@ use crate::{ReverseRoutes, Routes, is_mqtt_topic};
 pub const TOPIC_HEADER: &[u8] = b"mqtt.topic";
 
 impl Routes {
+    /// Sets whether a record has no MQTT topic if its header names one that is routed elsewhere.
+    pub fn withholding_misrouted(mut self, withholds: bool) -> Routes {
+        self.withholds_misrouted = withholds;
+        self
+    }
+
     /// Looks up the routes into a topic once, for any number of its records.
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        MqttTopics(self.reverse(topic))
+        MqttTopics(self.reverse(topic), self)
     }
 }
 
 /// The MQTT topics of records that Kafka clients write to one topic.
-pub struct MqttTopics<'t>(ReverseRoutes<'t>);
+pub struct MqttTopics<'t>(ReverseRoutes<'t>, &'t Routes);
 
 impl MqttTopics<'_> {
     /// The MQTT topic under which subscribers get a record; none = they do not get it.
     pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-        mqtt_topic(record, || self.0.of_key(record.key))
+        mqtt_topic(record, || self.0.of_key(record.key)).filter(|_| !self.withholds(record))
+    }
+
+    /// Whether a record has no MQTT topic only because of [`Routes::withholding_misrouted`].
+    pub fn withholds(&self, record: &RecordView<'_>) -> bool {
+        self.1.withholds_misrouted
+            && mqtt_topic(record, || None).is_some_and(|named| !self.0.is_target(self.1, &named))
     }
 
     /// An MQTT topic or filter that `may_write` refuses, and whose messages the record could pass

@@ -68,6 +68,17 @@ impl Routes {
 }
 
 impl ReverseRoutes<'_> {
+    /// Whether the routes put messages of an MQTT topic into this topic, those of some client.
+    pub(crate) fn is_target(&self, routes: &Routes, mqtt_topic: &[u8]) -> bool {
+        let (mqtt_topic, anybody) = (Bytes::copy_from_slice(mqtt_topic), Bytes::from("client"));
+        let named = self
+            .ways
+            .iter()
+            .map(|(_, named)| value(named, &Part::Client));
+        let mut clients = named.map(|client| client.unwrap_or(&anybody));
+        clients.any(|client| routes.decide(&mqtt_topic, client).0.topic == self.name)
+    }
+
     /// The MQTT topic of a record with this key.
     pub(crate) fn of_key<'k>(&'k self, key: Option<&'k [u8]>) -> Option<Cow<'k, [u8]>> {
         if let Some(topic) = &self.by_name {

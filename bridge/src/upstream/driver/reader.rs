@@ -96,7 +96,9 @@ fn wanted<'r>(
         |topics| produced(record, topics),
     );
     let Some(found) = found else {
-        shared.without_topic.fetch_add(1, Ordering::Relaxed);
+        if !topics.is_some_and(|topics| topics.withholds(&record)) {
+            shared.without_topic.fetch_add(1, Ordering::Relaxed);
+        }
         return None;
     };
     let settings = &shared.settings;
