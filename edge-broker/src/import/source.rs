@@ -21,9 +21,12 @@ pub struct Line {
 
 impl Line {
     /// The first word of the value. Of numbers, flags and choices Mosquitto reads no more, so a
-    /// comment may follow them. A path is the whole value.
+    /// comment may follow them, and a number even without a space. A path is the whole value.
     pub fn word(&self) -> &str {
-        self.value.split_ascii_whitespace().next().unwrap_or("")
+        let word = self.value.split_ascii_whitespace().next().unwrap_or("");
+        let before = word.split('#').next();
+        let number = before.filter(|before| before.parse::<i64>().is_ok());
+        number.unwrap_or(word)
     }
 
     /// The second word of the value, unless it begins a comment.
@@ -91,9 +94,31 @@ pub fn read(file: &Path) -> io::Result<Vec<Line>> {
 
 fn lines_of(file: &Path) -> io::Result<Vec<Line>> {
     let text = fs::read(file).map_err(|error| named(file, &error))?;
+    if text.contains(&0) {
+        let error = io::Error::new(io::ErrorKind::InvalidData, UTF_16);
+        return Err(named(file, &error));
+    }
     let name = file.file_name().unwrap_or(file.as_os_str());
     let name = name.to_string_lossy();
-    Ok(parse(&name, &String::from_utf8_lossy(&text)))
+    let mut lines = parse(&name, &String::from_utf8_lossy(&text));
+    lines.iter_mut().for_each(drop_remark);
+    Ok(lines)
+}
+
+const UTF_16: &str = "it is in UTF-16, which Mosquitto does not read either; save it as UTF-8";
+
+/// Mosquitto takes a remark behind a path for a part of it, and then does not find the file. Unless
+/// there is a file of that whole name, the path is taken as it was meant.
+fn drop_remark(line: &mut Line) {
+    let ends = ["file", "path", "_dir", "_location"];
+    let is_path = ends.iter().any(|end| line.key.ends_with(end)) && line.key != "persistence_file";
+    let marks = [" #", "\t#"].into_iter();
+    let remark = marks.filter_map(|mark| line.value.find(mark)).min();
+    // A carriage return may hide further lines, and has to be seen.
+    let is_remark = is_path && !line.value.contains('\r') && !Path::new(&line.value).exists();
+    if let Some(at) = remark.filter(|_| is_remark) {
+        line.value = line.value[..at].trim_ascii_end().to_owned();
+    }
 }
 
 /// The options of one text.
