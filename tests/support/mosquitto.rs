@@ -33,14 +33,22 @@ impl Mosquitto {
         let (address, config) = (reserved_address(), dir.join("mosquitto.conf"));
         let text = format!("user root\nlistener {} 127.0.0.1\n{lines}", address.port());
         std::fs::write(&config, text).unwrap();
-        let process = Process::start(Command::new("/usr/sbin/mosquitto").arg("-c").arg(&config));
-        let dial = || Client::dial(address).ok().map(drop);
-        eventually("mosquitto listens", Duration::from_secs(10), dial);
-        Mosquitto {
+        Mosquitto::try_start(config, address).expect("a configuration that mosquitto takes")
+    }
+
+    /// Starts it with a file whose last listener has this address. `None` if it refuses the file.
+    pub fn try_start(config: PathBuf, address: SocketAddr) -> Option<Mosquitto> {
+        let mut command = Command::new("/usr/sbin/mosquitto");
+        let mut process = Process::start(command.arg("-c").arg(&config));
+        let listens = eventually("mosquitto listens", Duration::from_secs(10), || {
+            let listens = Client::dial(address).is_ok();
+            (listens || process.has_ended()).then_some(listens)
+        });
+        listens.then_some(Mosquitto {
             process,
             address,
             config,
-        }
+        })
     }
 
     /// Stops it as systemd does: it writes what it has.

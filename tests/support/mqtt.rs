@@ -8,6 +8,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
+
 /// How long a test waits for something that should come at once.
 pub const SOON: Duration = Duration::from_secs(20);
 
@@ -291,7 +293,20 @@ impl Client {
 
     /// The same for a client that gives up after `time`.
     pub fn dial_within(address: SocketAddr, time: Duration) -> std::io::Result<Client> {
-        let stream = TcpStream::connect_timeout(&address, time)?;
+        Client::on(TcpStream::connect_timeout(&address, time)?)
+    }
+
+    /// Only a TCP connection, from the address 127.0.1.`host` of this machine. The gateway makes
+    /// an address wait that was refused before.
+    pub fn raw_from(host: u8, address: SocketAddr) -> Client {
+        let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
+        let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, None).unwrap();
+        net::bind(&socket, &SocketAddr::from(([127, 0, 1, host], 0))).expect("a free port");
+        net::connect(&socket, &address).expect("the gateway's door");
+        Client::on(socket.into()).expect("a socket option")
+    }
+
+    fn on(stream: TcpStream) -> std::io::Result<Client> {
         stream.set_nodelay(true)?;
         let (received, put_back) = (Vec::new(), VecDeque::new());
         Ok(Client {

@@ -53,7 +53,8 @@ fn each_listener_has_its_own_users_and_rights() {
     }
     assert_eq!(Client::connack_code(hall, &user("bert", "b")), 0);
     assert_eq!(Client::connack_code(yard, &user("bert", "b")), 4);
-    assert_eq!(Client::connack_code(hall, &Hello::v3("b")), 5);
+    let anonymous = Client::raw_from(1, hall).greet(&Hello::v3("b"));
+    assert!(matches!(anonymous, Ok(Packet::Connack { code: 5, .. })));
     let users = gateway.command("user list --json");
     assert_contains_all(&users, &["carl", "mqtt.listener[2].password_file"]);
 }
