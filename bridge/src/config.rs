@@ -9,6 +9,7 @@ mod realms;
 use std::sync::Arc;
 
 use door::accounts::Accounts;
+use door::pki::TlsVersion;
 use door::{Anonymous, ClientCertificate, ClientIdentity};
 use routes::RouteConfig;
 
@@ -165,6 +166,16 @@ settings::settings! {
         client_identity: ClientIdentity = ClientIdentity::CommonName, Choice(ClientIdentity::NAMES),
             "user name of a client: cn = the common name in its certificate | san = the first DNS \
              name, e-mail address or URI there";
+        legacy_certificates: bool = false, Bool,
+            "also accept client certificates of X.509 version 1, as openssl x509 -req makes them";
+        chain_file: String = String::new(), Text,
+            "intermediate certificates (PEM) to send, if cert_file lacks them; \"\" = none";
+        #[serde(with = "settings::text")]
+        tls_version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
+            "oldest version of TLS that clients may use: 1.2 | 1.3";
+        tls_record_bytes_max: Option<usize> = None, Int(256, 16_384),
+            "largest TLS record that is sent, for devices with small buffers. Left out, it is what \
+             the client asks for, or else the most that TLS allows", unset "1024";
         #[serde(with = "settings::text")]
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
             "clients without a user name may connect: loopback = from this machine | yes = from \

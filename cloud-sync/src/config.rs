@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use door::pki::TlsVersion;
 use edge_site::Compression;
 use uplink::TlsOptions;
 
@@ -120,6 +121,15 @@ settings::settings! {
             "its private key; only its owner may read the file (chmod 600)";
         server_name: String = String::new(), Text,
             r#"name in the certificate of central; "" = the host's name"#;
+        pinned_cert_file: String = String::new(), Text,
+            "in the place of ca_file: the certificates (PEM) of the brokers themselves. Only their \
+             keys count, and no authority, name or date";
+        legacy_certificates: bool = false, Bool,
+            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
+             broker's name only as its common name";
+        #[serde(with = "settings::text")]
+        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
+            "oldest version of TLS that is used: 1.2 | 1.3";
     }
 }
 
@@ -144,6 +154,9 @@ impl TlsConfig {
             key_file: self.key_file.clone(),
             server_name: self.server_name.clone(),
             alpn: Vec::new(),
+            pinned_cert_file: self.pinned_cert_file.clone(),
+            legacy_certificates: self.legacy_certificates,
+            version_min: self.version_min,
         })
     }
 }
@@ -214,14 +227,16 @@ impl CentralConfig {
                 "cert_file and key_file go together: set both or neither",
             ));
         }
-        let used = [&tls.ca_file, &tls.cert_file, &tls.server_name];
-        if !tls.enabled && used.iter().any(|text| !text.is_empty()) {
+        if !tls.enabled && *tls != TlsConfig::default() {
             return Err(ConfigError::new(
                 "central.tls.enabled",
                 "is false, but other keys of [central.tls] are set: set it to true",
             ));
         }
-        Ok(())
+        match tls.options().and_then(|tls| tls.contradiction()) {
+            Some((key, why)) => Err(ConfigError::new(format!("central.tls.{key}"), why)),
+            None => Ok(()),
+        }
     }
 
     fn validate_sasl(&self) -> Result<(), ConfigError> {

@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use door::pki::words::tls_error;
 use kafka_wire::{
     Bytes, BytesMut,
     protocol::{
@@ -212,6 +213,7 @@ impl Connection {
         let odd = |reason: String| ConnectError::new(Stage::Protocol, &address, reason);
         let unanswered = |error: io::Error| match error.kind() {
             io::ErrorKind::TimedOut => odd("no answer to the first request".into()),
+            _ if tls_error(&error).is_some() => ConnectError::of_io(&address, &error),
             _ => odd(format!("{} at the first request", plain_words(&error))),
         };
         let mut version = 3;

@@ -1,6 +1,6 @@
 //! Keys of `[[mqtt.listener]]` that contradict each other.
 
-use door::TlsKeys;
+use door::{TlsFiles, TlsKeys};
 
 use super::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
@@ -17,7 +17,7 @@ impl ListenerConfig {
     }
 
     /// Its keys about TLS.
-    pub(crate) fn tls(&self) -> TlsKeys<'_> {
+    fn tls(&self) -> TlsKeys<'_> {
         TlsKeys {
             cert_file: &self.cert_file,
             key_file: &self.key_file,
@@ -27,26 +27,42 @@ impl ListenerConfig {
         }
     }
 
+    /// Its TLS, if it is the listener at this position.
+    pub fn tls_files(&self, at: usize) -> TlsFiles {
+        let mut files = self.tls().files(format!("mqtt.listener[{at}]"));
+        files.chain_file.clone_from(&self.chain_file);
+        files.legacy_certificates = self.legacy_certificates;
+        files.version_min = self.tls_version_min;
+        files.record_bytes_max = self.tls_record_bytes_max;
+        files
+    }
+
     /// Keys that contradict others, each with the remedy.
     fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_needless = !self.socket.is_empty() && !self.cert_file.is_empty();
         let has_no_mode = self.socket_mode().is_none();
         let of_tls = self.tls().contradictions().into_iter();
         of_tls
+            .chain(self.tls_files(0).contradictions())
             .chain(is_needless.then_some(("cert_file", NO_NETWORK)))
             .chain(has_no_mode.then_some(("socket_mode", NO_MODE)))
     }
 
     /// The value of one of those keys.
-    fn value(&self, key: &str) -> &str {
-        match key {
+    fn value(&self, key: &str) -> String {
+        let text = match key {
             "key_file" => &self.key_file,
+            "chain_file" => &self.chain_file,
             "client_ca_file" => &self.client_ca_file,
             "client_certificate" => self.client_certificate.as_str(),
             "client_identity" => self.client_identity.as_str(),
             "cert_file" => &self.cert_file,
+            "tls_version_min" => self.tls_version_min.as_str(),
+            "tls_record_bytes_max" => return self.tls_record_bytes_max.unwrap_or(0).to_string(),
+            "legacy_certificates" => return self.legacy_certificates.to_string(),
             _ => &self.socket_mode,
-        }
+        };
+        format!("{text:?}")
     }
 }
 
@@ -56,7 +72,7 @@ impl MqttConfig {
         let listeners = self.listener.iter().enumerate();
         let problems = listeners.flat_map(|(at, listener)| {
             listener.contradictions().map(move |(key, remedy)| {
-                let value = format!("{:?}", listener.value(key));
+                let value = listener.value(key);
                 StartError::config(format!("mqtt.listener[{at}].{key}"), remedy, value)
             })
         });

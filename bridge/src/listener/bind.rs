@@ -56,7 +56,7 @@ impl ClientDoor {
             anonymous: config.allow_anonymous,
             client_certificate: asks.then_some(config.client_certificate),
             layers: Layers {
-                tls: config.tls().open(format!("mqtt.listener[{at}]")),
+                tls: config.tls_files(at).open(),
                 websocket: config.websocket,
             },
             realm,

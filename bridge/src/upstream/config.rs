@@ -5,6 +5,8 @@
 
 mod problems;
 
+use door::pki::TlsVersion;
+
 pub use self::problems::Problem;
 
 const MIB: i64 = 1 << 20;
@@ -107,6 +109,15 @@ settings::settings! {
             r#"name in the certificate of the broker; "" = the host's name"#;
         alpn: String = String::new(), Text,
             "protocol to ask for by ALPN; \"\" = none, or x-amzn-mqtt-ca for aws-iot on port 443";
+        pinned_cert_file: String = String::new(), Text,
+            "in the place of ca_file: the certificates (PEM) of the brokers themselves. Only their \
+             keys count, and no authority, name or date";
+        legacy_certificates: bool = false, Bool,
+            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
+             broker's name only as its common name";
+        #[serde(with = "settings::text")]
+        version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
+            "oldest version of TLS that is used: 1.2 | 1.3";
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Endpoint {
     dialer: Dialer,
 }
 
-fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
+pub(super) fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
     let tls = config.tls.clone();
     let alpn = match tls.alpn.is_empty() {
         true if config.profile == Profile::AwsIot && port == 443 => vec!["x-amzn-mqtt-ca".into()],
@@ -37,6 +37,9 @@ fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
         key_file: tls.key_file,
         server_name: tls.server_name,
         alpn,
+        pinned_cert_file: tls.pinned_cert_file,
+        legacy_certificates: tls.legacy_certificates,
+        version_min: tls.version_min,
     }
 }
 

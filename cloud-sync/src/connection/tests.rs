@@ -109,10 +109,7 @@ fn tls_works_with_our_authority_and_with_a_certificate_of_our_own() {
         .start();
     let mut case = Case::trusting(&authority);
     let refused = case.dial("localhost", mutual).unwrap_err();
-    assert!(
-        matches!(refused.stage, Stage::Tls | Stage::Protocol),
-        "{refused}"
-    );
+    assert!(refused.hint().contains("tls.cert_file"), "{refused}");
     let ours = authority.issue("edge", 0, 30);
     case.tls.cert_file = case.file("cert.pem", &ours.certificate, 0o644);
     case.tls.key_file = case.file("key.pem", &ours.key, 0o600);

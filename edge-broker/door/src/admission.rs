@@ -5,10 +5,12 @@
 use std::sync::Arc;
 
 use crate::certificate::{alternative_name, common_name};
+use crate::pki::TlsVersion;
 use crate::tls::{Tls, TlsFiles};
 
 const BOTH: &str = "goes together with cert_file: set both or neither";
 const NEEDS_TLS: &str = "needs TLS, which alone shows certificates: set cert_file and key_file";
+const NO_TLS: &str = "has no effect without TLS: set cert_file and key_file, or leave it out";
 const NOBODY_ASKED: &str = "has no effect without client_ca_file: set that, too, or leave it out";
 
 /// Clients that may connect without an account.
@@ -113,13 +115,41 @@ impl TlsKeys<'_> {
 
     /// Reads the files, if there is a certificate. Errors name `section`: `mqtt.listener[1]`.
     pub fn open(self, section: String) -> Option<Arc<Tls>> {
-        let files = TlsFiles {
+        self.files(section).open()
+    }
+
+    /// The same before it is opened, so that the other keys can be set.
+    pub fn files(self, section: String) -> TlsFiles {
+        TlsFiles {
             section,
             cert_file: self.cert_file.to_owned(),
             key_file: self.key_file.to_owned(),
             client_ca_file: self.client_ca_file.to_owned(),
             client_required: self.client_certificate == ClientCertificate::Required,
-        };
-        (!self.cert_file.is_empty()).then(|| Tls::open(files))
+            ..TlsFiles::default()
+        }
+    }
+}
+
+impl TlsFiles {
+    /// Keys beyond those of [`TlsKeys`] that contradict others, each with the remedy.
+    pub fn contradictions(&self) -> Vec<(&'static str, &'static str)> {
+        let (is_plain, asks) = (self.cert_file.is_empty(), !self.client_ca_file.is_empty());
+        let (has_chain, is_legacy) = (!self.chain_file.is_empty(), self.legacy_certificates);
+        let has_version = self.version_min != TlsVersion::default();
+        let has_size = self.record_bytes_max.is_some();
+        let rules = [
+            (is_plain && has_chain, "chain_file", NO_TLS),
+            (is_plain && has_version, "tls_version_min", NO_TLS),
+            (is_plain && has_size, "tls_record_bytes_max", NO_TLS),
+            (!asks && is_legacy, "legacy_certificates", NOBODY_ASKED),
+        ];
+        let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+        broken.map(|(_, key, remedy)| (key, remedy)).collect()
+    }
+
+    /// Reads the files, if there is a certificate.
+    pub fn open(self) -> Option<Arc<Tls>> {
+        (!self.cert_file.is_empty()).then(|| Tls::open(self))
     }
 }

@@ -1,25 +1,28 @@
-//! Names and the last day of an X.509 certificate, read from its bytes (DER).
+//! Names, the last day and the key of an X.509 certificate, read from its bytes (DER).
 //!
 //! ```text
-//!  certificate ─ body ─┬─ validity ─▶ not_after
+//!  certificate ─ body ─┬─ version ──▶ is_version_1, with_version
+//!                      ├─ issuer ───▶ is_issued_by
+//!                      ├─ validity ─▶ not_after
 //!                      ├─ subject ──▶ common_name
+//!                      ├─ key ──────▶ public_key
 //!                      └─ extensions ─ alternative names ─▶ alternative_name, host_names
 //! ```
-//! Pure. rustls has checked who issued a certificate before it is read here, but an authority may
-//! sign whatever it was given. The crate `der` decodes the elements and the date. Other fields are
-//! not interpreted, so an oddity in them, such as an overlong serial number, locks nobody out.
+//! Pure, and it verifies nothing: the bytes may come from anybody. The crate `der` decodes the
+//! elements and the date. Other fields are not interpreted, so an oddity in them, such as an
+//! overlong serial number, locks nobody out.
 
 use core::net::IpAddr;
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
-use der::{Decode, Tag, TagNumber, Tagged};
+use der::{Decode, Encode, Tag, TagNumber, Tagged};
 
 /// The common name (CN) of the subject; none if there is no text, or if there are several.
 ///
 /// Two names would let a client choose the one that it is known by.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let mut names = Vec::new();
-    for set in elements(fields(certificate)?.get(SUBJECT)?.value())? {
+    for set in elements(field(certificate, SUBJECT)?.value())? {
         names.extend(values_of(COMMON_NAME, set)?);
     }
     let [name] = names[..] else { return None };
@@ -51,7 +54,7 @@ pub fn host_names(certificate: &[u8]) -> Vec<String> {
 
 /// The end of its validity, in seconds since 1970.
 pub fn not_after(certificate: &[u8]) -> Option<u64> {
-    let end = *elements(fields(certificate)?.get(VALIDITY)?.value())?.get(1)?;
+    let end = *elements(field(certificate, VALIDITY)?.value())?.get(1)?;
     let since_1970 = match end.tag() {
         Tag::UtcTime => end.decode_as::<UtcTime>().ok()?.to_unix_duration(),
         _ => end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
@@ -59,13 +62,97 @@ pub fn not_after(certificate: &[u8]) -> Option<u64> {
     Some(since_1970.as_secs())
 }
 
-fn alternative_names(certificate: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+/// The names that a server is known by: the alternative ones, or else perhaps the common name.
+pub fn server_names(certificate: &[u8], by_common_name: bool) -> Vec<String> {
+    let names = host_names(certificate);
+    match names.is_empty() && by_common_name {
+        true => common_name(certificate).into_iter().collect(),
+        false => names,
+    }
+}
+
+/// Whether one of these names stands for a host. `*.a.b` stands for one more label before `a.b`.
+pub fn is_for_host(names: &[String], host: &str) -> bool {
+    let host = host.trim_end_matches('.');
+    let domain = host.split_once('.').map(|(_, domain)| domain);
+    let domain = domain.filter(|it| it.contains('.') && host.parse::<IpAddr>().is_err());
+    names.iter().any(|name| match name.strip_prefix("*.") {
+        Some(rest) => domain.is_some_and(|domain| domain.eq_ignore_ascii_case(rest)),
+        None => name.eq_ignore_ascii_case(host),
+    })
+}
+
+/// Whether the certificate of an authority limits the names that it may sign, or cannot be read.
+pub fn has_name_constraints(certificate: &[u8]) -> bool {
+    extensions(certificate, NAME_CONSTRAINTS).is_none_or(|found| !found.is_empty())
+}
+
+/// Whether a certificate names the subject of another one as its issuer. No signature is checked.
+pub fn is_issued_by(certificate: &[u8], issuer: &[u8]) -> bool {
+    let named = field(certificate, ISSUER);
+    named.is_some() && named == field(issuer, SUBJECT)
+}
+
+/// The public key with its algorithm (`SubjectPublicKeyInfo`).
+pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
+    as_sequence(field(certificate, PUBLIC_KEY)?.value())
+}
+
+/// The bits of an issuer's key, and the body and the signature of a certificate.
+pub fn signed_parts<'c>(
+    certificate: &'c [u8],
+    issuer: &'c [u8],
+) -> Option<(&'c [u8], Vec<u8>, &'c [u8])> {
+    let bits = |list: AnyRef<'c>| elements(list.value())?.pop()?.value().get(1..);
+    let whole = sequence(certificate)?;
+    let body = as_sequence(sequence(whole.value())?.value())?;
+    Some((bits(field(issuer, PUBLIC_KEY)?)?, body, bits(whole)?))
+}
+
+/// Whether a certificate is of X.509 version 1, which has no extensions.
+pub fn is_version_1(certificate: &[u8]) -> bool {
+    with_version(certificate).is_some()
+}
+
+/// A certificate of version 1 with the field that says version 3; none for any other.
+pub fn with_version(certificate: &[u8]) -> Option<Vec<u8>> {
+    let (body, signature) = AnyRef::from_der_partial(sequence_alone(certificate)?).ok()?;
+    if body.tag() != Tag::Sequence || !is_body_of_version_1(body.value()) {
+        return None;
+    }
+    let body = as_sequence(&[VERSION_3, body.value()].concat())?;
+    as_sequence(&[&body[..], signature].concat())
+}
+
+/// The body as it was before [`with_version`]; none if it cannot have come from there.
+pub fn body_without_version(body: &[u8]) -> Option<Vec<u8>> {
+    let fields = sequence_alone(body)?.strip_prefix(VERSION_3)?;
+    is_body_of_version_1(fields).then(|| as_sequence(fields))?
+}
+
+/// It begins with the serial number, and ends with the key.
+fn is_body_of_version_1(fields: &[u8]) -> bool {
+    elements(fields).is_some_and(|all| all.len() == PUBLIC_KEY + 1 && all[0].tag() == Tag::Integer)
+}
+
+/// The encoded values of the extensions with this object identifier.
+fn extensions<'c>(certificate: &'c [u8], identifier: &[u8]) -> Option<Vec<&'c [u8]>> {
     let mut fields = fields(certificate)?.into_iter();
-    let extensions = fields.find(|field| field.tag() == EXTENSIONS)?;
-    let extension = *values_of(ALTERNATIVE_NAMES, sequence(extensions.value())?)?.first()?;
+    match fields.find(|field| field.tag() == EXTENSIONS) {
+        Some(all) => values_of(identifier, sequence(all.value())?),
+        None => Some(Vec::new()),
+    }
+}
+
+fn alternative_names(certificate: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+    let extension = *extensions(certificate, ALTERNATIVE_NAMES)?.first()?;
     // The flag "critical" may stand before the names.
     let names = elements(extension)?.pop()?;
     elements(sequence(names.value())?.value())
+}
+
+fn field(certificate: &[u8], position: usize) -> Option<AnyRef<'_>> {
+    fields(certificate)?.get(position).copied()
 }
 
 /// The fields of the signed part from the serial number on (RFC 5280 §4.1).
@@ -103,6 +190,19 @@ fn sequence(bytes: &[u8]) -> Option<AnyRef<'_>> {
     (first.tag() == Tag::Sequence).then_some(first)
 }
 
+/// The content of a sequence behind which nothing follows.
+fn sequence_alone(bytes: &[u8]) -> Option<&[u8]> {
+    let only = AnyRef::from_der(bytes).ok()?;
+    (only.tag() == Tag::Sequence).then(|| only.value())
+}
+
+fn as_sequence(content: &[u8]) -> Option<Vec<u8>> {
+    // The tag and the length take six bytes at most.
+    let mut room = vec![0; content.len() + 6];
+    let sequence = AnyRef::new(Tag::Sequence, content).ok()?;
+    Some(sequence.encode_to_slice(&mut room).ok()?.to_vec())
+}
+
 /// A name as people and logs can bear it.
 fn text(name: AnyRef<'_>) -> Option<String> {
     let text = str::from_utf8(name.value()).ok()?;
@@ -125,13 +225,19 @@ const DNS: Tag = tag(2, false);
 const URI: Tag = tag(6, false);
 const ADDRESS: Tag = tag(7, false);
 
-/// Positions among the fields. The serial number, the algorithm and the issuer come first.
+/// The field `version` with the value 2, which stands for version 3.
+const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
+
+/// Positions among the fields. The serial number and the algorithm come first.
+const ISSUER: usize = 2;
 const VALIDITY: usize = 3;
 const SUBJECT: usize = 4;
+const PUBLIC_KEY: usize = 5;
 
-/// Object identifiers: 2.5.4.3 and 2.5.29.17.
+/// Object identifiers: 2.5.4.3, 2.5.29.17 and 2.5.29.30.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
+const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x1e];
 
 #[cfg(test)]
 mod tests;

@@ -1,28 +1,13 @@
 //! Small files that a door reads or writes: certificates, keys, passwords.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::env;
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-
-/// The certificates of a PEM file, at least one; `key` is the setting that names it.
-pub fn certificates(path: &str, key: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = fs::read(path).map_err(|error| format!("{key} {path}: {error}"))?;
-    let list: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let list = list.map_err(|error| format!("{key} {path}: {error}"))?;
-    if list.is_empty() {
-        return Err(format!("{key} holds no PEM certificate: {path}"));
-    }
-    Ok(list)
-}
-
-/// The private key of a PEM file that only its owner may read.
-pub fn private_key(path: &str, key: &str) -> Result<PrivateKeyDer<'static>, String> {
-    let pem = read_secret(path)?;
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| format!("{key} {path}: {error}"))
-}
+/// A bundle of all public authorities has a twentieth of this.
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Place, size and times of a file: different once it was written, replaced or given another mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +25,62 @@ impl Stamp {
     }
 }
 
-/// Reads a file that only its owner may read.
+/// Reads a text that only its owner may read, without a byte order mark.
 pub fn read_secret(path: &str) -> Result<String, String> {
-    let found = fs::metadata(path).map_err(|error| format!("{path}: {error}"))?;
-    let mode = found.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
+    let bytes = read_private(path)?;
+    let text = str::from_utf8(&bytes).map_err(|_| format!("it is no text in UTF-8: {path}"))?;
+    Ok(text.strip_prefix('\u{feff}').unwrap_or(text).to_owned())
+}
+
+/// Reads a file that only its owner may read.
+pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
+    let found = fs::metadata(path).map_err(|error| cannot_read(path, &error))?;
+    let mode = found.mode() & 0o777;
+    if mode & 0o077 != 0 && !found.is_dir() && !is_credential(path, &found) {
         return Err(format!(
             "others may read it (mode {mode:o}), chmod 600 it: {path}"
         ));
     }
-    fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))
+    read_small(path)
+}
+
+/// Whether a file is as `LoadCredential=` leaves it. From version 254 on, systemd keeps the file
+/// for root and lets the service read it by an ACL, whose mask shows as the group's right to read.
+fn is_credential(path: &str, found: &Metadata) -> bool {
+    let folder = env::var_os("CREDENTIALS_DIRECTORY").filter(|folder| !folder.is_empty());
+    let is_in_folder = folder.is_some_and(|it| Path::new(path).parent() == Some(Path::new(&it)));
+    found.mode() & 0o777 == 0o440 && (is_in_folder || (found.uid(), found.gid()) == (0, 0))
+}
+
+/// Reads a file with certificates, a key or a password.
+pub(crate) fn read_small(path: &str) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
+    match file.and_then(|mut file| file.read_to_end(&mut bytes)) {
+        Ok(count) if count as u64 > FILE_BYTES_MAX => Err(format!(
+            "it has more than {} MiB: {path}",
+            FILE_BYTES_MAX >> 20
+        )),
+        Ok(_) => Ok(bytes),
+        Err(error) => Err(cannot_read(path, &error)),
+    }
+}
+
+/// The reason why a file cannot be read, and its path.
+pub(crate) fn cannot_read(path: &str, error: &io::Error) -> String {
+    let user = rustix::process::geteuid().as_raw();
+    match error.kind() {
+        ErrorKind::NotFound | ErrorKind::NotADirectory => format!("there is no such file: {path}"),
+        ErrorKind::IsADirectory => format!("it is a folder: {path}"),
+        ErrorKind::PermissionDenied => {
+            format!("user {user} may not read it, or may not enter its folder: {path}")
+        }
+        _ => {
+            let why = error.to_string();
+            let why = why.split(" (os error").next().unwrap_or_default();
+            format!("it cannot be read ({why}): {path}")
+        }
+    }
 }
 
 /// Writes `PATH.new` for its owner alone and renames it, so that no reader sees half a file.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 
+use crate::tls::Shaken;
 use crate::websocket::{self, refusal};
 use crate::{Refused, Stream, Tls, linger};
 
@@ -63,24 +64,24 @@ impl Layers {
     ///
     /// Takes as long as the client does: the caller sets the limit, and may drop it midway.
     pub async fn open(&self, stream: Stream) -> Option<Result<Opened, Refused>> {
+        let opened = self.open_by_name(stream).await?;
+        Some(opened.map(|(opened, _)| opened))
+    }
+
+    /// The same, with the server name that the client asked for in its TLS handshake.
+    pub async fn open_by_name(
+        &self,
+        stream: Stream,
+    ) -> Option<Result<(Opened, Option<String>), Refused>> {
+        let mut name = None;
         let mut opened = Opened {
             stream,
             certificate: None,
             is_for_others: false,
         };
         if let Some(tls) = &self.tls {
-            let first = opened.stream.first_byte().await?;
-            if let Some(what) = foreign(first) {
-                if what == PLAIN_HTTP {
-                    let response = refusal("400 Bad Request", what);
-                    linger(&mut opened.stream, response.as_bytes()).await;
-                }
-                return Some(Err(Refused::new(what)));
-            }
-            match tls.accept(opened.stream).await {
-                Ok((stream, certificate)) => {
-                    (opened.stream, opened.certificate) = (stream, certificate)
-                }
+            match open_tls(tls, opened.stream).await? {
+                Ok(shaken) => (opened.stream, opened.certificate, name) = shaken,
                 Err(refused) => return Some(Err(refused)),
             }
         }
@@ -92,8 +93,18 @@ impl Layers {
                 Err(refused) => return Some(Err(refused)),
             }
         }
-        Some(Ok(opened))
+        Some(Ok((opened, name)))
     }
+}
+
+async fn open_tls(tls: &Arc<Tls>, mut stream: Stream) -> Option<Result<Shaken, Refused>> {
+    let Some(what) = foreign(stream.first_byte().await?) else {
+        return Some(tls.shake(stream).await);
+    };
+    if what == PLAIN_HTTP {
+        linger(&mut stream, refusal("400 Bad Request", what).as_bytes()).await;
+    }
+    Some(Err(Refused::new(what)))
 }
 
 /// The name of what begins with this byte, if that is no handshake of TLS.

@@ -9,10 +9,11 @@
 //! same time, and not on the thread that serves connected clients. A client that says nothing takes
 //! no turn. How long a handshake may take is the caller's business.
 
-mod dates;
 mod faults;
 mod files;
+mod hello;
 
+use std::net::IpAddr;
 use std::num::NonZero;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
@@ -24,9 +25,10 @@ use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
 use smol::lock::Semaphore;
 
+use self::files::Loaded;
 pub use self::files::TlsFiles;
-use self::files::{Loaded, Stamps};
-use crate::{Refused, Stream};
+use crate::certificate::is_for_host;
+use crate::{Refused, Stamp, Stream};
 
 /// Handshakes that compute at the same time: one for each core, but no more than this.
 const COMPUTING_MAX: usize = 8;
@@ -45,14 +47,19 @@ pub struct Tls {
     newest: Mutex<Newest>,
 }
 
+/// A connection after its handshake, the client's certificate, and the name that it asked for.
+pub(crate) type Shaken = (Stream, Option<CertificateDer<'static>>, Option<String>);
+
 /// The files as they were last looked at.
 #[derive(Debug)]
 struct Newest {
     /// The last ones that could be used.
     config: Option<Arc<ServerConfig>>,
     not_after: Option<u64>,
+    /// The names and addresses in the certificate.
+    names: Vec<String>,
     /// Changes when a file does.
-    stamps: Stamps,
+    stamps: Vec<Option<Stamp>>,
     /// The reason why the files as they are now cannot be used.
     fault: Option<String>,
     looked: Instant,
@@ -65,7 +72,8 @@ impl Tls {
         let newest = Mutex::new(Newest {
             config: None,
             not_after: None,
-            stamps: Stamps::default(),
+            names: Vec::new(),
+            stamps: Vec::new(),
             fault: None,
             looked: Instant::now(),
         });
@@ -92,7 +100,7 @@ impl Tls {
         newest.stamps = stamps;
         match loaded {
             Ok(loaded) => newest.take(loaded, &self.files.section),
-            Err(fault) => newest.keep(fault),
+            Err(faults) => newest.keep(faults.into_iter().next().unwrap_or_default().1),
         }
     }
 
@@ -106,6 +114,16 @@ impl Tls {
         self.newest().not_after
     }
 
+    /// The name that a client has to use when it connects again, if the address would not do.
+    ///
+    /// It came to `address`, and asked for `server_name`. Java asks for no name without a dot.
+    pub fn name_for(&self, address: IpAddr, server_name: Option<&str>) -> Option<String> {
+        let name = server_name.or(address.is_loopback().then_some("localhost"))?;
+        let newest = self.newest();
+        let has = |host: &str| is_for_host(&newest.names, host);
+        (has(name) && !has(&address.to_string())).then(|| name.to_owned())
+    }
+
     /// Shakes hands; gives back the certificate of the client, if it has one.
     ///
     /// Dropped midway, the connection is closed.
@@ -113,9 +131,16 @@ impl Tls {
         self: &Arc<Self>,
         stream: Stream,
     ) -> Result<(Stream, Option<CertificateDer<'static>>), Refused> {
+        let (stream, certificate, _) = self.shake(stream).await?;
+        Ok((stream, certificate))
+    }
+
+    /// The same, with the name that the client asked for.
+    pub(crate) async fn shake(self: &Arc<Self>, stream: Stream) -> Result<Shaken, Refused> {
+        let asked = hello::fragment_bytes_asked(&stream).await;
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
         let begun = begun.map_err(|error| faults::explain(&error))?;
-        let config = self.config().await?;
+        let config = hello::fit(self.config().await?, asked);
         let turn = TURNS.acquire().await;
         let answered = smol::unblock(move || begun.into_stream(config)).await;
         drop(turn);
@@ -123,7 +148,8 @@ impl Tls {
         let (_, session) = stream.get_ref();
         let certificates = session.peer_certificates().unwrap_or_default();
         let certificate = certificates.first().cloned();
-        Ok((Stream::layer(stream), certificate))
+        let name = session.server_name().map(str::to_owned);
+        Ok((Stream::layer(stream), certificate, name))
     }
 
     async fn config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, Refused> {
@@ -158,7 +184,7 @@ impl Newest {
             log::info!("{section}: the new certificate is in use");
         }
         self.config = Some(Arc::new(loaded.config));
-        self.not_after = loaded.not_after;
+        (self.not_after, self.names) = (loaded.not_after, loaded.names);
         self.fault = None;
     }
 

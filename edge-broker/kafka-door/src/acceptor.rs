@@ -31,7 +31,7 @@ pub(super) fn open(door: &Arc<Door>, central: &[String]) -> (Vec<Open>, Vec<Fail
             }
         };
         let layers = Layers {
-            tls: config.tls().open(format!("kafka.listener[{at}]")),
+            tls: config.tls_files(at).open(),
             websocket: false,
         };
         for (address, socket) in sockets {
@@ -134,8 +134,19 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
 
 async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Closed> {
     let listener = client.listener.clone();
-    let opened = listener.layers.open(stream).await.ok_or(Closed::Gone)?;
-    let opened = opened.map_err(|refused| Closed::For(refused.what, refused.detail))?;
+    let opened = listener
+        .layers
+        .open_by_name(stream)
+        .await
+        .ok_or(Closed::Gone)?;
+    let (opened, asked) = opened.map_err(|refused| Closed::For(refused.what, refused.detail))?;
+    // The client checks the certificate against the host that it is told.
+    let tls = listener
+        .tls()
+        .filter(|_| listener.config.advertised.is_empty());
+    if let Some(name) = tls.and_then(|tls| tls.name_for(client.came_to.ip(), asked.as_deref())) {
+        client.advertised.0 = name.into();
+    }
     if let Some(certificate) = opened.certificate {
         let identity = listener.config.client_identity;
         let name = identity.name_in(&certificate);

@@ -106,7 +106,7 @@ impl Check {
         error: Option<&ConnectError>,
     ) {
         let tls = match has_tls {
-            true => "the certificate is trusted and has the right name",
+            true => "the certificate is trusted for this server",
             false => "off",
         };
         let login = user.map_or_else(|| "none".to_owned(), |user| format!("accepted as {user}"));

@@ -6,6 +6,7 @@
 use std::{fmt, io};
 
 use alarm_codes::AlarmCode;
+use door::pki::words::{self, tls_error};
 
 use crate::{Label, Protocol};
 
@@ -145,6 +146,32 @@ impl Stage {
     }
 }
 
+const LEGACY: &str = "set central.tls.legacy_certificates = true, with its authority in \
+                      central.tls.ca_file; or name a copy of it as central.tls.pinned_cert_file \
+                      in the place of ca_file";
+const OWN: &str = "set central.tls.cert_file and central.tls.key_file to a client certificate that \
+                   the broker trusts";
+
+/// Causes as [`words`] tells them, each with its remedy.
+const TLS_HINTS: [(&str, &str); 7] = [
+    (words::VERSION_1, LEGACY),
+    (words::NO_NAME, LEGACY),
+    (words::REFUSES_OURS, OWN),
+    (words::MISSES_OURS, OWN),
+    (
+        words::OWN_AUTHORITY,
+        "name a copy of that certificate as central.tls.ca_file",
+    ),
+    (
+        words::NOT_PINNED,
+        "if the broker has a new key, add its certificate to central.tls.pinned_cert_file",
+    ),
+    (
+        words::NO_VERSION,
+        "the broker needs TLS 1.2 or 1.3, and no older one than central.tls.version_min",
+    ),
+];
+
 impl ConnectError {
     /// An error at a configured address.
     pub fn new(stage: Stage, address: &str, reason: impl fmt::Display) -> Self {
@@ -167,27 +194,23 @@ impl ConnectError {
     /// The remedy for the uplink `central`.
     pub fn hint(&self) -> &'static str {
         let advertised = self.stage.hint_advertised().filter(|_| self.advertised);
-        advertised.unwrap_or_else(|| self.stage.hint())
+        let special = self.hint_tls().or(advertised);
+        special.unwrap_or_else(|| self.stage.hint())
     }
 
     /// The remedy, with the keys of this uplink and for its kind of server.
     pub fn hint_for(&self, label: &Label) -> String {
-        if self.is_about_own_certificate() {
-            return label.with_own_keys(
-                "set central.tls.cert_file and central.tls.key_file to a client certificate that \
-                 the broker trusts",
-            );
-        }
         let for_mqtt = self.stage.hint_mqtt();
         let for_mqtt = for_mqtt.filter(|_| label.protocol() == Protocol::Mqtt);
-        label.with_own_keys(for_mqtt.unwrap_or_else(|| self.hint()))
+        label.with_own_keys(self.hint_tls().or(for_mqtt).unwrap_or_else(|| self.hint()))
     }
 
-    /// Whether the server has sent a TLS alert because it misses or refuses our certificate.
-    fn is_about_own_certificate(&self) -> bool {
-        let alert = self.reason.split_once("received fatal alert: ");
-        let names_it = |(_, name): (_, &str)| name.contains("Certificate") || name == "UnknownCA";
-        self.stage == Stage::Tls && alert.is_some_and(names_it)
+    /// The remedy for a failure of TLS that another authority or another name would not mend.
+    fn hint_tls(&self) -> Option<&'static str> {
+        let is_of_tls = matches!(self.stage, Stage::Tls | Stage::TlsName);
+        let says = |cause: &str| is_of_tls && self.reason.contains(cause);
+        let mut hints = TLS_HINTS.into_iter();
+        hints.find_map(|(cause, hint)| says(cause).then_some(hint))
     }
 
     /// There was no connection: next to nothing was sent, and nothing there needs a person.
@@ -203,6 +226,8 @@ impl ConnectError {
     /// The end of a request: its connection broke, or nothing came in time.
     pub fn of_io(address: &str, error: &io::Error) -> Self {
         let stage = match error.kind() {
+            // With TLS 1.3, a server refuses our certificate only after the handshake.
+            _ if tls_error(error).is_some() => Stage::Tls,
             io::ErrorKind::TimedOut => Stage::Request,
             _ => Stage::Broken,
         };
@@ -239,8 +264,11 @@ impl fmt::Display for ConnectError {
 
 impl std::error::Error for ConnectError {}
 
-/// An IO error without the operating system's number.
+/// An IO error without the operating system's number, and without the names of rustls.
 pub fn plain_words(error: &io::Error) -> String {
+    if let Some(error) = tls_error(error) {
+        return words::describe(error);
+    }
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connection refused".into(),
         io::ErrorKind::TimedOut => "connection timed out".into(),
@@ -248,6 +276,9 @@ pub fn plain_words(error: &io::Error) -> String {
         io::ErrorKind::UnexpectedEof => "closed by the other side".into(),
         io::ErrorKind::NetworkUnreachable => "network unreachable".into(),
         io::ErrorKind::HostUnreachable => "no route to host".into(),
-        _ => error.to_string(),
+        _ => {
+            let text = error.to_string();
+            text.split(" (os error").next().unwrap_or_default().into()
+        }
     }
 }

@@ -9,6 +9,7 @@ use settings::{Outside, Piece, pieces};
 use super::{MqttVersion, Profile, UpstreamConfig, UpstreamTls};
 use crate::codec::text::is_accepted;
 use crate::upstream::address::Address;
+use crate::upstream::dial::tls_options;
 use crate::upstream::mapping::Mapping;
 use crate::upstream::profile::Limits;
 
@@ -175,6 +176,9 @@ impl UpstreamConfig {
             (false, true) => found.add("tls.cert_file", "needs its key: set tls.key_file, too"),
             (true, false) => found.add("tls.key_file", "needs tls.cert_file: set that, too"),
             _ => {}
+        }
+        if let Some((key, why)) = tls_options(self, 0).contradiction() {
+            found.add(&format!("tls.{key}"), why);
         }
         if tls.alpn.len() > 255 {
             found.add(

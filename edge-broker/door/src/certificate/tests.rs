@@ -86,6 +86,23 @@ fn a_server_has_names_and_addresses() {
 }
 
 #[test]
+fn a_wildcard_stands_for_one_label_of_a_name() {
+    let names = ["Gateway", "*.plant.example", "*.example", "*.0.0.7"].map(String::from);
+    for host in ["gateway", "gateway.", "a.PLANT.example"] {
+        assert!(is_for_host(&names, host), "{host}");
+    }
+    for host in [
+        "a.gateway",
+        "plant.example",
+        "a.b.plant.example",
+        "10.0.0.7",
+        "",
+    ] {
+        assert!(!is_for_host(&names, host), "{host}");
+    }
+}
+
+#[test]
 fn the_last_day_is_read_in_both_forms_of_a_date() {
     let until = |year, month, day| {
         let end = date_time_ymd(year, month, day);
@@ -108,6 +125,12 @@ fn spoilt_certificates_are_read_without_harm() {
         params.subject_alt_names = vec![SanType::DnsName("press-7".try_into().unwrap())];
     });
     let read = |bytes: &[u8]| {
+        let _ = (
+            public_key(bytes),
+            with_version(bytes),
+            body_without_version(bytes),
+        );
+        let _ = (signed_parts(bytes, bytes), has_name_constraints(bytes));
         (
             common_name(bytes),
             alternative_name(bytes),

@@ -2,9 +2,10 @@
 
 use std::io;
 
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{CertificateError, Error};
 
 use crate::Refused;
+use crate::pki::words::{self, describe, tls_error};
 
 const UNTRUSTED: &str = "the client does not trust the certificate of this gateway: give it the \
                          file of the authority (ca.crt), and connect by a name or address that \
@@ -16,45 +17,39 @@ const NONE_SHOWN: &str = "the client showed no certificate, and this port asks f
 const UNKNOWN: &str = "the certificate of the client is from no authority in client_ca_file";
 const ENDED: &str =
     "the certificate of the client has ended, or the clock of this gateway is wrong";
+const VERSION_1: &str = "the certificate of the client is X.509 version 1: set \
+                         legacy_certificates = true in this listener";
 const UNFIT: &str = "the certificate of the client cannot be used";
-const TOO_OLD: &str = "the client and this gateway have no version of TLS or no cipher in common: \
-                       TLS 1.2 with ECDHE and AES-GCM or ChaCha20 is needed, or TLS 1.3";
+const TOO_OLD: &str = "the client and this gateway have no version of TLS in common: 1.2 or 1.3 is \
+                       needed, see tls_version_min";
+const NO_CIPHER: &str = "the client and this gateway have no cipher in common: ECDHE with AES-GCM \
+                         or ChaCha20 is needed, and a device that knows only RSA needs such a \
+                         certificate (edge-broker certificate --rsa)";
 const BROKEN: &str = "the TLS handshake failed";
 
 /// Why a handshake failed.
 pub(super) fn explain(error: &io::Error) -> Refused {
-    let inner = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<Error>());
-    let what = match inner {
-        None if error.kind() == io::ErrorKind::UnexpectedEof => LEFT,
-        Some(Error::AlertReceived(alert)) if is_about_us(*alert) => UNTRUSTED,
-        Some(Error::NoCertificatesPresented) => NONE_SHOWN,
-        Some(Error::InvalidCertificate(reason)) => match reason {
-            CertificateError::UnknownIssuer => UNKNOWN,
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => ENDED,
+    let Some(error) = tls_error(error) else {
+        return Refused::new(match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::Other => BROKEN,
+            _ => LEFT,
+        });
+    };
+    let detail = describe(error);
+    let what = match error {
+        Error::NoCertificatesPresented => return Refused::new(NONE_SHOWN),
+        Error::InvalidCertificate(reason) => match reason {
+            CertificateError::UnknownIssuer => return Refused::new(UNKNOWN),
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+                return Refused::new(ENDED);
+            }
+            _ if detail == words::VERSION_1 => return Refused::new(VERSION_1),
             _ => UNFIT,
         },
-        Some(Error::PeerIncompatible(_)) => TOO_OLD,
+        _ if detail == words::NO_VERSION => return Refused::new(TOO_OLD),
+        Error::PeerIncompatible(_) => return Refused::new(NO_CIPHER),
+        _ if detail.starts_with(words::REFUSES_OURS) => UNTRUSTED,
         _ => BROKEN,
     };
-    Refused {
-        what,
-        detail: error.to_string(),
-    }
-}
-
-/// Alerts by which a client refuses our certificate.
-fn is_about_us(alert: AlertDescription) -> bool {
-    use AlertDescription as Alert;
-    matches!(
-        alert,
-        Alert::BadCertificate
-            | Alert::UnsupportedCertificate
-            | Alert::CertificateExpired
-            | Alert::CertificateUnknown
-            | Alert::UnknownCA
-            // Its authority has the same name as ours, and another key.
-            | Alert::DecryptError
-    )
+    Refused { what, detail }
 }

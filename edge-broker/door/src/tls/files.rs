@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::CryptoProvider;
+use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider};
-use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{Error, RootCertStore, ServerConfig};
 
-use super::dates::AnyBegin;
-use crate::certificate::not_after;
-use crate::{Stamp, certificates, private_key};
+use crate::certificate::{not_after, server_names};
+use crate::pki::{self, Identity, TlsVersion, Trust};
+use crate::{Stamp, certificates};
 
-/// Paths of PEM files, named as their settings are.
+/// The most that encryption adds to a record: the nonce and the tag of AES-GCM in TLS 1.2.
+const CIPHER_BYTES: usize = 24;
+
+/// The TLS of a listener: paths of PEM files and choices, named as their settings are.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct TlsFiles {
     /// Section of the settings, for messages: `mqtt.listener[1]`.
     pub section: String,
@@ -21,82 +23,103 @@ pub struct TlsFiles {
     pub cert_file: String,
     /// Its private key, which only its owner may read.
     pub key_file: String,
+    /// Certificates among which those are found that `cert_file` lacks; "" = none.
+    pub chain_file: String,
     /// The authorities of the clients; "" = no client is asked for a certificate.
     pub client_ca_file: String,
     /// Whether clients without a certificate are refused.
     pub client_required: bool,
+    /// Whether the certificate of a client may be of X.509 version 1.
+    pub legacy_certificates: bool,
+    /// The oldest version that a client may use.
+    pub version_min: TlsVersion,
+    /// The size of the largest record that is sent, with its header and its tag.
+    pub record_bytes_max: Option<usize>,
 }
-
-/// Those of each file.
-pub(super) type Stamps = [Option<Stamp>; 3];
 
 /// All that a handshake needs.
 pub(super) struct Loaded {
     pub config: ServerConfig,
     pub not_after: Option<u64>,
+    pub names: Vec<String>,
 }
 
+/// Keys whose files cannot be used, each with a sentence that names it.
+type Faults = Vec<(&'static str, String)>;
+
 impl TlsFiles {
-    pub(super) fn stamps(&self) -> Stamps {
-        let files = [&self.cert_file, &self.key_file, &self.client_ca_file];
-        files.map(|path| Stamp::of(path))
+    /// Loads the files as a listener does. It gives the end of the certificate in seconds since
+    /// 1970, or else each key whose file cannot be used, with a sentence that names it.
+    pub fn check(&self) -> Result<Option<u64>, Vec<(&'static str, String)>> {
+        match self.cert_file.is_empty() {
+            true => Ok(None),
+            false => self.load().map(|loaded| loaded.not_after),
+        }
     }
 
-    /// Reads all; says which file cannot be used, and why.
-    pub(super) fn load(&self) -> Result<Loaded, String> {
-        let [cert_key, key_key] = [self.key("cert_file"), self.key("key_file")];
-        let chain = certificates(&self.cert_file, &cert_key)?;
-        let key =
-            private_key(&self.key_file, &key_key).map_err(|why| match why.contains(&key_key) {
-                true => why,
-                false => format!("{key_key}: {why}"),
-            })?;
-        let not_after = chain.first().and_then(|certificate| not_after(certificate));
-        let provider = Arc::new(default_provider());
-        let clients = self.clients(&provider)?;
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_client_cert_verifier(clients)
-            .with_single_cert(chain, key);
-        let mut config = config.map_err(|error| match error {
-            Error::InconsistentKeys(_) => {
-                format!("{key_key} does not belong to cert_file: {}", self.key_file)
+    pub(super) fn stamps(&self) -> Vec<Option<Stamp>> {
+        let (own, key) = (&self.cert_file, &self.key_file);
+        pki::stamps(&[own, key, &self.chain_file, &self.client_ca_file])
+    }
+
+    pub(super) fn load(&self) -> Result<Loaded, Faults> {
+        let prefix = format!("{}.", self.section);
+        let identity = Identity::read(&prefix, &self.cert_file, &self.key_file);
+        let chain = self.optional("chain_file", &self.chain_file, certificates);
+        let read = |path: &str, key: &str| Trust::read(path, key, self.legacy_certificates);
+        let trust = self.optional("client_ca_file", &self.client_ca_file, read);
+        let (mut identity, mut known, trust) = match (identity, chain, trust) {
+            (Ok(identity), Ok(chain), Ok(trust)) => (identity, chain.unwrap_or_default(), trust),
+            (identity, chain, trust) => {
+                let faults = [identity.err(), chain.err(), trust.err()];
+                return Err(faults.into_iter().flatten().flatten().collect());
             }
-            error => format!("{cert_key} {}: {error}", self.cert_file),
-        })?;
+        };
+        known.extend(trust.iter().flat_map(Trust::certificates).cloned());
+        identity.complete(&known);
+        let not_after = not_after(identity.certificate());
+        let names = server_names(identity.certificate(), true);
+        let failed = || {
+            vec![(
+                "cert_file",
+                format!("{prefix}cert_file: TLS cannot be set up"),
+            )]
+        };
+        Ok(Loaded {
+            config: self.config(identity, trust).ok_or_else(failed)?,
+            not_after,
+            names,
+        })
+    }
+
+    /// Reads the file of a key that may be left out.
+    fn optional<T>(
+        &self,
+        key: &'static str,
+        path: &str,
+        read: impl FnOnce(&str, &str) -> Result<T, String>,
+    ) -> Result<Option<T>, Faults> {
+        let read = (!path.is_empty()).then(|| read(path, &format!("{}.{key}", self.section)));
+        read.transpose().map_err(|why| vec![(key, why)])
+    }
+
+    fn config(&self, identity: Identity, trust: Option<Trust>) -> Option<ServerConfig> {
+        let clients = match trust {
+            Some(trust) => trust.for_clients(self.client_required)?,
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
+        let mut config = ServerConfig::builder_with_provider(default_provider().into())
+            .with_protocol_versions(self.version_min.and_later())
+            .ok()?
+            .with_client_cert_verifier(clients)
+            .with_cert_resolver(identity.into_resolver());
         // A client that comes again shows a ticket and saves both sides most of the work. Tickets
         // take no memory here, and none outlives the files that it was given under.
-        config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
+        config.ticketer = Ticketer::new().ok()?;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 1;
-        Ok(Loaded { config, not_after })
-    }
-
-    fn clients(
-        &self,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Arc<dyn ClientCertVerifier>, String> {
-        if self.client_ca_file.is_empty() {
-            return Ok(WebPkiClientVerifier::no_client_auth());
-        }
-        let key = self.key("client_ca_file");
-        let wrong = |why: String| format!("{key} {}: {why}", self.client_ca_file);
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(&self.client_ca_file, &key)? {
-            let added = roots.add(certificate);
-            added.map_err(|error| wrong(error.to_string()))?;
-        }
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-        let builder = match self.client_required {
-            true => builder,
-            false => builder.allow_unauthenticated(),
-        };
-        let verifier = builder.build().map_err(|error| wrong(error.to_string()))?;
-        Ok(Arc::new(AnyBegin(verifier)))
-    }
-
-    fn key(&self, name: &str) -> String {
-        format!("{}.{name}", self.section)
+        let bytes_max = self.record_bytes_max;
+        config.max_fragment_size = bytes_max.map(|bytes| bytes.saturating_sub(CIPHER_BYTES));
+        Some(config)
     }
 }

@@ -45,8 +45,8 @@ fn dial(change: impl FnOnce(&mut TlsOptions)) -> Result<Option<Vec<u8>>, Connect
 fn a_refused_client_certificate_is_not_blamed_on_the_authority() {
     use rustls::AlertDescription::{CertificateRequired, HandshakeFailure, UnknownCA};
     for alert in [CertificateRequired, UnknownCA, HandshakeFailure] {
-        let reason = rustls::Error::AlertReceived(alert);
-        let hint = ConnectError::new(Stage::Tls, "a:1", reason).hint_for(&Label::mqtt("hub"));
+        let error = std::io::Error::other(rustls::Error::AlertReceived(alert));
+        let hint = ConnectError::of_io("a:1", &error).hint_for(&Label::mqtt("hub"));
         let names_own = hint.contains("uplink.hub.tls.cert_file");
         assert_eq!(names_own, alert != HandshakeFailure, "{hint}");
     }

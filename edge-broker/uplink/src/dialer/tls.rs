@@ -3,17 +3,19 @@
 //! Files are read again when they change, so that renewed certificates need no restart.
 
 use std::{
-    fs, io,
+    io,
     sync::{Arc, Mutex},
-    time::SystemTime,
 };
 
-use door::{certificates, private_key};
+use door::Stamp;
+use door::pki::words::{describe, tls_error};
+use door::pki::{self, Identity, TlsVersion, Trust};
 use futures_rustls::{TlsConnector, client::TlsStream};
-use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
-use rustls_pki_types::ServerName;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::{AlertDescription, CertificateError, ClientConfig};
+use rustls_pki_types::{CertificateDer, ServerName};
 
-use crate::{Label, Stage, meter::Metered};
+use crate::{Label, Stage, meter::Metered, plain_words};
 
 /// The TLS settings of an uplink. An empty text is a key that is not set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,6 +30,64 @@ pub struct TlsOptions {
     pub server_name: String,
     /// The application protocols to offer.
     pub alpn: Vec<String>,
+    /// Certificates whose keys alone identify the server, instead of any authority.
+    pub pinned_cert_file: String,
+    /// Whether the server's certificate may be of version 1, or have only a common name.
+    pub legacy_certificates: bool,
+    /// The oldest version that the server may use.
+    pub version_min: TlsVersion,
+}
+
+/// Keys of `[tls]` whose files cannot be used, each with a sentence that names it.
+type Faults = Vec<(&'static str, String)>;
+
+/// The judge of servers, and the certificates from which our own chain is completed.
+type Servers = (Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>);
+
+impl TlsOptions {
+    /// A key of `[tls]` that does not fit the others, and the rest of a sentence about it.
+    pub fn contradiction(&self) -> Option<(&'static str, &'static str)> {
+        let (is_pinned, has_own) = (!self.pinned_cert_file.is_empty(), !self.ca_file.is_empty());
+        if is_pinned && (has_own || self.legacy_certificates) {
+            let why = "takes the place of ca_file and legacy_certificates: leave those out";
+            return Some(("pinned_cert_file", why));
+        }
+        let why = "needs ca_file, since no public authority issues such certificates";
+        (self.legacy_certificates && !has_own).then_some(("legacy_certificates", why))
+    }
+
+    /// The problems of the files that it names, as a connection would find them.
+    pub(crate) fn faults(&self, label: &Label) -> Faults {
+        let names_one = !self.ca_file.is_empty() || !self.pinned_cert_file.is_empty();
+        let servers = names_one.then(|| self.servers(label).err()).flatten();
+        let own = self.identity(label).err().unwrap_or_default();
+        servers.into_iter().chain(own).collect()
+    }
+
+    fn servers(&self, label: &Label) -> Result<Servers, (&'static str, String)> {
+        if !self.pinned_cert_file.is_empty() {
+            let pinned = pki::pinned(&self.pinned_cert_file, &label.key("tls.pinned_cert_file"));
+            return Ok((pinned.map_err(|why| ("pinned_cert_file", why))?, Vec::new()));
+        }
+        let key = label.key("tls.ca_file");
+        let trust = match self.ca_file.as_str() {
+            "" => {
+                Trust::of_system(rustls_native_certs::load_native_certs().certs).ok_or_else(|| {
+                    let remedy = format!("install ca-certificates or set {key}");
+                    format!("the system has no trusted authorities: {remedy}")
+                })
+            }
+            path => Trust::read(path, &key, self.legacy_certificates),
+        };
+        let trust = trust.map_err(|why| ("ca_file", why))?;
+        let known = trust.certificates().to_vec();
+        Ok((trust.for_servers(), known))
+    }
+
+    fn identity(&self, label: &Label) -> Result<Option<Identity>, Faults> {
+        let read = || Identity::read(&label.key("tls."), &self.cert_file, &self.key_file);
+        (!self.cert_file.is_empty()).then(read).transpose()
+    }
 }
 
 /// TLS as configured.
@@ -35,13 +95,12 @@ pub struct TlsOptions {
 pub(super) struct Tls {
     label: Label,
     config: TlsOptions,
-    /// The newest settings and the dates of the files they were made from. Kept, because it also
+    /// The newest settings and the stamps of the files they were made from. Kept, because it also
     /// holds session tickets: a resumed handshake costs a fraction of the bytes.
     cached: Arc<Cached>,
 }
 
-type Dates = [Option<SystemTime>; 3];
-type Cached = Mutex<Option<(Dates, Arc<ClientConfig>)>>;
+type Cached = Mutex<Option<(Vec<Option<Stamp>>, Arc<ClientConfig>)>>;
 
 impl Tls {
     pub fn new(label: Label, config: TlsOptions) -> Self {
@@ -81,27 +140,22 @@ impl Tls {
 
 /// Which stage an error of the handshake belongs to, and what it says.
 fn explain(label: &Label, error: &io::Error) -> (Stage, String) {
-    let inner = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    let Some(rustls::Error::InvalidCertificate(reason)) = inner else {
-        return match (inner, error.kind()) {
-            (None, io::ErrorKind::UnexpectedEof) => (
-                Stage::Tls,
-                "closed during the handshake; is this a TLS listener?".into(),
-            ),
-            (Some(rustls::Error::InvalidMessage(_)), _) => (
-                Stage::Tls,
-                "the answer is not TLS; is this a TLS listener?".into(),
-            ),
-            (Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)), _) => {
-                let key = label.key("tls.alpn");
-                (Stage::Tls, format!("the server takes no protocol in {key}"))
-            }
-            _ => (Stage::Tls, error.to_string()),
-        };
+    let why = match (tls_error(error), error.kind()) {
+        (Some(error @ rustls::Error::InvalidCertificate(reason)), _) => {
+            return (certificate_stage(reason), describe(error));
+        }
+        (None, io::ErrorKind::UnexpectedEof) => {
+            "closed during the handshake; is this a TLS listener?".into()
+        }
+        (Some(rustls::Error::InvalidMessage(_)), _) => {
+            "the answer is not TLS; is this a TLS listener?".into()
+        }
+        (Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)), _) => {
+            format!("the server takes no protocol in {}", label.key("tls.alpn"))
+        }
+        _ => plain_words(error),
     };
-    (certificate_stage(reason), reason.to_string())
+    (Stage::Tls, why)
 }
 
 fn certificate_stage(reason: &CertificateError) -> Stage {
@@ -122,22 +176,18 @@ fn client_config(
     config: &TlsOptions,
     cached: &Cached,
 ) -> Result<Arc<ClientConfig>, String> {
-    let date = |path: &str| fs::metadata(path).and_then(|found| found.modified()).ok();
-    let dates = [
-        date(&config.ca_file),
-        date(&config.cert_file),
-        date(&config.key_file),
-    ];
+    let (own, key) = (&config.cert_file, &config.key_file);
+    let stamps = pki::stamps(&[own, key, &config.ca_file, &config.pinned_cert_file]);
     let mut cached = door::lock(cached);
     if let Some((of, client)) = &*cached
-        && *of == dates
+        && *of == stamps
     {
         return Ok(client.clone());
     }
     let mut client = build(label, config)?;
     client.alpn_protocols = protocols(label, &config.alpn)?;
     let client = Arc::new(client);
-    *cached = Some((dates, client.clone()));
+    *cached = Some((stamps, client.clone()));
     Ok(client)
 }
 
@@ -153,36 +203,18 @@ fn protocols(label: &Label, names: &[String]) -> Result<Vec<Vec<u8>>, String> {
 }
 
 fn build(label: &Label, config: &TlsOptions) -> Result<ClientConfig, String> {
+    let (servers, known) = config.servers(label).map_err(|(_, why)| why)?;
+    let first = |faults: Faults| faults.into_iter().next().unwrap_or_default().1;
+    let identity = config.identity(label).map_err(first)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .with_root_certificates(roots(&label.key("tls.ca_file"), &config.ca_file)?);
-    if config.cert_file.is_empty() {
+        .with_protocol_versions(config.version_min.and_later())
+        .map_err(|error| describe(&error))?
+        .dangerous()
+        .with_custom_certificate_verifier(servers);
+    let Some(mut identity) = identity else {
         return Ok(builder.with_no_client_auth());
-    }
-    let chain = certificates(&config.cert_file, &label.key("tls.cert_file"))?;
-    let key = label.key("tls.key_file");
-    builder
-        .with_client_auth_cert(chain, private_key(&config.key_file, &key)?)
-        .map_err(|error| format!("{key} {}: {error}", config.key_file))
-}
-
-fn roots(key: &str, ca_file: &str) -> Result<RootCertStore, String> {
-    let mut store = RootCertStore::empty();
-    if ca_file.is_empty() {
-        let found = rustls_native_certs::load_native_certs();
-        store.add_parsable_certificates(found.certs);
-        if store.is_empty() {
-            let remedy = format!("install ca-certificates or set {key}");
-            return Err(format!("the system has no trusted authorities: {remedy}"));
-        }
-        return Ok(store);
-    }
-    for certificate in certificates(ca_file, key)? {
-        store
-            .add(certificate)
-            .map_err(|error| format!("{key} {ca_file}: {error}"))?;
-    }
-    Ok(store)
+    };
+    identity.complete(&known);
+    Ok(builder.with_client_cert_resolver(identity.into_resolver()))
 }

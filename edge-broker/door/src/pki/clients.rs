@@ -1,4 +1,4 @@
-//! Certificates of clients on a gateway whose clock is behind.
+//! Verifies the certificates of clients, also on a gateway whose clock is behind.
 //!
 //! Many gateways boot with the time of their last stop, or in 1970, until somebody sets the clock.
 //! Without an uplink nobody does. Each client that has a certificate would then be refused as "not
@@ -12,25 +12,56 @@
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::ring::default_provider;
+use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-/// Judges certificates as the one inside does, but takes those from the future.
+use super::Trust;
+use super::version_1::readable;
+
+/// Judges certificates as webpki does, but takes those from the future.
 #[derive(Debug)]
-pub(super) struct AnyBegin(pub(super) Arc<dyn ClientCertVerifier>);
+struct Clients {
+    trust: Trust,
+    webpki: Arc<dyn ClientCertVerifier>,
+}
+
+impl Trust {
+    /// Accepts clients that one of the authorities vouches for, and those without a certificate
+    /// unless one is required.
+    pub(crate) fn for_clients(self, is_required: bool) -> Option<Arc<dyn ClientCertVerifier>> {
+        let mut provider = default_provider();
+        provider.signature_verification_algorithms = self.algorithms();
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.into());
+        let builder = match is_required {
+            true => builder,
+            false => builder.allow_unauthenticated(),
+        };
+        let (trust, webpki) = (self, builder.build().ok()?);
+        Some(Arc::new(Clients { trust, webpki }))
+    }
+}
 
 /// Certificates of a chain that may each begin later than the one before.
 const LATER_MAX: usize = 4;
 
-impl ClientCertVerifier for AnyBegin {
+impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let judge = |at| self.0.verify_client_cert(end_entity, intermediates, at);
+        let judge = |at| {
+            self.trust.verify(end_entity, |shown| {
+                self.webpki
+                    .verify_client_cert(shown, intermediates, at)
+                    .map(drop)
+            })
+        };
         let mut judged = judge(now);
         for _ in 0..LATER_MAX {
             let Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
@@ -42,19 +73,19 @@ impl ClientCertVerifier for AnyBegin {
             };
             judged = judge(not_before);
         }
-        judged
+        judged.map(|()| ClientCertVerified::assertion())
     }
 
     fn offer_client_auth(&self) -> bool {
-        self.0.offer_client_auth()
+        self.webpki.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.0.client_auth_mandatory()
+        self.webpki.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
+        self.webpki.root_hint_subjects()
     }
 
     fn verify_tls12_signature(
@@ -63,7 +94,8 @@ impl ClientCertVerifier for AnyBegin {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signed)
+        self.webpki
+            .verify_tls12_signature(message, &readable(certificate), signed)
     }
 
     fn verify_tls13_signature(
@@ -72,10 +104,11 @@ impl ClientCertVerifier for AnyBegin {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signed)
+        self.webpki
+            .verify_tls13_signature(message, &readable(certificate), signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.webpki.supported_verify_schemes()
     }
 }

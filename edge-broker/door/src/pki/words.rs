@@ -1,0 +1,140 @@
+//! The errors of rustls and webpki in words. Listeners and uplinks add the remedies, with their
+//! own keys.
+
+use std::io;
+
+use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
+
+/// The certificate of the other side needs `legacy_certificates`.
+pub const VERSION_1: &str = "its certificate is X.509 version 1";
+/// The same, for a server whose certificate has only a common name.
+pub const NO_NAME: &str = "its certificate has no subject alternative name";
+/// The other side shows an authority's certificate, which is not among those that are trusted.
+pub const OWN_AUTHORITY: &str = "its certificate is self-signed, or that of an authority";
+/// The server's key is not pinned.
+pub const NOT_PINNED: &str = "its certificate has another key than the pinned one";
+/// The other side has sent an alert about our certificate.
+pub const REFUSES_OURS: &str = "it does not accept the certificate of this gateway";
+/// The other side has sent an alert because we showed no certificate.
+pub const MISSES_OURS: &str = "it asks for a client certificate";
+/// The two sides do not agree on a version.
+pub const NO_VERSION: &str = "it has no version of TLS in common with this gateway";
+
+const NO_CIPHER: &str = "it has no cipher or kind of key in common with this gateway";
+
+/// The error of TLS in the error of a stream, if there is one.
+pub fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// A sentence about the other side of a connection, which is "it".
+pub fn describe(error: &Error) -> String {
+    let sentence = match error {
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        }) if !presented.is_empty() => {
+            let names = presented[..presented.len().min(8)].join(", ");
+            return format!(
+                "its certificate is for {names}, not for {}",
+                expected.to_str()
+            );
+        }
+        Error::InvalidCertificate(reason) => of_certificate(reason, of_webpki(error)),
+        Error::AlertReceived(alert) => return of_alert(*alert),
+        Error::NoCertificatesPresented => "it showed no certificate",
+        Error::PeerIncompatible(reason) if is_about_version(reason) => NO_VERSION,
+        Error::PeerIncompatible(_) => NO_CIPHER,
+        Error::InvalidMessage(_) => "it sent something that is not TLS",
+        Error::DecryptError => "it sent bytes that cannot be decrypted",
+        Error::FailedToGetCurrentTime => "the clock of this gateway cannot be read",
+        Error::FailedToGetRandomBytes => "the system gives no random numbers",
+        _ => "it broke the rules of TLS",
+    };
+    sentence.to_owned()
+}
+
+/// The errors of webpki that rustls has no name for.
+pub(super) fn of_webpki(error: &Error) -> Option<&webpki::Error> {
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
+        _ => None,
+    }
+}
+
+fn is_about_version(reason: &PeerIncompatible) -> bool {
+    matches!(
+        reason,
+        PeerIncompatible::ServerDoesNotSupportTls12Or13
+            | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
+            | PeerIncompatible::SupportedVersionsExtensionRequired
+            // Before TLS 1.2 no hello has it.
+            | PeerIncompatible::SignatureAlgorithmsExtensionRequired
+            | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled
+    )
+}
+
+fn of_certificate(reason: &CertificateError, other: Option<&webpki::Error>) -> &'static str {
+    use CertificateError as Reason;
+    match reason {
+        Reason::UnknownIssuer => "its certificate is from no authority that is trusted here",
+        Reason::Expired | Reason::ExpiredContext { .. } => "its certificate has expired",
+        Reason::NotValidYet | Reason::NotValidYetContext { .. } => {
+            "its certificate is not valid yet"
+        }
+        Reason::NotValidForName | Reason::NotValidForNameContext { .. } => NO_NAME,
+        Reason::BadSignature => {
+            "a signature is wrong: its authority has the name of a trusted one and another key, \
+             or an RSA key has fewer than 2048 bits"
+        }
+        Reason::UnsupportedSignatureAlgorithmContext { .. }
+        | Reason::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its certificate is signed in a way that is not supported, such as SHA-1, P-521 or \
+             ECDSA with SHA-512, or by another key than its authority has here"
+        }
+        Reason::InvalidPurpose | Reason::InvalidPurposeContext { .. } => {
+            "the extended key usage of its certificate does not allow this use"
+        }
+        Reason::ApplicationVerificationFailure => NOT_PINNED,
+        _ => of_other(other),
+    }
+}
+
+fn of_other(error: Option<&webpki::Error>) -> &'static str {
+    use webpki::Error as Reason;
+    match error {
+        Some(Reason::UnsupportedCertVersion) => VERSION_1,
+        Some(Reason::CaUsedAsEndEntity) => OWN_AUTHORITY,
+        Some(Reason::EndEntityUsedAsCa | Reason::PathLenConstraintViolated) => {
+            "an issuer in its chain is not allowed to sign certificates there"
+        }
+        Some(Reason::NameConstraintViolation) => {
+            "its certificate has a name that its authority may not sign"
+        }
+        Some(Reason::UnsupportedCriticalExtension) => {
+            "its certificate has a critical extension that is not known here"
+        }
+        _ => "its certificate or chain is malformed",
+    }
+}
+
+fn of_alert(alert: AlertDescription) -> String {
+    use AlertDescription as Alert;
+    let why = match alert {
+        Alert::CertificateRequired => return MISSES_OURS.to_owned(),
+        Alert::ProtocolVersion => return NO_VERSION.to_owned(),
+        Alert::HandshakeFailure | Alert::InsufficientSecurity => {
+            return format!("{NO_CIPHER}, or it needs a client certificate");
+        }
+        Alert::UnrecognisedName => return "it does not know the name that was asked for".into(),
+        Alert::UnknownCA => ", whose authority it does not know",
+        Alert::CertificateExpired => ", which is not valid by its clock",
+        Alert::CertificateRevoked => ", which is revoked",
+        // Its authority has the same name as ours, and another key.
+        Alert::DecryptError => ", whose signature it finds wrong",
+        Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown => "",
+        _ => return format!("it ended the connection with TLS alert {}", u8::from(alert)),
+    };
+    format!("{REFUSES_OURS}{why}")
+}

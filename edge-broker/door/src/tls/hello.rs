@@ -1,0 +1,97 @@
+//! Small records for a client that asks for them with `max_fragment_length` (RFC 6066).
+//!
+//! Devices with a buffer of a kilobyte ask so, and lose their connection to any larger record.
+//! rustls ignores the extension, so the hello is looked at before rustls reads it. The wish is met
+//! without being confirmed. A hello that comes in pieces may be missed; `tls_record_bytes_max` is
+//! for such clients, and for those that do not ask.
+
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+
+use crate::Stream;
+
+/// The hello of a small device has about 200 bytes.
+const HELLO_BYTES_MAX: usize = 2048;
+const RECORD_HEADER_BYTES: usize = 5;
+const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
+
+/// The most bytes that the client wants in one record. Its hello stays to be read.
+pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
+    let Stream::Tcp(socket) = stream else {
+        return None;
+    };
+    // The buffer is not kept while the client is waited for.
+    let look = |socket: &TcpStream| {
+        let mut hello = [0; HELLO_BYTES_MAX];
+        let count = socket.peek(&mut hello)?;
+        Ok(asked_in(&hello[..count]))
+    };
+    socket.read_with(look).await.ok()?
+}
+
+/// The settings for one connection: those of the listener, with smaller records if they were asked.
+pub(super) fn fit(config: Arc<ServerConfig>, asked: Option<usize>) -> Arc<ServerConfig> {
+    let size = asked.map(|bytes| bytes + RECORD_HEADER_BYTES);
+    if size.is_none()
+        || config
+            .max_fragment_size
+            .is_some_and(|own| Some(own) <= size)
+    {
+        return config;
+    }
+    let mut own = ServerConfig::clone(&config);
+    own.max_fragment_size = size;
+    Arc::new(own)
+}
+
+fn asked_in(record: &[u8]) -> Option<usize> {
+    // The header of the message, the version and the random bytes come first.
+    let mut rest = record.get(RECORD_HEADER_BYTES + 4 + 2 + 32..)?;
+    // Then the session id, the ciphers and the methods of compression.
+    for length_bytes in [1, 2, 1] {
+        (_, rest) = vector(rest, length_bytes)?;
+    }
+    let mut extensions = rest.get(2..)?;
+    loop {
+        let (kind, rest) = extensions.split_first_chunk::<2>()?;
+        let (value, rest) = vector(rest, 2)?;
+        match value {
+            [code @ 1..=4] if *kind == MAX_FRAGMENT_LENGTH => return Some(256 << *code),
+            _ => extensions = rest,
+        }
+    }
+}
+
+/// Splits off a value that follows its length.
+fn vector(bytes: &[u8], length_bytes: usize) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_at_checked(length_bytes)?;
+    let length = length
+        .iter()
+        .fold(0, |sum, byte| sum * 256 + usize::from(*byte));
+    rest.split_at_checked(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::asked_in;
+
+    /// A hello with one cipher, and with `supported_groups` before the wish.
+    fn hello(code: u8) -> Vec<u8> {
+        let lists = [0, 0, 2, 0xc0, 0x2f, 1, 0];
+        let extensions = [0, 13, 0, 10, 0, 4, 0, 2, 0, 23, 0, 1, 0, 1, code];
+        [&[0; 43][..], &lists, &extensions].concat()
+    }
+
+    #[test]
+    fn only_a_whole_and_known_wish_counts() {
+        let asked = [0, 1, 2, 3, 4, 5].map(|code| asked_in(&hello(code)));
+        assert_eq!(
+            asked,
+            [None, Some(512), Some(1024), Some(2048), Some(4096), None]
+        );
+        let whole = hello(2);
+        assert!((0..whole.len()).all(|end| asked_in(&whole[..end]).is_none()));
+    }
+}
