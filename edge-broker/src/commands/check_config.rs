@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use admin::uplinks::UplinkConfig;
+use door::escape;
 use host::failure::{Exit, Failure};
 
 use super::{print, print_json, tell};
@@ -17,46 +17,35 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
         ..ServeArgs::default()
     };
     let text = source.read()?;
-    let checked = Config::from_text(&text, &source, &flags).and_then(|config| {
-        let problems = config.unusable_files();
-        match problems.is_empty() || args.effective {
-            true => Ok(config),
-            false => Err(Refused { problems }),
+    match Config::from_text(&text, &source, &flags) {
+        Ok(config) if args.effective && args.common.json => print_json(&config.effective_json()),
+        Ok(config) if args.effective => print(&config.effective()),
+        Ok(config) => {
+            let found = config.check_files();
+            report(args, &source, found.problems, &found.warnings)
         }
-    });
-    match checked {
-        Ok(config) => accepted(args, &config),
-        Err(refused) if args.common.json => {
-            print_json(&answer(&source, &refused.problems, &[]))?;
-            Ok(ExitCode::from(Exit::CONFIG))
-        }
-        Err(refused) => Err(refused.into()),
+        Err(refused) => report(args, &source, refused.problems, &[]),
     }
 }
 
-fn accepted(args: &CheckConfigArgs, config: &Config) -> Result<ExitCode, Failure> {
-    match (args.effective, args.common.json) {
-        (true, true) => print_json(&config.effective_json()),
-        (true, false) => print(&config.effective()),
-        (false, true) => print_json(&answer(&config.source, &[], &warnings(config))),
-        (false, false) => {
-            for warning in warnings(config) {
-                tell(&format!("warning: {warning}\n"));
-            }
-            print(&format!("ok: {}\n", config.source))
-        }
+fn report(
+    args: &CheckConfigArgs,
+    source: &Source,
+    problems: Vec<Problem>,
+    warnings: &[String],
+) -> Result<ExitCode, Failure> {
+    let is_ok = problems.is_empty();
+    if args.common.json {
+        let printed = print_json(&answer(source, &problems, warnings))?;
+        return Ok(if is_ok { printed } else { Exit::CONFIG.into() });
     }
-}
-
-/// Matters that are no mistake of the file, but will be in the way. Another user may check it than
-/// serves.
-fn warnings(config: &Config) -> Vec<String> {
-    let problems = config.uplinks.iter().flat_map(UplinkConfig::check_files);
-    let doubts = users::doubts(&config.bridge.mqtt).into_iter();
-    let messages = problems.map(|problem| problem.message);
-    messages
-        .chain(doubts.map(|doubt| door::escape(&doubt).into_owned()))
-        .collect()
+    for warning in warnings {
+        tell(&format!("warning: {}\n", escape(warning)));
+    }
+    match is_ok {
+        true => print(&format!("ok: {source}\n")),
+        false => Err(Refused { problems }.into()),
+    }
 }
 
 fn answer(source: &Source, problems: &[Problem], warnings: &[String]) -> serde_json::Value {

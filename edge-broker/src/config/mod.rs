@@ -10,6 +10,7 @@
 
 mod across;
 mod check;
+mod files;
 mod paths;
 mod render;
 mod schema;

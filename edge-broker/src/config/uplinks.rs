@@ -186,31 +186,6 @@ impl Config {
             format!("the uplink {name} could pass a message by, so give it {keys}")
         })
     }
-
-    /// Reads the files that the `[[uplink]]` sections name, and returns those that cannot be used.
-    /// They do not keep a gateway from starting, because it reads them for each connection.
-    pub fn unusable_files(&self) -> Vec<Problem> {
-        let tables = self.values.get("uplink").and_then(Value::as_array);
-        let mut problems = Vec::new();
-        for (position, table) in tables.into_iter().flatten().enumerate() {
-            let name = table.get("name").and_then(Value::as_str);
-            let uplinks = self.uplinks.iter().filter(|one| Some(one.name()) == name);
-            for file in uplinks.flat_map(UplinkConfig::check_files) {
-                let key = format!(
-                    "uplink[{position}].{}",
-                    file.key.trim_start_matches("central.")
-                );
-                let line = self.lines.get(&key).copied().unwrap_or(0);
-                problems.push(Problem::at(
-                    &self.source.to_string(),
-                    line,
-                    &key,
-                    file.message,
-                ));
-            }
-        }
-        problems
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,162 @@
+//! The files that a configuration names, loaded as `serve` loads them.
+//!
+//! None of them keeps a gateway from starting, because it reads them again when they change. For
+//! `check-config` each is a mistake, unless the file may look different to the gateway's own user.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+
+use door::{TlsFiles, wall_ms};
+use host::units::show_day;
+use toml::Value;
+
+use super::{Config, Place, Problem, schema};
+
+/// systemd fills this folder for a service when it starts it.
+const CREDENTIALS: &str = "/run/credentials/";
+
+/// The one file that may be missing, as it may in released versions.
+const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
+
+/// The outcome of a look at all files.
+#[derive(Default)]
+pub struct Findings {
+    /// Files that the gateway cannot use.
+    pub problems: Vec<Problem>,
+    /// Matters that are not certain, or no mistake of the configuration.
+    pub warnings: Vec<String>,
+}
+
+impl Config {
+    /// Loads every file that a key names. Blocks.
+    pub fn check_files(&self) -> Findings {
+        let mut findings = Findings::default();
+        let mut faults = self.listener_faults(&mut findings.warnings);
+        faults.extend(self.uplink_faults());
+        faults.extend(users::check_files(&self.bridge.mqtt));
+        findings.warnings.extend(users::doubts(&self.bridge.mqtt));
+        let named = self.named_files();
+        let place = Place {
+            source: &self.source,
+            lines: &self.lines,
+            flagged_uplink: None,
+        };
+        for (key, message) in faults {
+            let path = named.iter().find(|(named, _)| *named == key);
+            match path.and_then(|(_, path)| doubt(path)) {
+                Some(doubt) => findings.warnings.push(format!("{message}; {doubt}")),
+                None if key == CENTRAL_PASSWORD => findings.warnings.push(message),
+                None => findings.problems.push(place.problem(&key, message)),
+            }
+        }
+        let closed = named
+            .iter()
+            .filter_map(|(key, path)| self.closed_to_gateway(key, path));
+        findings.warnings.extend(closed);
+        findings.problems.sort_by_key(|problem| problem.line);
+        findings
+    }
+
+    /// Each key that names a file, with its path.
+    fn named_files(&self) -> Vec<(String, &str)> {
+        let mut named = Vec::new();
+        for (section, value) in &self.values {
+            collect_files(section, value, &mut named);
+        }
+        named
+    }
+
+    /// Each key of a listener whose file cannot be used, with its message.
+    fn listener_faults(&self, warnings: &mut Vec<String>) -> Vec<(String, String)> {
+        let mqtt = self.bridge.mqtt.listener.iter().enumerate();
+        let kafka = self.kafka.listener.iter().enumerate();
+        let kafka = kafka.filter(|(_, one)| !one.address.is_empty());
+        let mqtt = mqtt.map(|(at, one)| one.tls_files(at));
+        let mut faults = Vec::new();
+        for files in mqtt.chain(kafka.map(|(at, one)| one.tls_files(at))) {
+            let placed = |(key, message)| (format!("{}.{key}", files.section), message);
+            match files.check() {
+                Ok(not_after) => warnings.extend(not_after.and_then(|end| expired(&files, end))),
+                Err(found) => faults.extend(found.into_iter().map(placed)),
+            }
+        }
+        faults
+    }
+
+    /// The same for `[central]` and the `[[uplink]]` sections.
+    fn uplink_faults(&self) -> Vec<(String, String)> {
+        let tables = self.values.get(schema::UPLINK).and_then(Value::as_array);
+        let names = || (tables.into_iter().flatten()).map(|it| it.get("name")?.as_str());
+        let mut faults = Vec::new();
+        for uplink in &self.uplinks {
+            let section = match names().position(|name| name == Some(uplink.name())) {
+                Some(position) => format!("uplink[{position}]"),
+                None => "central".to_owned(),
+            };
+            faults.extend(uplink.check_files().into_iter().map(|file| {
+                let key = file.key.trim_start_matches("central.");
+                (format!("{section}.{key}"), file.message)
+            }));
+        }
+        faults
+    }
+
+    /// A warning about a file that root may read, and the owner of the data folder may not.
+    fn closed_to_gateway(&self, key: &str, path: &str) -> Option<String> {
+        let (user, file) = (
+            fs::metadata(&self.storage.dir).ok()?.uid(),
+            fs::metadata(path).ok()?,
+        );
+        let is_closed = user != 0 && file.uid() != user && file.mode() & 0o044 == 0;
+        (is_closed && rustix::process::geteuid().is_root()).then(|| {
+            format!(
+                "{key}: the gateway runs as user {user}, which owns its data folder, and cannot \
+                 read this file of user {}: {path}; hand it over with LoadCredential=, or give a \
+                 copy to that user",
+                file.uid()
+            )
+        })
+    }
+}
+
+fn expired(files: &TlsFiles, not_after_s: u64) -> Option<String> {
+    let end_ms = i64::try_from(not_after_s).ok()?.checked_mul(1000)?;
+    let (section, day, path) = (&files.section, show_day(end_ms), &files.cert_file);
+    (end_ms < wall_ms()).then(|| format!("{section}.cert_file has expired on {day}: {path}"))
+}
+
+/// The reason why the gateway may be able to read a file that this command cannot.
+fn doubt(path: &str) -> Option<&'static str> {
+    // Opening a pipe would wait for a writer.
+    let is_file = fs::metadata(path).map(|found| found.is_file() || found.is_dir());
+    match is_file.and_then(|is_file| is_file.then(|| File::open(path)).transpose()) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            Some("if the gateway runs as another user, check with sudo")
+        }
+        Err(_) if path.starts_with(CREDENTIALS) => {
+            Some("systemd puts it there when it starts the service")
+        }
+        _ => None,
+    }
+}
+
+/// Collects the keys at and below `key` that name a file, each with its path.
+fn collect_files<'v>(key: &str, value: &'v Value, found: &mut Vec<(String, &'v str)>) {
+    match value {
+        Value::String(path) if key.ends_with("_file") && !path.is_empty() => {
+            found.push((key.to_owned(), path));
+        }
+        Value::Table(table) => {
+            for (name, value) in table {
+                collect_files(&format!("{key}.{name}"), value, found);
+            }
+        }
+        Value::Array(list) => {
+            for (position, value) in list.iter().enumerate() {
+                collect_files(&format!("{key}[{position}]"), value, found);
+            }
+        }
+        _ => {}
+    }
+}
