@@ -447,6 +447,9 @@ pub struct CertificateArgs {
     /// A further name or address by which clients reach this gateway; may be repeated
     #[arg(long = "name", value_name = "NAME")]
     pub names: Vec<String>,
+    /// Use an RSA key, for devices that know no ECDSA, such as Tasmota; needs openssl
+    #[arg(long)]
+    pub rsa: bool,
     /// A certificate for somebody else.
     #[command(subcommand)]
     pub command: Option<CertificateCommand>,
@@ -463,6 +466,9 @@ pub enum CertificateCommand {
         /// Folder of the files [default: tls in the data folder]
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
+        /// Use an RSA key, for a device that knows no ECDSA; needs openssl
+        #[arg(long)]
+        rsa: bool,
         /// Name of the client: letters, digits, '.', '_' and '-', at most 64
         name: String,
     },

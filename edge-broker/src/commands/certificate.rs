@@ -5,11 +5,13 @@
 //!                                    └─▶ press-7.crt  shown by a client
 //! ```
 //! Needs no running gateway. Making the certificates is `authority`'s business, writing them
-//! `folder`'s.
+//! `folder`'s. All that is printed is TOML, so that it can go straight into a configuration.
 
 mod authority;
 mod folder;
+mod keys;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -19,6 +21,7 @@ use serde::Serialize;
 
 use self::authority::Authority;
 use self::folder::Folder;
+use self::keys::Kind;
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
 
 const NAME_LETTERS_MAX: usize = 64;
@@ -27,9 +30,12 @@ const NAME_LETTERS_MAX: usize = 64;
 pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     match &args.command {
         None => server(args),
-        Some(CertificateCommand::Client { common, out, name }) => {
-            client(common, out.as_deref(), name)
-        }
+        Some(CertificateCommand::Client {
+            common,
+            out,
+            name,
+            rsa,
+        }) => client(common, out.as_deref(), name, Kind::of(*rsa)),
     }
 }
 
@@ -44,13 +50,17 @@ struct Made {
     names: Vec<String>,
     /// The last day of the certificate.
     until: String,
+    /// Whether RSA was asked for, and the authority that was there already has another key.
+    #[serde(skip)]
+    is_mixed: bool,
 }
 
 fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
+    args.names.iter().try_for_each(|name| check_host(name))?;
     let folder = Folder::open(&args.common, args.out.as_deref())?;
-    let authority = Authority::open_or_make(&folder)?;
-    let before = folder.read("server.crt")?;
-    let before = before.map_or(Vec::new(), |pem| authority::host_names(&pem));
+    let authority = Authority::open_or_make(&folder, Kind::of(args.rsa))?;
+    let before = folder.certificate("server.crt").unwrap_or_default();
+    let before = before.map_or(Vec::new(), |certificate| door::host_names(&certificate));
     let mut names = Vec::new();
     // Names that were given once stay.
     for name in machine::own_names()
@@ -64,15 +74,25 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     }
     let is_renewed = folder.path("server.crt").exists();
     let made = authority.certify_server(&folder, names)?;
-    let told = if is_renewed {
-        told_renewed
-    } else {
-        told_server
-    };
-    args.common.answer(&made, told)
+    args.common
+        .answer(&made, |made| told_server(made, is_renewed))
 }
 
-fn client(common: &Common, out: Option<&Path>, name: &str) -> Result<ExitCode, Failure> {
+fn check_host(name: &str) -> Result<(), Failure> {
+    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "._-*".contains(letter);
+    if name.parse::<IpAddr>().is_ok() || !name.is_empty() && name.chars().all(is_letter) {
+        return Ok(());
+    }
+    let text = format!("this is neither a host name nor an address: --name {name:?}");
+    Err(Failure::usage(text).fix("names have letters, digits, '-' and '.', and no port"))
+}
+
+fn client(
+    common: &Common,
+    out: Option<&Path>,
+    name: &str,
+    kind: Kind,
+) -> Result<ExitCode, Failure> {
     let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     let taken = ["ca", "server"].contains(&name) || name.starts_with('.');
     if name.is_empty() || name.len() > NAME_LETTERS_MAX || !name.chars().all(is_letter) || taken {
@@ -81,57 +101,74 @@ fn client(common: &Common, out: Option<&Path>, name: &str) -> Result<ExitCode, F
             .fix("use letters, digits, '.', '_' and '-', at most 64; ca and server are taken"));
     }
     let folder = Folder::open(common, out)?;
-    let authority = Authority::open_or_make(&folder)?;
+    let authority = Authority::open_or_make(&folder, kind)?;
     let made = authority.certify_client(&folder, name)?;
     common.answer(&made, told_client)
 }
 
-fn told_renewed(made: &Made) -> String {
-    format!(
-        "renewed {}, until {}\nfor {}\n\nA running gateway takes it by itself. Clients notice \
-         nothing.\n",
-        made.cert_file.display(),
-        made.until,
-        made.names.join(" ")
-    )
-}
-
-fn told_server(made: &Made) -> String {
-    let [ca, cert] = [&made.ca_file, &made.cert_file].map(|p| p.display());
+fn told_server(made: &Made, is_renewed: bool) -> String {
+    let [ca, cert] = [&made.ca_file, &made.cert_file].map(|path| shown(path));
+    let (until, names) = (&made.until, made.names.join(" "));
+    let head = match is_renewed {
+        true => format!(
+            "renewed {cert}, until {until}\nfor {names}\n\n\
+             A running gateway takes it by itself, and clients keep their ca.crt.\n\
+             These sections of the configuration use it:"
+        ),
+        false => format!(
+            "made {cert}, until {until}\nfor {names}\n\nCopy this file to each client: {ca}\n\n\
+             Put this into the configuration, and restart the gateway:"
+        ),
+    };
     let [cert_file, key_file] = [&made.cert_file, &made.key_file].map(|path| as_toml(path));
-    format!(
-        "made {cert}, until {until}\nfor {names}\n\n\
-         Copy this file to each client: {ca}\n\n\
-         Put this into the configuration, and restart the gateway:\n\n\
-         [[mqtt.listener]]\n\
+    let sections = format!(
+        "\n[[mqtt.listener]]\n\
          address = \"localhost:1883\"       # programs on this machine, as before\n\n\
          [[mqtt.listener]]\n\
          address = \":8883\"                # all others, with TLS\n\
          cert_file = {cert_file}\n\
-         key_file = {key_file}\n\n\
-         Add a user, which prints its password, and try it from another machine:\n  \
+         key_file = {key_file}\n\n"
+    );
+    let trial = format!(
+        "Add a user, which prints its password, and try it from another machine:\n  \
          edge-broker user add press-7\n  \
-         mosquitto_pub -h {first} -p 8883 --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
-         -t plant/press1/temp -m 71.3\n",
-        until = made.until,
-        names = made.names.join(" "),
-        first = made.names.first().map_or("localhost", String::as_str),
-    )
+         mosquitto_pub -h {} -p 8883 --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
+         -t plant/press1/temp -m 71.3",
+        made.names.first().map_or("localhost", String::as_str),
+    );
+    [comment(&head), sections, comment(&trial), remark(made)].concat()
 }
 
 fn told_client(made: &Made) -> String {
-    let [ca, cert, key] = [&made.ca_file, &made.cert_file, &made.key_file].map(|p| p.display());
-    format!(
+    let [ca, cert, key] = [&made.ca_file, &made.cert_file, &made.key_file].map(|path| shown(path));
+    let head = format!(
         "made {cert}, until {until}\n\n\
          Copy three files to the client, and keep the second one secret:\n  {cert}\n  {key}\n  \
          {ca}\n\n\
-         The gateway asks for certificates with this line in [[mqtt.listener]]. A client then has \
-         the user name that its certificate says, here {name}:\n\n\
-         client_ca_file = {ca_file}\n",
-        ca_file = as_toml(&made.ca_file),
+         The gateway asks for certificates with this line in [[mqtt.listener]]. A client then has\n\
+         the user name that its certificate says, here {name}:",
         until = made.until,
         name = made.names.join(" "),
-    )
+    );
+    let line = format!("\nclient_ca_file = {}\n", as_toml(&made.ca_file));
+    [comment(&head), line, remark(made)].concat()
+}
+
+fn remark(made: &Made) -> String {
+    let mixed = "\nThe authority is older and signs with ECDSA. That does for a device that checks a\n\
+                 fingerprint. One that knows only RSA and checks the authority needs a new one:\n  \
+                 edge-broker certificate --rsa --out DIR";
+    comment(if made.is_mixed { mixed } else { "" })
+}
+
+/// The text as comments of TOML.
+fn comment(text: &str) -> String {
+    let marked = |line: &str| format!("{}\n", format!("# {line}").trim_end());
+    text.lines().map(marked).collect()
+}
+
+fn shown(path: &Path) -> String {
+    door::escape(&path.to_string_lossy()).into_owned()
 }
 
 fn as_toml(path: &Path) -> String {

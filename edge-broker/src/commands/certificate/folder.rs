@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown, fchow
 use std::path::{Path, PathBuf};
 
 use host::failure::{Exit, Failure};
+use rustls_pki_types::CertificateDer;
 
 use crate::cli::Common;
 
@@ -60,11 +61,20 @@ impl Folder {
 
     /// The text of a file; none if it is not there.
     pub fn read(&self, file: &str) -> Result<Option<String>, Failure> {
-        match fs::read_to_string(self.path(file)) {
-            Ok(text) => Ok(Some(text)),
+        match fs::read(self.path(file)) {
+            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(self.failure(&self.path(file), &error)),
         }
+    }
+
+    /// The first certificate in a file; none if the file is not there.
+    pub fn certificate(&self, file: &str) -> Result<Option<CertificateDer<'static>>, Failure> {
+        if self.read(file)?.is_none() {
+            return Ok(None);
+        }
+        let all = door::certificates(&self.path(file).to_string_lossy(), file);
+        Ok(all.map_err(Failure::io)?.into_iter().next())
     }
 
     /// Writes a key, which nobody else may read.

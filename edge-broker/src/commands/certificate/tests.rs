@@ -19,6 +19,7 @@ fn args(data: &Path, names: &[&str]) -> CertificateArgs {
         common: common(data),
         out: None,
         names: names.iter().map(|name| (*name).to_owned()).collect(),
+        rsa: false,
         command: None,
     }
 }
@@ -34,7 +35,8 @@ fn a_renewed_certificate_keeps_names_key_and_authority() {
     let second = files.map(read);
     assert_eq!(first[..3], second[..3]);
     assert_ne!(first[3], second[3]);
-    let names = authority::host_names(&second[3]);
+    let path = data.path().join("tls/server.crt");
+    let names = door::host_names(&door::certificates(path.to_str().unwrap(), "").unwrap()[0]);
     for name in [
         "localhost",
         "127.0.0.1",
@@ -80,7 +82,7 @@ fn an_authority_is_never_replaced_by_another() {
 #[test]
 fn a_client_has_its_name_in_its_certificate() {
     let data = tempfile::tempdir().unwrap();
-    client(&common(data.path()), None, "press-7").unwrap();
+    client(&common(data.path()), None, "press-7", Kind::Any).unwrap();
     let path = data.path().join("tls/press-7.crt");
     let certificates = door::certificates(path.to_str().unwrap(), "").unwrap();
     assert_eq!(
@@ -88,7 +90,7 @@ fn a_client_has_its_name_in_its_certificate() {
         Some("press-7")
     );
     for name in ["", "ca", "server", "../press", ".press", "a b"] {
-        let failure = client(&common(data.path()), None, name).unwrap_err();
+        let failure = client(&common(data.path()), None, name, Kind::Any).unwrap_err();
         assert_eq!(failure.code, Exit::USAGE, "{name}");
     }
 }

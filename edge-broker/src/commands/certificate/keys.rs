@@ -1,0 +1,97 @@
+//! The private keys of the folder: ECDSA P-256, or RSA for devices that know nothing else.
+//!
+//! ring signs with RSA, but cannot generate such a key. The program `openssl` does that, which
+//! spares every gateway a library of big numbers for a command that runs once.
+
+use std::io::ErrorKind;
+use std::process::{Command, Stdio};
+
+use host::failure::{Exit, Failure};
+use rcgen::KeyPair;
+
+use super::folder::Folder;
+
+/// The kind of key that is asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The key that is there, or else a new one of ECDSA.
+    Any,
+    Rsa,
+}
+
+impl Kind {
+    pub fn of(is_rsa: bool) -> Kind {
+        if is_rsa { Kind::Rsa } else { Kind::Any }
+    }
+}
+
+/// Tasmota takes no more than 2048 bits by default.
+const GENERATE_RSA: &str = "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048";
+
+pub(super) fn is_rsa(key: &KeyPair) -> bool {
+    key.algorithm() == &rcgen::PKCS_RSA_SHA256
+}
+
+/// The key in a file; none if the file is not there. `otherwise` is the last remedy.
+pub(super) fn read(
+    folder: &Folder,
+    file: &str,
+    otherwise: &str,
+) -> Result<Option<KeyPair>, Failure> {
+    let unusable = |_| {
+        let text = format!(
+            "{file} is no key that can sign: {}",
+            folder.path(file).display()
+        );
+        let fix = "it needs PKCS #8 without a passphrase: openssl pkey -in FILE -out NEW";
+        Failure::io(text).fix(fix).fix(otherwise)
+    };
+    let key = folder.read(file)?.map(|pem| KeyPair::from_pem(&pem));
+    key.transpose().map_err(unusable)
+}
+
+/// The key that is there, or a new one: others may know its owner by it. For the same reason, a key
+/// that has to make way for RSA is kept beside the new one.
+pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<KeyPair, Failure> {
+    let before = match read(folder, file, "or move it away for a new one")? {
+        Some(key) if kind == Kind::Any || is_rsa(&key) => return Ok(key),
+        before => before,
+    };
+    let key = match kind {
+        Kind::Any => KeyPair::generate().map_err(|_| {
+            Failure::new(
+                Exit::UNAVAILABLE,
+                "the system gives no random numbers for a key",
+            )
+        })?,
+        Kind::Rsa => generate_rsa(folder, file)?,
+    };
+    if let Some(before) = before {
+        folder.write_key(&format!("{file}.before"), &before.serialize_pem())?;
+    }
+    folder.write_key(file, &key.serialize_pem())?;
+    Ok(key)
+}
+
+fn generate_rsa(folder: &Folder, file: &str) -> Result<KeyPair, Failure> {
+    let mut openssl = Command::new("openssl");
+    let why = match openssl
+        .args(GENERATE_RSA.split(' '))
+        .stdin(Stdio::null())
+        .output()
+    {
+        Ok(made) => match KeyPair::from_pem(&String::from_utf8_lossy(&made.stdout)) {
+            Ok(key) if made.status.success() && is_rsa(&key) => return Ok(key),
+            _ => "it gave none",
+        },
+        Err(error) if error.kind() == ErrorKind::NotFound => "it is not installed",
+        Err(_) => "it cannot be started",
+    };
+    let text = format!("--rsa needs the program openssl to generate a key, and {why}");
+    let path = folder.path(file);
+    let failure = Failure::new(Exit::UNAVAILABLE, text).fix("sudo apt install openssl");
+    Err(failure.fix(format!(
+        "or run openssl {GENERATE_RSA} elsewhere, and save its output with mode 600 as {}",
+        path.display()
+    )))
+}
