@@ -99,8 +99,12 @@ impl<'l> Access<'l> {
             return;
         }
         self.close(listener.line("crlfile"), REVOKED);
-        if listener.line("cafile").is_none() {
-            self.close(listener.line("capath").or(required), NO_AUTHORITY);
+        if listener
+            .line("cafile")
+            .or(listener.line("capath"))
+            .is_none()
+        {
+            self.close(required, NO_AUTHORITY);
         }
         let allows_all = self.rights.is_none();
         match (by_name, by_subject) {
@@ -125,6 +129,8 @@ impl<'l> Access<'l> {
 
 const ANONYMOUS: [&str; 2] = ["allow_anonymous", "listener_allow_anonymous"];
 
+const TLS_VERSIONS: [&str; 4] = ["tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"];
+
 /// Options about access whose value is true or false.
 const FLAGS: [&str; 8] = [
     "allow_anonymous",
@@ -138,10 +144,11 @@ const FLAGS: [&str; 8] = [
 ];
 
 /// Options about access whose value is a file or an address.
-const TEXTS: [&str; 8] = [
+const TEXTS: [&str; 9] = [
     "acl_file",
     "bind_address",
     "cafile",
+    "capath",
     "certfile",
     "keyfile",
     "password_file",
@@ -161,7 +168,7 @@ fn obstacle(line: &Line) -> Option<Obstacle<'_>> {
         "listener" | "port" if !line.names_a_place() => NO_PORT,
         "protocol" if !["mqtt", "websockets"].contains(&word) => NO_MQTT,
         "socket_domain" if !["ipv4", "ipv6"].contains(&word) => NO_DOMAIN,
-        "tls_version" if !["tlsv1", "tlsv1.1", "tlsv1.2"].contains(&word) => TLS_VERSION,
+        "tls_version" if !TLS_VERSIONS.contains(&word) => TLS_VERSION,
         "accept_protocol_versions" if !accepts(line, "4") || !accepts(line, "5") => MQTT_VERSIONS,
         "use_username_as_clientid" if line.flag() == Some(true) => OWN_ID,
         "proxy_protocol_v2_require_tls" if line.flag() == Some(true) => PROXY,
@@ -202,7 +209,8 @@ It is not certain how Mosquitto applies this line. Write each port as a `listene
 directly below it, set per_listener_settings at most once, and import again.";
 const IPV6_ONLY: &str = "\
 A listener on every IPv6 address also takes IPv4 clients here. Name one address, or use \":PORT\".";
-const TLS_VERSION: &str = "Clients may use TLS 1.2 as well as 1.3 here.";
+const TLS_VERSION: &str =
+    "Mosquitto takes tlsv1.2 or tlsv1.3 here. Correct the line and import again.";
 /// Said of `accept_protocol_versions`.
 pub const MQTT_VERSIONS: &str = "Every listener takes MQTT 3.1, 3.1.1 and 5 here.";
 const OWN_ID: &str = "\
@@ -224,8 +232,8 @@ const NO_TLS: &str = "This needs TLS, and the listener has no certfile. Add one 
 const NOBODY_ASKED: &str = "\
 Without `require_certificate true` Mosquitto lets no client in here. Add it and import again.";
 const NO_AUTHORITY: &str = "\
-Put the certificates of the authorities into one file (cat *.pem > ca.pem), and name it as
-client_ca_file. Without that no client would be asked for a certificate.";
+There is neither cafile nor capath, so no client would be asked for a certificate. Add one of them
+and import again.";
 const REVOKED: &str = "\
 Revoked certificates would be accepted. Lock the names in them first:
 `edge-broker user add NAME --no-password` and `edge-broker user set NAME --lock`.";

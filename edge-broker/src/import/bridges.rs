@@ -11,6 +11,7 @@ use std::path::PathBuf;
 
 use self::block::Block;
 use self::topics::Topic;
+use super::certificates::{BROKER_UNSEEN, Files};
 use super::draft::{Draft, Password, Section, Uplink, quoted};
 use super::source::Line;
 use crate::cli::ServeArgs;
@@ -26,12 +27,14 @@ pub struct Machine {
 }
 
 /// Options whose value is that of a key of `[uplink.tls]`.
-const TLS_KEYS: [(&str, &str); 4] = [
-    ("bridge_cafile", "ca_file"),
+const TLS_KEYS: [(&str, &str); 3] = [
     ("bridge_certfile", "cert_file"),
     ("bridge_keyfile", "key_file"),
     ("bridge_alpn", "alpn"),
 ];
+
+/// The folders in which systems keep the authorities that they trust.
+const SYSTEM_AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
 /// The longest name that an uplink gets, without the number that makes it unique.
 const NAME_BYTES_MAX: usize = 24;
@@ -215,7 +218,7 @@ impl Bridge<'_> {
     fn finish(self) {
         let (block, draft) = (self.block, self.draft);
         let mut sections = vec![("[[uplink]]", self.keys)];
-        sections.extend(tls(block).map(|section| ("[uplink.tls]", section)));
+        sections.extend(tls(block, draft).map(|section| ("[uplink.tls]", section)));
         sections.extend(block.outs().into_iter().map(Topic::out_section));
         sections.extend(block.ins().into_iter().map(Topic::in_section));
         let mut uplink = Uplink {
@@ -239,14 +242,31 @@ impl Bridge<'_> {
     }
 }
 
-fn tls(block: &Block) -> Option<Section> {
-    let mut section = Section::default();
+fn tls(block: &Block, draft: &mut Draft) -> Option<Section> {
+    let mut section = block.has_tls().then(Section::default)?;
+    let is_own = |line: &&Line| !SYSTEM_AUTHORITIES.contains(&line.value.trim_end_matches('/'));
+    let folder = block.line("bridge_capath").filter(is_own);
+    let files = Files {
+        own: block.line("bridge_certfile"),
+        key: block.line("bridge_keyfile"),
+        authorities: block.line("bridge_cafile").or(folder),
+    };
+    if let Some(line) = files.authorities {
+        section.add("ca_file", quoted(&line.value), Some(line));
+    }
     for (option, key) in TLS_KEYS {
         if let Some(line) = block.line(option) {
             section.add(key, quoted(&line.value), Some(line));
         }
     }
-    (block.has_tls() && !section.is_empty()).then_some(section)
+    if let Some(line) = block
+        .line("bridge_tls_version")
+        .filter(|it| it.word() == "tlsv1.3")
+    {
+        section.add("version_min", quoted("1.3"), Some(line));
+    }
+    files.take(draft, &mut section, BROKER_UNSEEN);
+    (!section.is_empty()).then_some(section)
 }
 
 /// The reasons why the gateway would not start with this uplink.

@@ -46,9 +46,10 @@ impl Listener {
         if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
             section.add("websocket", "true".into(), Some(line));
         }
+        let place = self.line("cafile").map_or("capath", |_| "cafile");
         let authority = access
             .needs_certificate
-            .then_some(("client_ca_file", "cafile"));
+            .then_some(("client_ca_file", place));
         let files = [("cert_file", "certfile"), ("key_file", "keyfile")];
         for (key, option) in files.into_iter().chain(authority) {
             if let Some(line) = self.line(option) {

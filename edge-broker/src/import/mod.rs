@@ -5,6 +5,7 @@
 //!                 ─▶ access: whom it lets in ─▶ mosquitto: the meaning here ─▶ draft: TOML
 //!                                                  ├─ files: users and rights
 //!                                                  ├─ bridges: each `connection` as an uplink
+//!                                                  ├─ certificates: what their files need
 //!                                                  └─ words: options without a counterpart
 //!  mosquitto.db ─▶ database: its parts ─▶ stored: messages and sessions ─▶ a running gateway
 //! ```
@@ -13,6 +14,7 @@
 
 mod access;
 mod bridges;
+mod certificates;
 mod database;
 mod draft;
 mod files;

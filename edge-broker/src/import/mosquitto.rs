@@ -8,6 +8,7 @@ use settings::{Kind, Settings};
 
 use super::access::{self, Access};
 use super::bridges::{self, Machine};
+use super::certificates;
 use super::draft::{Draft, Section, quoted};
 use super::files::Common;
 use super::listeners::Listener;
@@ -43,6 +44,7 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
     for (listener, access) in scopes.listeners.iter().zip(accesses) {
         let mut section = listener.section(access, scopes.is_local);
         files.complete(draft, &mut section, access);
+        certificates::of_listener(draft, &mut section, listener);
         section.is_closed = !access.is_open();
         draft.listeners.push(section);
         for (line, remedy) in &access.obstacles {

@@ -12,6 +12,7 @@ pub const TAKEN: &[&str] = &[
     "bind_address",
     "bind_interface",
     "cafile",
+    "capath",
     "certfile",
     "clientid_prefixes",
     "enable_proxy_protocol",
@@ -30,6 +31,7 @@ pub const TAKEN: &[&str] = &[
     "psk_hint",
     "require_certificate",
     "socket_domain",
+    "tls_version",
     "use_identity_as_username",
     "use_username_as_clientid",
     "websockets_origin",
@@ -98,7 +100,6 @@ pub const OF_BRIDGES: [&str; 18] = [
 /// Defaults that differ.
 pub const DIFFERENCES: &[&str] = &[
     "Packets have up to 1 MB here, 256 MB in 2.0 and 2 MB in 2.1: mqtt.packet_bytes_max.",
-    "A TLS client that asks for small records (max_fragment_length) still gets large ones.",
     "A pattern grants nothing by a user name or client id that begins with $.",
     "Everybody on this machine can read the gateway's figures and alarms: admin.http.",
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",
@@ -177,11 +178,6 @@ pub const MISSING: &[Missing] = &[
         "A client without an id is given one.",
     ),
     missing("auth_plugin", "", NO_PLUGINS),
-    missing(
-        "capath",
-        "",
-        "Put the certificates into one file (cat *.pem > ca.pem), and name it: client_ca_file.",
-    ),
     missing(
         "crlfile",
         "",
@@ -308,7 +304,6 @@ pub const NEEDLESS: &[(&str, &str)] = &[
     ),
     ("retained_persistence", ON_DISK),
     ("retry_interval", "Mosquitto ignores it, too."),
-    ("tls_version", SAFE),
     ("user", "The package brings a user of its own."),
     ("websockets_headers_size", "There is nothing to set."),
     ("websockets_log_level", LOGGED),

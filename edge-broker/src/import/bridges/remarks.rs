@@ -1,5 +1,4 @@
-//! The options of a bridge that are not taken over as they are, and what to do about each. Pure,
-//! but for a look at the file with the private key.
+//! The options of a bridge that are not taken over as they are, and what to do about each. Pure.
 
 use super::block::{Block, has_login, option};
 use super::topics::Topic;
@@ -34,15 +33,8 @@ const FLAGS: &[&str] = &[
     "try_private",
 ];
 
-/// The folders in which systems keep the authorities that they trust.
-const SYSTEM_AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
-
 /// The lines that keep an uplink off, each with its remedy.
 pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
-    let own_authorities = block.line("bridge_capath").filter(|line| {
-        block.line("bridge_cafile").is_none()
-            && !SYSTEM_AUTHORITIES.contains(&line.value.trim_end_matches('/'))
-    });
     let mut lines = block.lines.iter().copied();
     let placeholder = lines.find(|it| it.value.contains("{site}") && !it.key.contains("pass"));
     let login = block.line("address").filter(|line| has_login(line));
@@ -54,7 +46,6 @@ pub fn obstacles<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
         (block.topics.is_empty().then_some(block.head), NO_TOPIC),
         (block.line("bridge_psk"), PSK),
         (block.says("bridge_require_ocsp", true), OCSP),
-        (own_authorities, AUTHORITIES),
         (placeholder, PLACEHOLDER),
     ];
     let told = |(line, remedy): (Option<&'l Line>, &str)| Some((line?, remedy.to_owned()));
@@ -71,12 +62,6 @@ pub fn add(draft: &mut Draft, block: &Block) {
             (None, None) => {}
         }
     }
-    let key_file = block.line("bridge_keyfile").filter(|_| block.has_tls());
-    if let Some(line) = key_file {
-        let trouble = door::read_secret(&line.value).err();
-        let trouble = trouble.map_or(String::new(), |why| format!("\nAt present: {why}"));
-        draft.miss(line, &format!("{KEY_FILE}{trouble}"));
-    }
     let has_preference = block.says("round_robin", true).is_none() && block.urls().len() > 1;
     if let Some(line) = block.line("address").filter(|_| has_preference) {
         draft.miss(line, IN_TURN);
@@ -91,7 +76,7 @@ fn remedy(block: &Block, line: &Line) -> Option<&'static str> {
         "bridge_insecure" if line.flag() == Some(true) && block.has_tls() => INSECURE,
         "bridge_certfile" | "bridge_keyfile" | "bridge_alpn" if !block.has_tls() => NO_TLS,
         "bridge_capath" if block.line("bridge_cafile").is_some() => ONLY_CA_FILE,
-        "bridge_tls_version" if line.word() != "tlsv1.2" => TLS_VERSION,
+        "bridge_tls_version" if !["tlsv1.2", "tlsv1.3"].contains(&line.word()) => TLS_VERSION,
         "start_type" if line.word() != "automatic" => ALWAYS_ON,
         "bridge_bind_address" => BIND_ADDRESS,
         "local_clientid" => LOCAL_ID,
@@ -155,22 +140,16 @@ An address takes no login. Move it to remote_username and remote_password, and i
 const NO_TOPIC: &str = "It has no valid line `topic`. Add one and import again.";
 const PSK: &str = "There are no pre-shared keys. Use a password over TLS, or a certificate.";
 const OCSP: &str = "The uplink would not ask whether the broker's certificate is revoked.";
-const AUTHORITIES: &str = "\
-It would trust all authorities of the system. Put the certificates of this folder into one file
-(cat *.crt > ca.pem), and name that as ca_file in [uplink.tls].";
 const PLACEHOLDER: &str = "It would put the name of the site in the place of {site}.";
 const ONLY_CA_FILE: &str =
     "Only the authorities in bridge_cafile are trusted. Add those of this folder to that file.";
 const INSECURE: &str = "\
 The name in the broker's certificate is always checked. If it is not that of the address, set
-server_name in [uplink.tls]. The certificate needs it as a subject alternative name.";
+server_name in [uplink.tls], or name the certificate as pinned_cert_file in the place of ca_file.";
 const NO_TLS: &str = "\
 Without bridge_cafile or bridge_capath, Mosquitto used no TLS, and neither does the uplink. To use
 it, add `bridge_capath /etc/ssl/certs` and import again.";
 const TLS_VERSION: &str = "The uplink uses TLS 1.3 if the broker has it, and else TLS 1.2.";
-const KEY_FILE: &str = "\
-This file has to belong to the gateway's user, and nobody else may read it. If it does not, copy it
-with `install -m 600`, give the copy to that user, and name the copy as key_file.";
 const ALWAYS_ON: &str = "An uplink is always connected, and connects again after every failure.";
 const BIND_ADDRESS: &str = "The routing table chooses the interface. Add a route to the broker.";
 const LOCAL_ID: &str = "\

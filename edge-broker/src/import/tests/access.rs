@@ -75,7 +75,7 @@ fn a_restriction_without_a_counterpart_closes_its_listener_and_is_named() {
         ("plugin_load auth /lib/auth.so\n", "plugin_use auth"),
         (TLS, "require_certificate yes"),
         (TLS, "require_certificate true"),
-        (TLS, "tls_version tlsv1.3"),
+        (TLS, "tls_version tlsv1.4"),
         (TLS, "use_identity_as_username true"),
         (&named, "crlfile /c/crl"),
         (&guarded, "require_certificate true"),

@@ -150,7 +150,6 @@ fn several_bridges_get_names_of_their_own_and_pass_messages_on() {
 fn a_bridge_that_would_trust_or_send_more_is_off() {
     let cases = [
         ("address a\ntopic a\nbridge_psk 00ff\n", "pre-shared keys"),
-        ("address a\ntopic a\nbridge_capath /c\n", "all authorities"),
         ("address a\ntopic a\nbridge_require_ocsp true\n", "revoked"),
         ("address a\ntopic a sideways\n", "no valid line `topic`"),
         ("address a\ntopic # out 1 a b\n", "no valid line `topic`"),
@@ -168,6 +167,16 @@ fn a_bridge_that_would_trust_or_send_more_is_off() {
             &["# [[uplink]]", start, "need you", "is off", reason],
         );
     }
+}
+
+#[test]
+fn only_a_folder_of_its_own_becomes_the_authorities_of_a_bridge() {
+    let ca_file = |folder| {
+        only(&format!("address a\ntopic a\nbridge_capath {folder}\n"))
+            .tls
+            .ca_file
+    };
+    assert_eq!([ca_file("/c"), ca_file("/etc/ssl/certs/")], ["/c", ""]);
 }
 
 #[test]

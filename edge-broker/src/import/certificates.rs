@@ -1,0 +1,153 @@
+//! The TLS of listeners and bridges, which depends on what their files hold.
+//!
+//! OpenSSL accepts certificates of X.509 version 1, and completes its own chain from the
+//! authorities that it is given. The gateway has keys for both, which are set here.
+
+use std::fs;
+use std::path::Path;
+
+use door::pki::{Identity, Trust, is_issued_by, is_version_1, issuers_of};
+use rustls_pki_types::CertificateDer;
+
+use super::draft::{Draft, Section, quoted};
+use super::listeners::Listener;
+use super::source::Line;
+
+/// No more files of a folder are looked at.
+const NEIGHBOURS_MAX: usize = 1000;
+
+/// The lines that name the files of one listener or bridge.
+pub struct Files<'l> {
+    /// Its own certificate.
+    pub own: Option<&'l Line>,
+    /// The key of that certificate.
+    pub key: Option<&'l Line>,
+    /// The file or folder against which the other side is verified.
+    pub authorities: Option<&'l Line>,
+}
+
+/// Adds the keys of a listener that follow from its certificates, and names what needs somebody.
+pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener) {
+    let Some(own) = listener.line("certfile") else {
+        return;
+    };
+    let places = ["cafile", "capath"].map(|option| listener.line(option));
+    let asks = section.get("client_ca_file").is_some();
+    let files = Files {
+        own: Some(own),
+        key: listener.line("keyfile"),
+        authorities: places[0].or(places[1]).filter(|_| asks),
+    };
+    if let Some(line) = issuers(own, places).filter(|line| Some(*line) != files.authorities) {
+        section.add("chain_file", quoted(&line.value), Some(line));
+    }
+    if let ([Some(_), Some(folder)], true) = (places, asks) {
+        draft.miss(folder, ONLY_CAFILE);
+    }
+    if let Some(line) = listener
+        .line("tls_version")
+        .filter(|it| it.word() == "tlsv1.3")
+    {
+        section.add("tls_version_min", quoted("1.3"), Some(line));
+    }
+    files.take(draft, section, CLIENTS_UNSEEN);
+}
+
+/// The file or folder from which Mosquitto completes its chain, unless it is known to add nothing.
+fn issuers<'l>(own: &Line, places: [Option<&'l Line>; 2]) -> Option<&'l Line> {
+    let chain = read(&own.value);
+    let mut places = places.into_iter().flatten();
+    places.find(|place| {
+        let is_unknown = chain.is_empty() || !Path::new(&place.value).exists();
+        is_unknown || !issuers_of(&chain, &read(&place.value)).is_empty()
+    })
+}
+
+impl Files<'_> {
+    /// Sets `legacy_certificates` if it is needed, or else says `unseen`. Names unusable files.
+    pub fn take(&self, draft: &mut Draft, section: &mut Section, unseen: &str) {
+        if let Some(line) = self.authorities {
+            match self.version_1(&line.value) {
+                Some(file) => {
+                    section.add("legacy_certificates", "true".into(), Some(line));
+                    say_once(draft, format!("{file} {VERSION_1}"));
+                }
+                None => say_once(draft, unseen.to_owned()),
+            }
+            if let Err(why) = Trust::read(&line.value, &line.key, false) {
+                draft.miss(line, &format!("{UNUSABLE}\n{why}"));
+            }
+        }
+        let (Some(own), Some(key)) = (self.own, self.key) else {
+            return;
+        };
+        draft.miss(key, KEY_FILE);
+        for (name, why) in Identity::read("", &own.value, &key.value)
+            .err()
+            .unwrap_or_default()
+        {
+            let line = if name == "key_file" { key } else { own };
+            draft.miss(line, &format!("{UNUSABLE}\n{why}"));
+        }
+    }
+
+    /// A file which shows that certificates of version 1 are made here. Those of the other side
+    /// often still lie where they were made, beside the authority.
+    fn version_1(&self, authorities: &str) -> Option<String> {
+        let own = self.own.map(|line| line.value.as_str());
+        if let Some(own) = own.filter(|own| read(own).iter().any(|one| is_version_1(one))) {
+            return Some(own.to_owned());
+        }
+        let trusted = read(authorities);
+        let is_telling = |one: &CertificateDer| {
+            // Bundles of public authorities have had roots of version 1.
+            let is_public = trusted.len() > 1 && is_issued_by(one, one);
+            is_version_1(one) && !is_public && trusted.iter().any(|by| is_issued_by(one, by))
+        };
+        let mut files = own.into_iter().chain([authorities]).flat_map(neighbours);
+        files.find(|file| read(file).iter().any(is_telling))
+    }
+}
+
+fn say_once(draft: &mut Draft, difference: String) {
+    if !draft.differences.contains(&difference) {
+        draft.differences.push(difference);
+    }
+}
+
+fn read(path: &str) -> Vec<CertificateDer<'static>> {
+    door::certificates(path, "").unwrap_or_default()
+}
+
+/// The certificate files in the folder of a file, or in a folder.
+fn neighbours(path: &str) -> Vec<String> {
+    let path = Path::new(".").join(path);
+    let entries = path
+        .ancestors()
+        .take(2)
+        .find_map(|it| fs::read_dir(it).ok());
+    let files = entries.into_iter().flatten().flatten().map(|it| it.path());
+    let files = files.take(NEIGHBOURS_MAX).filter(|file| file.is_file());
+    let files = files.filter_map(|file| file.into_os_string().into_string().ok());
+    let is_named_so = |file: &String| [".crt", ".pem", ".cer"].iter().any(|it| file.ends_with(it));
+    let mut files: Vec<String> = files.filter(is_named_so).collect();
+    files.sort();
+    files
+}
+
+const VERSION_1: &str = "\
+is X.509 version 1, so legacy_certificates is set.
+It is not needed where all have version 3, and brokers have subject alternative names.";
+const CLIENTS_UNSEEN: &str = "\
+Client certificates of X.509 version 1, as `openssl x509 -req` makes them, are refused. None was
+seen here. If clients have them, set legacy_certificates = true in their listener.";
+/// Said of a bridge with authorities of its own.
+pub const BROKER_UNSEEN: &str = "\
+A broker whose certificate is X.509 version 1, or has only a common name, needs
+legacy_certificates = true in [uplink.tls]. `edge-broker central check` shows whether it does.";
+const ONLY_CAFILE: &str =
+    "Only the authorities in cafile let clients in. Add those of this folder to that file.";
+const UNUSABLE: &str = "The gateway cannot use this file as it is:";
+const KEY_FILE: &str = "\
+This file has to belong to the gateway's user, and nobody else may read it. If it does not, copy it
+with `install -m 600`, give the copy to that user, and name the copy as key_file.";
