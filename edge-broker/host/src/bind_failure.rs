@@ -18,6 +18,10 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
         }
         (Some(_), ErrorKind::PermissionDenied) => failure
             .fix("ports below 1024 need root or CAP_NET_BIND_SERVICE")
+            .fix("for the service, run sudo systemctl edit edge-broker, and enter these lines:")
+            .fix("  [Service]")
+            .fix("  CapabilityBoundingSet=CAP_NET_BIND_SERVICE")
+            .fix("  AmbientCapabilities=CAP_NET_BIND_SERVICE")
             .fix(format!("or use another port: {flag} localhost:{port}")),
         _ => failure.fix(format!(
             "use an address of this machine: {flag} localhost:{port}, or {flag} :{port} for all"

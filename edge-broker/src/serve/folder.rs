@@ -10,6 +10,7 @@ use host::failure::{Exit, Failure};
 use host::machine;
 use host::units::show_bytes;
 use membership::swap;
+use rustix::fs::Access;
 
 use crate::config::{Config, Disk, site_config, wear_budget};
 
@@ -40,12 +41,31 @@ pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
         .create(dir)
         .and_then(|()| dir.canonicalize());
     made.map_err(|error| {
-        Failure::io(format!(
-            "data folder cannot be made: {}: {error}",
-            dir.display()
-        ))
-        .fix("name another one: --data DIR, or storage.dir in the configuration")
+        let text = format!("data folder cannot be made: {}: {error}", dir.display());
+        let fix = "name another one: --data DIR, or storage.dir in the configuration";
+        with_sandbox_fix(Failure::io(text).fix(fix), dir)
     })
+}
+
+/// The remedy for a folder that systemd may be keeping from the gateway: the unit of the package
+/// makes all but the service's own folders read-only, and hides those of users.
+fn sandbox_fix(dir: &Path) -> Option<String> {
+    std::env::var_os("INVOCATION_ID")?;
+    let own = machine::first_folder_in("STATE_DIRECTORY").and_then(|own| own.canonicalize().ok());
+    let nearest = dir.ancestors().find(|folder| folder.exists())?;
+    let is_closed = rustix::fs::access(nearest, Access::WRITE_OK).is_err();
+    (is_closed && own.is_none_or(|own| !dir.starts_with(own))).then(|| {
+        format!(
+            "the service may write only where its unit allows it: give the folder to its user, \
+             run sudo systemctl edit edge-broker, and enter ReadWritePaths={} below [Service]; \
+             see \"Keep the data on another disk\" in /usr/share/doc/edge-broker/docs/install.md",
+            dir.display()
+        )
+    })
+}
+
+fn with_sandbox_fix(failure: Failure, dir: &Path) -> Failure {
+    sandbox_fix(dir).into_iter().fold(failure, Failure::fix)
 }
 
 /// The data folder while it is ours and its log is not open yet.
@@ -72,9 +92,13 @@ impl Folder {
         let room = room(config, &site.store, bytes);
         let disk = SledDisk::open(dir, &site.store);
         let disk =
-            disk.map_err(|error| open_failure(dir, &edge_log::OpenError::from(error).into()));
+            disk.map_err(|error| open_failure(dir, &edge_log::OpenError::from(error).into()))?;
+        // A log that cannot be written is still served, and its alarm suspects the card.
+        if let Some(fix) = sandbox_fix(dir) {
+            log::warn!("the data folder cannot be written; {fix}");
+        }
         Ok(Folder {
-            disk: disk?,
+            disk,
             site,
             room,
             wear_budget,
@@ -106,7 +130,7 @@ fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
 fn open_failure(dir: &Path, error: &OpenError) -> Failure {
     let (code, fix) = match error {
         OpenError::Denied { what, remedy } => {
-            return Failure::io(what).fix(remedy);
+            return with_sandbox_fix(Failure::io(what).fix(remedy), dir);
         }
         OpenError::Locked(_) => (
             Exit::LOCKED,
@@ -122,5 +146,5 @@ fn open_failure(dir: &Path, error: &OpenError) -> Failure {
         ),
         OpenError::Config(_) => (Exit::CONFIG, "edge-broker check-config --effective".into()),
     };
-    Failure::new(code, error.to_string()).fix(fix)
+    with_sandbox_fix(Failure::new(code, error.to_string()).fix(fix), dir)
 }
