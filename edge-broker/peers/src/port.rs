@@ -324,9 +324,24 @@ impl From<ConnectionError> for AskError {
             ConnectionError::ApplicationClosed(said) if !said.reason.is_empty() => {
                 AskError::Refused(String::from_utf8_lossy(&said.reason).into_owned())
             }
+            ConnectionError::TransportError(own) if is_of_tls(own.code) => other_program(),
+            ConnectionError::ConnectionClosed(said) if is_of_tls(said.error_code) => {
+                other_program()
+            }
             error => AskError::Silent(error.to_string()),
         }
     }
+}
+
+/// QUIC has a range of codes for the alerts of TLS (RFC 9001 §4.8).
+fn is_of_tls(code: quinn::TransportErrorCode) -> bool {
+    (0x100..0x200).contains(&u64::from(code))
+}
+
+fn other_program() -> AskError {
+    let why = "the TLS handshake failed: the port belongs to another program, or to a gateway \
+               where a referee is expected, or the reverse";
+    AskError::Silent(why.into())
 }
 
 /// The reason why there is no answer from another machine.
