@@ -9,6 +9,7 @@ mod accounts;
 mod bridge;
 mod browser;
 mod burst;
+mod certificates;
 mod cluster;
 mod exactly_once;
 mod forwarding;
