@@ -5,9 +5,12 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+use std::path::Path;
 use std::process::Command;
 
-use test_support::proved;
+use test_support::gateway::Setup;
+use test_support::sensor::{KEY_HEX, serial_line};
+use test_support::{proved, scratch};
 
 /// Output of `examples/firmware/run`, and whether it ended with PASS.
 fn trial(arguments: &str) -> (String, bool) {
@@ -95,5 +98,29 @@ fn the_client_is_as_small_as_promised_and_serves_c() {
         assert!(out.status.success(), "{script}");
         let sizes = said.lines().filter(|line| line.contains("bytes of flash"));
         sizes.for_each(|line| proved!("{line}"));
+    }
+    check_c_board();
+}
+
+/// `c/run` has built a board on an RS-485 line, which keeps its outbox over a power cut.
+fn check_c_board() {
+    let (dir, (line, port)) = (scratch(), serial_line());
+    let config = format!("[[device.serial]]\npath = {port:?}\naddresses = [7]");
+    let gateway = Setup::fresh().config(&config).start();
+    gateway.ask(&["device", "add", "press-7", "--key", KEY_HEX]);
+    let target = std::env::var("CARGO_TARGET_DIR").unwrap_or("../target".into());
+    let board = |words: &str| {
+        let mut board = Command::new(Path::new(&target).join("c/board"));
+        board.arg(dir.path().join("flash")).args(words.split(' '));
+        let out = board.stdin(line.try_clone().unwrap()).output().unwrap();
+        assert!(out.status.success(), "{words}: {out:?}");
+        String::from_utf8(out.stdout).unwrap()
+    };
+    board("queue one two");
+    assert_eq!(board("sealed"), "the gateway does not seal\n");
+    board("queue three");
+    for _ in 0..2 {
+        assert_eq!(board("send"), "all messages are acknowledged\n");
+        assert_eq!(gateway.values("mqtt"), ["one", "two", "three"]);
     }
 }

@@ -268,7 +268,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
             .map(|zero| zero.wrapping_add(now_ms))
     }
 
-    /// Messages that the outbox still has.
+    /// Whether the outbox is empty. One in flash is read by the first `drive` or `publish`.
     pub fn is_empty(&mut self) -> bool {
         self.session.outbox.find(0).is_none()
     }

@@ -14,6 +14,10 @@ pub(super) const PUBLISH_BYTES: usize = 26;
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Fills the buffer with everything that is due. On a line with many devices: in its turn.
     pub(super) fn fill<const N: usize>(&mut self, out: &mut Outgoing<N>) {
+        if self.attempts == 0 {
+            // Not only in its turn: until then, an outbox in flash would seem to be empty.
+            self.wake();
+        }
         if self.link.address.is_none() || self.turn == Turn::Fresh {
             self.turn = Turn::Spoken;
             self.fill_any(out);
@@ -26,10 +30,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     fn fill_any<const N: usize>(&mut self, out: &mut Outgoing<N>) {
-        match self.stage {
-            Stage::Hello if self.attempts == 0 => self.wake(),
-            Stage::Open => self.check_silence(),
-            _ => {}
+        if self.is_open() {
+            self.check_silence();
         }
         match self.stage {
             Stage::Idle => {}
