@@ -109,11 +109,7 @@ impl Forwarder {
         let has_backlog = self.agenda.has(Some(id), Need::PlanBacklog);
         if let Some(oldest) = self.agenda.first_time(Some(id), Need::Plan) {
             gathered.lanes.push(id);
-            let wait = if more_come && !has_backlog {
-                GATHER_MS
-            } else {
-                0
-            };
+            let wait = if more_come { GATHER_MS } else { 0 };
             gathered.due_at = gathered.due_at.into_iter().chain([oldest + wait]).min();
             gathered.is_urgent |= has_backlog || id.class == Class::High;
         }

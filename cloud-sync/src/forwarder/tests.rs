@@ -113,6 +113,8 @@ struct Bench {
     gone: bool,
     /// Inquiries go to `others`, and the test answers them.
     keeps_inquiries: bool,
+    /// The same for reads and for writes of plans.
+    keeps_disk: bool,
 }
 
 fn tp(topic: u128, partition: u32) -> TopicPartition {
@@ -232,10 +234,8 @@ impl Bench {
                     self.others.push(output);
                 }
                 Output::Connect { link, .. } => self.core.handle_connected(link, self.now),
-                Output::Read(request) => {
-                    let (tp, number, outcome) = (request.tp, request.number, self.read(&request));
-                    self.core.handle_read(tp, number, outcome, self.now);
-                }
+                Output::Read(_) | Output::Plan(_) if self.keeps_disk => self.others.push(output),
+                Output::Read(request) => self.answer_read(&request),
                 Output::Send(request) => self.sent.push((self.now, request)),
                 Output::Plan(write) => self.core.handle_planned(write.number, Ok(())),
                 Output::Inquire(it) if !self.keeps_inquiries => {
@@ -246,6 +246,11 @@ impl Bench {
                 other => self.others.push(other),
             }
         }
+    }
+
+    fn answer_read(&mut self, request: &ReadRequest) {
+        let outcome = self.read(request);
+        (self.core).handle_read(request.tp, request.number, outcome, self.now);
     }
 
     fn read(&self, request: &ReadRequest) -> ReadOutcome {

@@ -1,6 +1,6 @@
 //! The cost of a record does not grow with the number of partitions that have one.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -63,4 +63,37 @@ fn no_partition_waits_for_the_backlog_of_another() {
         requests += 1;
     }
     assert!(requests <= 4, "{requests} requests went ahead");
+}
+
+/// Each write of plans is a sync of the card, and the batches of a backlog are packed one by one.
+#[test]
+fn the_batches_of_several_backlogs_share_a_write_of_plans() {
+    let settings = Settings {
+        is_exactly_once: true,
+        ..settings()
+    };
+    let mut bench = Bench::backlog(settings, tp(1, 0), 0, 500);
+    bench.keeps_disk = true;
+    bench.commit(tp(1, 0), 50_000);
+    bench.commit(tp(1, 1), 50_000);
+    let (mut reads, mut writes) = (VecDeque::new(), 0);
+    while bench.core.counters.records < 100_000 {
+        bench.pass(2);
+        for output in std::mem::take(&mut bench.others) {
+            match output {
+                Output::Read(request) => reads.push_back(request),
+                Output::Plan(write) => {
+                    writes += 1;
+                    bench.core.handle_planned(write.number, Ok(()));
+                }
+                _ => {}
+            }
+        }
+        reads.pop_front().inspect(|it| bench.answer_read(it));
+        while !bench.sent.is_empty() {
+            bench.answer_next(0);
+        }
+        assert!(bench.now < 2_000, "{:?}", bench.core.counters);
+    }
+    assert!(writes <= 110, "{writes} writes for 200 batches");
 }
