@@ -70,11 +70,10 @@ fn ready(address: SocketAddr) -> io::Result<Duration> {
 
 /// The program of that name, from Debian's package when it is missing.
 fn debian(program: &str, package: &str) -> io::Result<PathBuf> {
-    let candidates = ["/usr/sbin", "/usr/bin", "/usr/local/bin", "/usr/local/sbin"];
+    let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/usr/local/sbin";
     let find = || {
-        candidates
-            .iter()
-            .map(|dir| Path::new(dir).join(program))
+        std::env::split_paths(&folders)
+            .map(|dir| dir.join(program))
             .find(|path| path.exists())
     };
     if let Some(path) = find() {

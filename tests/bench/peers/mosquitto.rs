@@ -24,6 +24,7 @@ pub fn start_with(options: &Options, more: &str) -> io::Result<Peer> {
 
 /// Name and version for the table.
 pub fn version() -> String {
-    let help = String::from_utf8(tools::run("/usr/sbin/mosquitto", &["-h"]).stdout).unwrap();
+    let program = super::debian("mosquitto", "mosquitto").unwrap();
+    let help = String::from_utf8(tools::run(program.to_str().unwrap(), &["-h"]).stdout).unwrap();
     help.lines().next().unwrap_or("mosquitto").to_owned()
 }

@@ -35,6 +35,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(40);
 /// Mosquitto drops none of the messages that wait, and holds no packet back.
 const MOSQUITTO: &str = "max_queued_messages 0\nset_tcp_nodelay true\n";
 
+const EXCEEDS_WINDOW: &str = "the bridge of this Mosquitto sends a whole window for each PUBACK, \
+    so the windows are not equal; 2.0.20 keeps its window, and is taken if it is first in PATH";
+
 /// Adds the rows about the bridge.
 pub fn run(options: &Options, table: &mut Table, count: u32) -> io::Result<()> {
     for (round_trip_ms, window) in CASES {
@@ -61,6 +64,9 @@ pub fn run(options: &Options, table: &mut Table, count: u32) -> io::Result<()> {
          timed from the first that arrives to the last",
         mosquitto::version()
     ));
+    if mosquitto::version().ends_with(" 2.0.11") {
+        table.note(EXCEEDS_WINDOW.to_owned());
+    }
     faults(options, table, count)
 }
 
