@@ -21,6 +21,7 @@ use crate::rights::Rules;
 
 const MARKED_NAME: &str = "a byte order mark is a part of the user name, as in Mosquitto; save the \
                            file as UTF-8 without one";
+const NO_RULE: &str = "the file has no rule, so it allows nobody anything; `pattern #` allows all";
 const NO_COLON: &str = "a line has a user name, a colon and a hash; mosquitto_passwd writes it";
 
 /// A line that cannot be used.
@@ -132,7 +133,10 @@ impl AccessFile {
     /// as here.
     pub fn doubts(text: &str) -> Vec<Mistake> {
         let doubt = |(line, text)| slips::of_rule(text).map(|what| Mistake { line, what });
-        lines(text).filter_map(doubt).collect()
+        let is_empty = lines(text).next().is_none();
+        let what = NO_RULE.to_owned();
+        let empty = is_empty.then_some(Mistake { line: 1, what });
+        lines(text).filter_map(doubt).chain(empty).collect()
     }
 
     /// Takes one line. `user` is the name in the last `user` line.

@@ -108,6 +108,7 @@ fn a_slip_in_an_access_file_is_named() {
         ("topic deny \"a\"", false, "quotation marks"),
         ("topic read dev/%u", false, "only `pattern`"),
         ("topic read\ta", false, "the tab"),
+        ("# topic #", false, "no rule"),
         ("topic deny", false, "no topic follows"),
     ] {
         let read = AccessFile::read(line);
