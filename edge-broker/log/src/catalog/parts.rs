@@ -53,7 +53,8 @@ impl Part {
         self.bytes_between(start, i64::MAX)
     }
 
-    /// Its bytes of the offsets `from..to`, by their share of its offsets.
+    /// Its bytes of the offsets `from..to`, by their share of its offsets. A share that is tiny,
+    /// as behind a jump of the offsets, still has a byte: a slice without live bytes is removed.
     pub fn bytes_between(&self, from: i64, to: i64) -> u64 {
         let offsets = self.next_offset - self.first_offset;
         let within = self
@@ -61,7 +62,8 @@ impl Part {
             .min(to)
             .saturating_sub(from.max(self.first_offset))
             .max(0);
-        (u128::from(self.bytes) * within as u128 / offsets.max(1) as u128) as u64
+        let bytes = u128::from(self.bytes) * within as u128 / offsets.max(1) as u128;
+        (bytes as u64).max(u64::from(within > 0))
     }
 
     /// The offset after its last record.
