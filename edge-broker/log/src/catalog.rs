@@ -68,6 +68,7 @@ pub struct Lookup {
     /// Its place in write order.
     pub place: u64,
     pub void_from: u64,
+    pub first_index: u64,
     pub last_index: u64,
 }
 
@@ -287,6 +288,7 @@ fn lookup(entry: &SliceEntry) -> Lookup {
         number: entry.number,
         place: entry.summary.first_sequence,
         void_from: entry.summary.void_from,
+        first_index: entry.summary.first_index,
         last_index: entry.last_index(),
     }
 }

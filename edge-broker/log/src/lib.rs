@@ -62,4 +62,4 @@ pub use report::{
     Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, SliceInfo, Usage,
 };
 pub use sled_disk::{SledDisk, SledFile, SledSlice};
-pub use store::Store;
+pub use store::{Store, Sweep};

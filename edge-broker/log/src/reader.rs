@@ -140,6 +140,33 @@ impl<D: Disk> Reader<D> {
         self.attempt(|| self.offset_for_timestamp_once(partition, timestamp_ms))
     }
 
+    /// The offset behind a partition's last batch in the frames up to `index`, or `from_offset` if
+    /// that is higher. Only the indexes of slices are read.
+    pub fn end_at(
+        &self,
+        partition: TopicPartition,
+        from_offset: i64,
+        index: u64,
+    ) -> Result<i64, ReadError> {
+        self.attempt(|| {
+            let catalog = self.shared.catalog();
+            let lookups = catalog.lookup(partition, 0, |part| part.next_offset() > from_offset);
+            let lookups: Vec<_> = lookups.filter(|one| one.first_index <= index).collect();
+            drop(catalog);
+            for lookup in lookups.iter().rev() {
+                let end = self.with_index(lookup, |found, void_from| {
+                    let to = void_from.min(index.saturating_add(1));
+                    let batches = found.batches_from(partition, from_offset, to);
+                    batches.last().map(BatchPlace::next_offset)
+                })?;
+                if let Some(end) = end {
+                    return Ok(end);
+                }
+            }
+            Ok(from_offset)
+        })
+    }
+
     /// First raft index that is still kept.
     pub fn first_index(&self) -> u64 {
         self.shared.catalog().first_index

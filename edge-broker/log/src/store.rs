@@ -30,6 +30,7 @@ use crate::{
 pub(crate) use names::Names;
 pub(crate) use newest::{Active, poison_file};
 pub(crate) use tail::Leftover;
+pub use upkeep::Sweep;
 use upkeep::Upkeep;
 
 /// One store. Every call may block on the disk.

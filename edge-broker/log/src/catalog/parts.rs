@@ -181,6 +181,16 @@ impl Catalog {
         self.starts = starts;
     }
 
+    /// The numbers of the slices that have records below the start of a partition.
+    pub fn with_dead_records(&self) -> BTreeSet<u64> {
+        let dead = self.parts.iter().flat_map(|(partition, parts)| {
+            let start = start_of(&self.starts, *partition);
+            parts.iter().filter(move |part| part.first_offset < start)
+        });
+        let entries = dead.filter_map(|part| self.slices.get(&part.slice));
+        entries.map(|entry| entry.number).collect()
+    }
+
     /// Retention takes a slice whole: of what it had of each partition nothing is left.
     pub fn note_dropped(&mut self, number: u64) {
         let last_index = self.get(number).map_or(0, SliceEntry::last_index);

@@ -16,6 +16,7 @@ mod gone;
 mod neighbours;
 mod outcome;
 mod retention;
+mod sweep;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ use std::sync::Arc;
 
 use compaction::Compacting;
 use gone::Gone;
+pub use sweep::Sweep;
+use sweep::Sweeping;
 use worker::Worker;
 
 use crate::catalog::{Catalog, SliceEntry};
@@ -45,6 +48,7 @@ pub struct Upkeep<D: Disk> {
     /// Starts or checkpoint moved since retention looked last.
     stale: bool,
     pub(crate) compacting: Compacting,
+    sweeping: Sweeping,
     /// Compaction's turn comes before retention's rewriting.
     compaction_first: bool,
     /// Work done since the last call.
@@ -67,6 +71,7 @@ impl<D: Disk> Upkeep<D> {
             looked_at_ms: 0,
             stale: true,
             compacting: Compacting::default(),
+            sweeping: Sweeping::default(),
             compaction_first: false,
             report: Maintained::default(),
         }

@@ -7,7 +7,7 @@ use crate::support::{
     small,
 };
 use edge_log::sim::MemDisk;
-use edge_log::{Disk, Maintained, Store, StoreConfig};
+use edge_log::{Disk, Maintained, Store, StoreConfig, Sweep};
 
 /// A store, and what was appended to it.
 struct World {
@@ -61,6 +61,25 @@ impl World {
 
     fn save_checkpoint(&mut self, index: u64) {
         self.store.save_checkpoint(&checkpoint(index)).unwrap();
+    }
+
+    /// A whole sweep that may copy so much. Its frame has a record of partition 8.
+    fn sweep(&mut self, retention_bytes: u64) -> Maintained {
+        self.store.sweep(Sweep::CloseSlice);
+        self.put(8, 10);
+        self.save_checkpoint(self.index);
+        self.maintain();
+        self.store.sweep(Sweep::Run {
+            index: self.index,
+            compaction_bytes: 0,
+            retention_bytes,
+        });
+        self.maintain()
+    }
+
+    fn batches(&self, number: u32) -> usize {
+        let read = self.store.reader().read(partition(number), 0, usize::MAX);
+        read.unwrap().len()
     }
 
     /// Ends the store without closing it; returns the disk as the next start finds it.
@@ -308,4 +327,71 @@ fn entries_between_an_old_checkpoint_and_the_log_are_named() {
     persist(&mut store, one_batch(last_index + 1, 900, 1, 100));
     let newest = store.usage().slices.pop().unwrap();
     assert_eq!(newest.first_index, last_index + 1, "a slice of its own");
+}
+
+#[test]
+fn a_sweep_copies_no_more_than_it_may_and_the_next_one_goes_on() {
+    let mut world = World::new(1 << 30);
+    for _ in 0..30 {
+        world.put(0, 100);
+        world.put(1, 10_000);
+    }
+    world.end_partition_0();
+    assert_eq!(world.sweep(100_000).rewritten, 2);
+    assert!((1..30).contains(&world.batches(0)));
+    world.sweep(1 << 20);
+    assert_eq!((world.batches(0), world.batches(1)), (0, 30));
+    let (_, recovery) = open(&world.kill());
+    assert_eq!(recovery.lost, []);
+}
+
+#[test]
+fn sweeps_join_the_small_slices_that_they_leave() {
+    let mut world = World::new(1 << 30);
+    world.put(0, 100);
+    world.end_partition_0();
+    (0..30).for_each(|_| drop(world.sweep(0)));
+    assert!(world.store.usage().slices.len() <= 8);
+    assert_eq!(world.batches(8), 30);
+}
+
+#[test]
+fn a_batch_that_the_start_cuts_is_not_copied_with_every_sweep() {
+    let mut world = World::new(1 << 30);
+    world.index = 1;
+    persist(&mut world.store, one_batch(1, 0, 10, 20_000));
+    let starts = BTreeMap::from([(partition(0), 5), (partition(8), 0)]);
+    world.store.set_starts(&starts);
+    assert_eq!(world.sweep(1 << 20).rewritten, 1);
+    assert_eq!(world.sweep(1 << 20).rewritten, 0);
+    assert_eq!(world.batches(0), 1);
+}
+
+/// Live bytes are estimated by the share of offsets, which was rounded down to nothing.
+#[test]
+fn a_slice_stays_for_one_record_behind_a_jump_of_the_offsets() {
+    let mut world = World::new(1 << 30);
+    world.put(0, 100);
+    world.next_offsets.insert(0, 1 << 32);
+    world.put(0, 100);
+    (0..30).for_each(|_| world.put(1, 10_000));
+    world.maintain();
+    world.save_checkpoint(world.index);
+    set_start(&mut world.store, 1 << 32);
+    world.maintain();
+    let left = world.store.reader().read(partition(0), 1 << 32, 1000);
+    assert_eq!(left.unwrap().len(), 1);
+}
+
+#[test]
+fn the_end_of_a_partition_is_found_at_any_frame() {
+    let mut world = World::new(1 << 30);
+    world.put_mixed(40, 4, 1);
+    world.maintain();
+    let reader = world.store.reader();
+    for index in 0..=41_u64 {
+        let end = index.min(40).div_ceil(4).cast_signed();
+        assert_eq!(reader.end_at(partition(1), 0, index), Ok(end));
+        assert_eq!(reader.end_at(partition(1), 7, index), Ok(end.max(7)));
+    }
 }

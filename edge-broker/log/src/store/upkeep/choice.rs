@@ -61,7 +61,7 @@ impl<D: Disk> Store<D> {
         })
     }
 
-    /// Retention and compaction take turns.
+    /// Retention and compaction take turns, and a sweep comes last.
     fn rewriting(&mut self, now_ms: u64) -> Option<Job> {
         self.upkeep.compaction_first = !self.upkeep.compaction_first;
         if self.upkeep.compaction_first
@@ -73,7 +73,8 @@ impl<D: Disk> Store<D> {
             self.upkeep.compacting.disturb();
             return Some(job);
         }
-        self.next_compaction(now_ms)
+        let job = self.next_compaction(now_ms);
+        job.or_else(|| self.next_of_sweep())
     }
 
     /// Copies a slice that is not to be trusted, or seals one that was filled.

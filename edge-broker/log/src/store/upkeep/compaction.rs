@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::neighbours::worth_joining;
+use super::neighbours::{is_small, worth_joining};
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
@@ -31,9 +31,6 @@ const PRESSED_SLICES: u64 = 4;
 /// One rewriting reads no more slices than this, so that sealing need not wait for long.
 const GROUP_SLICES_MAX: usize = 4;
 
-/// A slice with less than this share of a slice's bytes goes along when a neighbour is rewritten.
-const SMALL_SHARE: u64 = 8;
-
 /// Whether a run is due is asked so often at most.
 const LOOK_INTERVAL_MS: u64 = 200;
 
@@ -48,6 +45,10 @@ pub struct Compacting {
     looked: Option<BTreeMap<TopicPartition, i64>>,
     run: Option<Run>,
     looked_at_ms: u64,
+    /// A sweep has asked for a run.
+    is_sweep_due: bool,
+    /// The bytes that the runs of sweeps may still copy.
+    sweep_bytes_left: i64,
 }
 
 /// One run.
@@ -59,9 +60,26 @@ struct Run {
     reached: BTreeMap<TopicPartition, i64>,
     /// Slices were copied by somebody else, so this round may miss records.
     disturbed: bool,
+    /// A sweep asked for it, so a slice is rewritten for a single dead record.
+    is_sweep: bool,
 }
 
 impl Compacting {
+    /// Asks for a run that frees all it can, as long as it has copied less than this.
+    pub fn sweep(&mut self, bytes: u64) {
+        self.is_sweep_due = true;
+        self.sweep_bytes_left = self.sweep_bytes_left.min(0).saturating_add_unsigned(bytes);
+    }
+
+    /// Whether a run is under way, or a sweep waits for one.
+    pub fn is_at_work(&self) -> bool {
+        self.run.is_some() || self.is_sweep_due
+    }
+
+    fn frees_all(&self) -> bool {
+        self.sweep_bytes_left > 0 && self.run.as_ref().is_some_and(|run| run.is_sweep)
+    }
+
     /// A copy was made that a round does not know.
     pub fn disturb(&mut self) {
         if let Some(run) = self.run.as_mut() {
@@ -163,12 +181,17 @@ impl<D: Disk> Store<D> {
             return None;
         }
         compacting.looked_at_ms = now_ms;
-        let extent = self.due_extent()?;
+        let is_sweep = std::mem::take(&mut compacting.is_sweep_due);
+        let extent = match is_sweep && compacting.sweep_bytes_left > 0 {
+            true => self.extent().filter(|extent| extent.all_bytes > 0)?,
+            false => self.due_extent()?,
+        };
         self.upkeep.compacting.run = Some(Run {
             shares: vec![Share::default()],
             pass: None,
             reached: extent.reached,
             disturbed: false,
+            is_sweep,
         });
         Some(())
     }
@@ -177,9 +200,10 @@ impl<D: Disk> Store<D> {
         let compacting = &mut self.upkeep.compacting;
         let run = compacting.run.take()?;
         let looked = compacting.looked.get_or_insert_default();
+        let before = looked.clone();
         looked.retain(|partition, _| compacting.to.contains_key(partition));
         looked.extend(run.reached);
-        Some(Job::SaveFile {
+        (*looked != before).then(|| Job::SaveFile {
             name: FILE,
             bytes: encode(looked),
         })
@@ -269,17 +293,18 @@ impl<D: Disk> Store<D> {
     /// Rewrites neighbouring slices into one: each frees enough, or is small.
     fn next_group(&mut self, pass: &mut Pass) -> Option<Job> {
         let percent = (self.dirty_percent() / pass.filter.map.share().of()).max(1);
-        let slice_bytes = self.config.slice_bytes;
+        let (slice_bytes, frees_all) =
+            (self.config.slice_bytes, self.upkeep.compacting.frees_all());
         let catalog = self.shared.catalog();
         let settled = self.settled_numbers(&catalog);
         let dead = |entry: &SliceEntry| pass.dead_bytes.get(&entry.number).copied().unwrap_or(0);
         let left = |entry: &SliceEntry| entry.bytes.live.saturating_sub(dead(entry));
         let frees = |entry: &SliceEntry| {
             let freed = entry.bytes.all - left(entry);
-            dead(entry) > 0 && freed * 100 >= entry.bytes.all * percent
+            dead(entry) > 0 && (frees_all || freed * 100 >= entry.bytes.all * percent)
         };
         let left_if_joined = |entry: &SliceEntry| {
-            let is_small = left(entry) < slice_bytes / SMALL_SHARE;
+            let is_small = is_small(left(entry), slice_bytes);
             let number = &entry.number;
             let is_next = pass.slices.contains(number) && !pass.done.contains(number);
             let joins = is_next && settled.contains(number) && (frees(entry) || is_small);
@@ -293,6 +318,10 @@ impl<D: Disk> Store<D> {
             left_if_joined,
             is_worth_it,
         );
+        if frees_all {
+            let bytes: u64 = group.iter().map(|entry| left(entry)).sum();
+            self.upkeep.compacting.sweep_bytes_left -= bytes.cast_signed();
+        }
         let sources = sources(&catalog, &group);
         drop(catalog);
         pass.done.extend(sources.iter().map(|source| source.number));

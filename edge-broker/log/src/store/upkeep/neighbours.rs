@@ -7,6 +7,11 @@
 
 use crate::catalog::{Catalog, SliceEntry};
 
+/// Whether so little is left of a slice that it goes along when a neighbour is rewritten.
+pub fn is_small(left_bytes: u64, slice_bytes: u64) -> bool {
+    left_bytes < slice_bytes / 8
+}
+
 /// The first neighbours that are worth rewriting into one slice, at most `slices_max`; none if
 /// there are no such. `left` says how many bytes a slice would keep, or nothing if it stays as it
 /// is.

@@ -146,18 +146,24 @@ impl<D: Disk> Store<D> {
         catalog.slices().find(may)
     }
 
-    /// Slices that retention may not touch: the newest ones that fit whole into raft's window, what
-    /// a start from the second checkpoint needs, what is not sealed.
+    /// Slices that retention may not touch: the newest ones that fit whole into raft's window,
+    /// unless a sweep has released them, what a start from the second checkpoint needs, and what is
+    /// not sealed.
     pub(crate) fn kept_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         // A log that an import is about to replace feeds no follower, and its room is needed.
         let window = match catalog.imported.by {
             0 => self.window_bytes(),
             _ => 0,
         };
+        // Somebody who copies the log goes on from frames that all members have.
+        let needed_from = match self.keep_bytes {
+            0 => self.upkeep.sweeping.index,
+            _ => 0,
+        };
         let mut bytes = 0;
         let mut kept = BTreeSet::new();
         for entry in catalog.slices().rev() {
-            if bytes + entry.file_bytes <= window
+            if bytes + entry.file_bytes <= window && entry.last_index() >= needed_from
                 || entry.last_index() > self.covered_index
                 || !entry.sealed()
                 || kept.is_empty()

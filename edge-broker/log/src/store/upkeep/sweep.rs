@@ -1,0 +1,128 @@
+//! Sweeps: retention and compaction for a log that grows too slowly to need room.
+//!
+//! By itself the store closes a slice when it is full, and rewrites one when that frees much. A
+//! quiet log would keep dead records for years that way. So the site asks for a sweep now and then:
+//!
+//! ```text
+//! CloseSlice ─▶ a frame, a checkpoint ─▶ Run: compaction ─▶ dead records ─▶ small slices
+//! ```
+//! A sweep copies only as many bytes as it is allowed, and writes nothing if nothing can go.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::neighbours::{is_small, worth_joining};
+use super::sources;
+use crate::catalog::{Catalog, SliceEntry};
+use crate::jobs::Job;
+use crate::room::FILE_BYTES_PER_BYTE;
+use crate::{Disk, Store, TopicPartition};
+
+/// So many small neighbours are joined, even if nothing in them is dead.
+const GROUP_SLICES: usize = 8;
+
+/// A step of a sweep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sweep {
+    /// The next entry begins a new slice.
+    CloseSlice,
+    /// Frees all that can go in the closed slices that a checkpoint covers, however little it is.
+    Run {
+        /// Raft needs no frame before this one, even within its window.
+        index: u64,
+        /// About how much compaction may copy. An excess is taken off the next sweep's amount.
+        compaction_bytes: u64,
+        /// About how much may be copied to remove the records below the starts.
+        retention_bytes: u64,
+    },
+}
+
+type Starts = Arc<BTreeMap<TopicPartition, i64>>;
+
+/// The sweep under way, and what earlier ones left.
+#[derive(Default)]
+pub struct Sweeping {
+    /// Raft's window keeps no slice that ends before this frame.
+    pub index: u64,
+    run: Option<Run>,
+    /// All records below these starts are gone, except in batches that also have live ones.
+    swept: Starts,
+}
+
+struct Run {
+    starts: Starts,
+    /// The slices that had records below these starts.
+    due: BTreeSet<u64>,
+    bytes_left: u64,
+}
+
+impl<D: Disk> Store<D> {
+    /// Takes a step of a sweep. [`maintain`](Store::maintain) does the work.
+    pub fn sweep(&mut self, step: Sweep) {
+        match step {
+            Sweep::CloseSlice => {
+                if let Some(active) = &mut self.active {
+                    active.stored_bytes = active.stored_bytes.max(self.config.slice_bytes);
+                }
+            }
+            Sweep::Run {
+                index,
+                compaction_bytes,
+                retention_bytes,
+            } => {
+                self.upkeep.sweeping.index = index.max(self.upkeep.sweeping.index);
+                self.upkeep.sweeping.run = self.starts.clone().map(|starts| Run {
+                    starts,
+                    due: self.shared.catalog().with_dead_records(),
+                    bytes_left: retention_bytes,
+                });
+                self.upkeep.compacting.sweep(compaction_bytes);
+                self.upkeep.look_again();
+            }
+        }
+    }
+
+    /// The next rewriting of the sweep. It waits for compaction, which it would disturb.
+    pub(super) fn next_of_sweep(&mut self) -> Option<Job> {
+        if self.upkeep.compacting.is_at_work() {
+            return None;
+        }
+        let mut run = self.upkeep.sweeping.run.take()?;
+        let catalog = self.shared.catalog();
+        let group = self.group_to_sweep(&catalog, &run);
+        if group.is_empty() {
+            if run.due.iter().all(|number| catalog.get(*number).is_none()) {
+                self.upkeep.sweeping.swept = run.starts;
+            }
+            return None;
+        }
+        let bytes = group.iter().map(|entry| entry.bytes.live).sum();
+        run.bytes_left = run.bytes_left.saturating_sub(bytes);
+        let sources = sources(&catalog, &group);
+        drop(catalog);
+        self.upkeep.sweeping.run = Some(run);
+        self.rewriting_of(sources, None)
+    }
+
+    /// The first neighbours that have dead records, or that are many and small.
+    fn group_to_sweep<'a>(&self, catalog: &'a Catalog, run: &Run) -> Vec<&'a SliceEntry> {
+        let slice_bytes = self.config.slice_bytes;
+        let is_refused = self.room.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
+        if is_refused.is_some() || self.room.filesystem_full() {
+            return Vec::new();
+        }
+        let free = self.free_numbers(catalog);
+        let removes = run.bytes_left > 0 && run.starts != self.upkeep.sweeping.swept;
+        let is_due = |entry: &SliceEntry| removes && run.due.contains(&entry.number);
+        let left = |entry: &SliceEntry| {
+            let live = entry.bytes.live.min(slice_bytes);
+            let joins = is_due(entry) || is_small(live, slice_bytes);
+            (joins && free.contains(&entry.number) && entry.trusted()).then_some(live)
+        };
+        let is_worth_it = |group: &[&SliceEntry]| {
+            group.len() == GROUP_SLICES || group.iter().any(|entry| is_due(entry))
+        };
+        worth_joining(catalog, slice_bytes, GROUP_SLICES, left, is_worth_it)
+    }
+}
