@@ -25,8 +25,13 @@ use serde::{Deserialize, Serialize};
 /// Frames closer together than this share a rung.
 const SPACING_MS: u64 = 1000;
 
-/// Rungs; beyond it the one goes that is missed the least: about 10 % of an age over ten years.
-const RUNGS_MAX: usize = 256;
+/// Up to this age, a little more than the default retention, an age is off by 33 s at most. That
+/// takes up to 20,000 rungs, and ten more years take 3,000.
+const PRECISE_MS_MAX: u64 = 180 * 3_600_000;
+const PRECISION_MS: u64 = 1 << 15;
+
+/// The rungs are thinned out once in so many frames.
+const THINNING_FRAMES: u64 = 1024;
 
 /// Leaders remembered beside the last one.
 const OTHERS_MAX: usize = 8;
@@ -103,11 +108,14 @@ impl Ages {
             self.ran_ms > rung.ran_ms && ran_ms >= rung.ran_ms.saturating_add(SPACING_MS)
         };
         if self.index > 0 && self.rungs.last().is_none_or(above) {
+            let last = self.rungs.last().map_or(0, |rung| rung.index);
             self.rungs.push(Rung {
                 index: self.index,
                 ran_ms: self.ran_ms,
             });
-            self.thin_out();
+            if last / THINNING_FRAMES != self.index / THINNING_FRAMES {
+                self.thin_out();
+            }
         }
         if self.index > 0 && at.store_id != self.at.store_id {
             let is_other = |(known, _): &(Moment, u64)| known.store_id != at.store_id;
@@ -119,19 +127,33 @@ impl Ages {
         (self.index, self.ran_ms, self.at) = (index, ran_ms, at);
     }
 
+    /// Cuts running time into periods, the longer the older they are, and keeps the last rung of
+    /// each. Their lengths are powers of two, so periods only ever merge.
     fn thin_out(&mut self) {
-        if self.rungs.len() <= RUNGS_MAX {
-            return;
+        let (now_ms, mut next_ms) = (self.ran_ms, u64::MAX);
+        let oldest = self.rungs.first().copied();
+        self.rungs.reverse();
+        self.rungs.retain(|rung| {
+            let shift = period_ms(now_ms - rung.ran_ms).ilog2();
+            let next_period = std::mem::replace(&mut next_ms, rung.ran_ms) >> shift;
+            next_period != rung.ran_ms >> shift || Some(*rung) == oldest
+        });
+        self.rungs.reverse();
+    }
+
+    /// Whether the newest frame is of this gateway. Another one's clock counts from its next frame.
+    pub(crate) fn follows(&self, store_id: u64) -> bool {
+        self.at.store_id == store_id
+    }
+
+    /// The newest frame that is surely older than `age_ms` at a moment.
+    pub(crate) fn newest_older_than(&self, age_ms: u64, at: Moment) -> Option<u64> {
+        let before_ms = self.ran_ms(at).saturating_sub(age_ms);
+        if self.ran_ms < before_ms {
+            return Some(self.index);
         }
-        // The gap that is left, in thousandths of how old it is.
-        let gap = |w: &[Rung]| {
-            let age_ms = self.ran_ms - w[1].ran_ms + SPACING_MS;
-            (w[2].ran_ms - w[0].ran_ms).saturating_mul(1000) / age_ms
-        };
-        let gaps = self.rungs.windows(3).map(gap);
-        if let Some((at, _)) = gaps.enumerate().min_by_key(|&(_, gap)| gap) {
-            self.rungs.remove(at + 1);
-        }
+        let count = self.rungs.partition_point(|rung| rung.ran_ms < before_ms);
+        Some(self.rungs[..count].last()?.index)
     }
 
     /// How old a frame was when the newest one was written.
@@ -147,6 +169,14 @@ impl Ages {
         let rung = self.rungs.partition_point(|rung| rung.index < index);
         let written_ms = self.rungs.get(rung).map_or(self.ran_ms, |rung| rung.ran_ms);
         self.ran_ms(at).saturating_sub(written_ms)
+    }
+}
+
+/// How much younger than it is a frame of this age may look.
+fn period_ms(age_ms: u64) -> u64 {
+    match age_ms <= PRECISE_MS_MAX {
+        true => (age_ms / 32).clamp(1, PRECISION_MS),
+        false => age_ms / 256,
     }
 }
 

@@ -93,7 +93,7 @@ fn ages_from_seconds_to_years_are_kept_within_a_tenth_and_never_too_high() {
             );
         }
     }
-    assert!(ages.rungs.len() <= RUNGS_MAX);
+    assert!(ages.rungs.len() <= 5000, "{}", ages.rungs.len());
     let now_ms = *written.last().unwrap();
     let mut worst = 0.0_f64;
     for (index, written_ms) in written.iter().enumerate().skip(1) {
@@ -104,4 +104,24 @@ fn ages_from_seconds_to_years_are_kept_within_a_tenth_and_never_too_high() {
         worst = worst.max(missing_ms as f64 / (age_ms + 1) as f64);
     }
     assert!(worst < 0.1, "{worst}");
+}
+
+#[test]
+fn after_a_week_of_frames_those_that_expired_a_minute_ago_are_known() {
+    const STEP_MS: u64 = 7_000;
+    let (mut ages, count) = (Ages::default(), 8 * 24 * HOUR_MS / STEP_MS);
+    for index in 1..=count {
+        ages.note(index, at(7, 1, index * STEP_MS), 0);
+    }
+    let now = at(7, 1, count * STEP_MS);
+    for hours in [1, 24, 7 * 24] {
+        let index = ages.newest_older_than(hours * HOUR_MS, now).unwrap();
+        let late_ms = (count - index) * STEP_MS - hours * HOUR_MS;
+        assert!((1..=42_000).contains(&late_ms), "{hours} h: {late_ms}");
+    }
+    assert_eq!(ages.newest_older_than(9 * 24 * HOUR_MS, now), None);
+    let later = at(7, 1, count * STEP_MS + 2);
+    assert_eq!(ages.newest_older_than(1, later), Some(count));
+    let bytes = postcard::to_allocvec(&ages).unwrap().len();
+    assert!(bytes < 200_000, "{bytes}");
 }
