@@ -9,6 +9,7 @@ mod large;
 mod metrics;
 mod quotas;
 mod records;
+mod retention;
 mod served;
 mod topics;
 mod transactions;

@@ -1,7 +1,7 @@
 //! Which partitions are compacted, and up to where.
 //!
 //! Pure: the state in, what the store is told out. The store does the rest (`edge_log`), below
-//! raft's window only. `_retained` is compacted like any other topic.
+//! raft's window or in a sweep. `_retained` is compacted like any other topic.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,9 @@
 mod checkpoint;
 mod compacted_quota;
 mod damage;
+mod expiry;
 mod free_space;
+mod sweep;
 mod usage;
 mod write_queue;
 
@@ -17,8 +19,10 @@ use self::checkpoint::Checkpoints;
 use self::compacted_quota::CompactedQuota;
 pub use self::compacted_quota::KeysWanted;
 pub use self::damage::Loss;
+use self::expiry::Lookups;
 pub use self::free_space::NO_ROOM;
 use self::free_space::SpaceWait;
+use self::sweep::Sweeps;
 #[cfg(test)]
 pub use self::usage::{FILESYSTEM_FULL_FIX, STORE_FULL_FIX};
 pub use self::write_queue::Persisted;
@@ -48,6 +52,8 @@ pub struct Disk {
     /// As the store was told last.
     compaction: BTreeMap<TopicPartition, CompactTo>,
     compacted: CompactedQuota,
+    lookups: Lookups,
+    sweeps: Sweeps,
     full: bool,
     /// Somebody misses what goes, or is refused, because it is full.
     harms: bool,
@@ -70,6 +76,7 @@ impl Disk {
             durable_index,
             checkpoints: Checkpoints::at(replica.state.applied_index, checkpoint_bytes),
             wear: WearBudget::new(replica.config.site.wear_gb_per_day, now.mono_ms),
+            sweeps: Sweeps::after(&replica.state),
             ..Disk::default()
         }
     }
@@ -112,9 +119,9 @@ impl Disk {
         self.full
     }
 
-    /// Whether a checkpoint is being saved, or keys are being read.
+    /// Whether a checkpoint is being saved, or keys or offsets are being read.
     pub fn has_jobs(&self) -> bool {
-        self.checkpoints.saving || self.compacted.is_reading
+        self.checkpoints.saving || self.compacted.is_reading || self.lookups.is_reading
     }
 
     /// The disk takes no writes.

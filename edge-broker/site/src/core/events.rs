@@ -6,6 +6,7 @@
 
 mod apply;
 mod cursors;
+mod expiry;
 mod peers;
 mod proposals;
 mod requests;

@@ -20,13 +20,17 @@
 //! passed, and that counts as its loss. A planned batch goes whole: it expires with its last
 //! record, and a full store takes it with its first.
 //!
-//! Only closed slices are looked at: what is in the newest one stays. Ages are running time since
-//! the newest frame of a slice (`age`): neither a wall clock nor a client's stamp makes them.
+//! This planner looks at closed slices only, and lets a slice expire with its newest frame. Single
+//! batches expire sooner, by `expiry`, but only those that no uplink holds. Ages are running time
+//! (`age`): neither a wall clock nor a client's stamp makes them.
+
+pub(crate) mod expiry;
 
 use std::collections::{BTreeMap, HashMap};
 
 use edge_log::{PartitionSpan, SliceInfo, TopicPartition, Usage};
 
+pub use self::expiry::Expired;
 use crate::core::compaction;
 use crate::model::age::Moment;
 use crate::model::{
@@ -74,13 +78,19 @@ pub struct Plan {
 
 /// Plans.
 pub fn plan(situation: &Situation<'_>) -> Plan {
+    plan_for_slices(situation, 0)
+}
+
+/// Plans for a store that closes slices before they have `slice_bytes`. Such a slice expires once
+/// it would have been full, so closing it costs no uplink a record.
+pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Plan {
     let mut planner = Planner {
         situation,
         plan: Plan::default(),
         freed_bytes: 0,
         ends: ends_of_overwritten(situation),
     };
-    planner.expire();
+    planner.expire(slice_bytes);
     planner.plan.kept_bytes = planner.kept_bytes();
     let usage = situation.usage;
     let lacks = |left_bytes| situation.wanted_bytes.saturating_sub(left_bytes);
@@ -261,9 +271,11 @@ impl<'a> Planner<'a> {
         parts.first().map_or(0, |part| part.slice.freed_bytes(live))
     }
 
-    fn expire(&mut self) {
+    fn expire(&mut self, slice_bytes: u64) {
+        let (state, forwarding) = (self.situation.state, self.situation.forwarding);
+        let last_index = last_index_of_full(self.situation.usage, slice_bytes);
         let mut parts: BTreeMap<TopicPartition, Vec<Part<'_>>> = BTreeMap::new();
-        for part in self.parts() {
+        for part in self.parts().filter(|it| it.slice.last_index <= last_index) {
             parts.entry(part.span.partition).or_default().push(part);
         }
         for (tp, parts) in parts {
@@ -275,12 +287,9 @@ impl<'a> Planner<'a> {
             }
             let by_time = self.expired_by_time(topic.config.retention_ms, &parts);
             let by_bytes = expired_by_bytes(topic.config.retention_bytes, marks, &parts);
-            let cursors = self.situation.state.cursors();
-            let start = cursors.boundary_below(tp, by_time.max(by_bytes));
+            let start = state.cursors().boundary_below(tp, by_time.max(by_bytes));
             if start > marks.start {
-                // Of letters the ledger counts those that nobody has seen.
-                let missed = topic.name == LETTERS || self.delivery(tp).least.is_some();
-                self.move_to(tp, start, missed.then_some(LossCause::Retention));
+                self.move_to(tp, start, loss_by_expiry(state, tp, forwarding));
             }
         }
     }
@@ -363,6 +372,25 @@ impl<'a> Planner<'a> {
             self.freed_bytes += after - before;
         }
     }
+}
+
+/// The last frame of the newest slice that has `slice_bytes` together with those behind it.
+fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
+    let mut bytes = 0;
+    let mut newest_first = usage.slices.iter().rev().filter(|slice| is_valid(slice));
+    let full = newest_first.find(|slice| {
+        bytes += slice.bytes;
+        bytes >= slice_bytes
+    });
+    full.map_or(0, |slice| slice.last_index)
+}
+
+/// The cause under which expired records are counted, if anybody may miss them. Of letters the
+/// ledger counts those that nobody has seen.
+fn loss_by_expiry(state: &State, tp: TopicPartition, forwarding: bool) -> Option<LossCause> {
+    let is_letters = state.topics.get(&tp.topic)?.name == LETTERS;
+    let is_missed = is_letters || state.delivery(tp, forwarding).least.is_some();
+    is_missed.then_some(LossCause::Retention)
 }
 
 /// Offset below which more than the allowed bytes lie above.

@@ -68,8 +68,8 @@ settings::settings! {
         #[serde(with = "settings::size")]
         raft_window_bytes: u64 = StoreConfig::default().raft_window_bytes,
             Bytes(16 * MIB, 4096 * MIB),
-            "newest part of the log, kept unchanged for other gateways of the site; never \
-             compacted";
+            "newest part of the log, kept unchanged for other gateways of the site; what all of \
+             them have is cleaned up twice a day";
         #[serde(with = "settings::size")]
         raft_memory_bytes_max: usize = 8 << 20, Bytes(2 * MIB, 256 * MIB),
             "newest part of the log that is also held in memory";

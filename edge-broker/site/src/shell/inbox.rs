@@ -84,6 +84,8 @@ pub(crate) enum Event {
     Asked(Question),
     /// The keys of a compacted partition that the core wanted.
     Keys(Box<crate::core::compacted_keys::ReadKeys>),
+    /// The expired records that the core wanted looked up.
+    Expired(Vec<crate::core::retention::Expired>),
     /// A reader did not find these records.
     Missing(crate::model::state::holes::Span),
     /// Somebody copies the log from here.

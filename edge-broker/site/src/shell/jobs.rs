@@ -21,6 +21,7 @@ pub(crate) enum Job {
     Checkpoint(Checkpoint),
     Starts(BTreeMap<TopicPartition, i64>),
     Compaction(BTreeMap<TopicPartition, CompactTo>),
+    Sweep(edge_log::Sweep),
     Fetch(Fetch),
     /// Proposals for the spool.
     Spool(Vec<Bytes>),

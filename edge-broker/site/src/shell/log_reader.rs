@@ -22,6 +22,7 @@ pub(crate) trait LogReader: Send + Sync {
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
     fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError>;
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
+    fn end_at(&self, tp: TopicPartition, from: i64, index: u64) -> Result<i64, ReadError>;
     fn offset_for_timestamp(
         &self,
         tp: TopicPartition,
@@ -55,6 +56,10 @@ impl<D: Disk> LogReader for Reader<D> {
 
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>> {
         Reader::removals(self)
+    }
+
+    fn end_at(&self, tp: TopicPartition, from: i64, index: u64) -> Result<i64, ReadError> {
+        Reader::end_at(self, tp, from, index)
     }
 
     fn offset_for_timestamp(

@@ -9,6 +9,7 @@ use edge_log::{Durations, TopicPartition, Usage};
 use rustix::time::{ClockId, clock_gettime};
 use smol::channel::Sender;
 
+use crate::core::retention::Expired;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
 use crate::model::referee::Question;
 use crate::model::{
@@ -82,9 +83,7 @@ impl SiteThread {
             for (name, error) in self.core.take_refused_topics() {
                 log::warn!("topic {name} cannot be created, messages go to {FALLBACK}: {error}");
             }
-            if let Some(wanted) = self.core.poll_keys_wanted(now) {
-                self.read_keys(wanted);
-            }
+            self.start_reads(now);
             if self.has_stopped() {
                 if let Some(left) = self.core.wear_left_bytes(read_clocks()) {
                     self.jobs.post(Job::WearNote(left));
@@ -173,6 +172,7 @@ impl SiteThread {
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
             Event::Asked(question) => question(self.core.state()),
             Event::Keys(read) => self.handle_keys(now, *read),
+            Event::Expired(found) => self.core.handle_expired(now, &found),
             Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
             Event::CopyWanted(begins) => {
@@ -208,6 +208,9 @@ impl SiteThread {
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
         self.core.handle_disk_report(now, usage);
+        if let Some(step) = self.core.poll_sweep() {
+            self.jobs.post(Job::Sweep(step));
+        }
         let is_gone = |one: &Waiter| matches!(one, Waiter::Append(one) if one.is_abandoned());
         self.core.forget_senders(is_gone);
         self.publish_fill();
@@ -220,6 +223,31 @@ impl SiteThread {
     fn handle_keys(&mut self, now: Now, read: crate::core::compacted_keys::ReadKeys) {
         self.core.handle_keys(now, read);
         self.publish_fill();
+    }
+
+    fn start_reads(&mut self, now: Now) {
+        if let Some(wanted) = self.core.poll_keys_wanted(now) {
+            self.read_keys(wanted);
+        }
+        if let Some(expired) = self.core.poll_expired(now) {
+            self.look_up(expired);
+        }
+    }
+
+    /// Finds the offsets behind expired records on a blocking thread; they come back as an event.
+    fn look_up(&self, mut expired: Vec<Expired>) {
+        let shared = self.shared.clone();
+        let read = move || {
+            for one in &mut expired {
+                let reader = shared.reader();
+                let end =
+                    reader.and_then(|it| it.end_at(one.partition, one.offset, one.index).ok());
+                // The store has noted a failure, and the next lookup tries again.
+                one.offset = end.unwrap_or(one.offset);
+            }
+            shared.inbox.post(Event::Expired(expired));
+        };
+        smol::unblock(read).detach();
     }
 
     /// Reads keys of a compacted partition on a blocking thread; they come back as an event.

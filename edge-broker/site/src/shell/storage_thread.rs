@@ -161,6 +161,7 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
         Job::Checkpoint(checkpoint) => store.save_checkpoint_later(checkpoint),
         Job::Starts(starts) => store.set_starts(&starts),
         Job::Compaction(to) => store.set_compaction(&to),
+        Job::Sweep(step) => store.sweep(step),
         Job::Fetch(fetch) => {
             let (from, to) = (fetch.from_index, fetch.to_index);
             let read = store.reader().entries(from, to, fetch.bytes_max);

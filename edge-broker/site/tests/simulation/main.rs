@@ -9,10 +9,11 @@
 //!                  everything seen ──▶ Checker   what was promised, and nothing else
 //! ```
 //! `one` drives a gateway alone, `three` a site of three voters. `site` is a site that is founded
-//! and joined, for the schedules of `pair`, `members`, `disks`, `links`, `spools` and `hours`;
-//! `growing` one that gateways join and leave for a while, for `copying` and `images`. `kafka`
-//! and `mqtt` have clients at a `site`, and `plans` has uplinks there. A failing seed is printed;
-//! put it into `OLD_SEEDS` of its test, so that it is run for ever. More seeds, or one of them:
+//! and joined, for the schedules of `pair`, `members`, `disks`, `links`, `spools`, `quiet` and
+//! `hours`; `growing` one that gateways join and leave for a while, for `copying` and `images`.
+//! `kafka` and `mqtt` have clients at a `site`, and `plans` has uplinks there. A failing seed is
+//! printed; put it into `OLD_SEEDS` of its test, so that it is run for ever. More seeds, or one of
+//! them:
 //!
 //! ```text
 //! EDGE_SIM_SEEDS=100000 cargo test --release -p edge-site --test simulation
@@ -37,6 +38,7 @@ mod node;
 mod one;
 mod pair;
 mod plans;
+mod quiet;
 mod referee;
 mod site;
 mod spools;

@@ -406,6 +406,7 @@ impl Node {
             checker.room_was_short |=
                 usage.filesystem_full || usage.append_bytes_left < wanted_bytes;
             up.core.handle_disk_report(now, usage);
+            up.expire(now);
         }
     }
 
@@ -544,6 +545,21 @@ fn compacted(forward: bool) -> BTreeMap<String, String> {
 const SETTLE_CALLS: usize = 400;
 
 impl Up {
+    /// Carries out the sweep and the lookup that the core wants.
+    fn expire(&mut self, now: Now) {
+        if let Some(step) = self.core.poll_sweep() {
+            self.store.sweep(step);
+        }
+        if let Some(mut expired) = self.core.poll_expired(now) {
+            let reader = self.store.reader();
+            for one in &mut expired {
+                let end = reader.end_at(one.partition, one.offset, one.index);
+                one.offset = end.unwrap_or(one.offset);
+            }
+            self.core.handle_expired(now, &expired);
+        }
+    }
+
     fn spool(
         &mut self,
         disk: &MemDisk,

@@ -53,7 +53,14 @@ fn scenario(seed: u64) -> Seen {
         rng,
     };
     let steps = world.rng.u32(150..500);
-    for _ in 0..steps {
+    let sweeps = seed % 2 == 1 && !OLD_SEEDS.contains(&seed);
+    for step in 0..steps {
+        // A sweep begins, and later frees the slices that it has closed.
+        match step % 100 {
+            40 if sweeps => world.pass(12 * 3_600_000),
+            60 if sweeps => world.pass(30_000),
+            _ => {}
+        }
         world.step();
     }
     world.finish();
@@ -241,22 +248,21 @@ impl World {
         }
     }
 
-    /// Nothing stays for ever, whatever clocks showed and clients stamped.
+    /// Nothing that central has stays for ever, whatever clocks showed and clients stamped.
     fn wait_for_expiry(&mut self) {
-        for _ in 0..2 * RETENTION_MS / 1000 {
-            self.pass(1000);
+        let now = self.node.now(self.now);
+        let Some(up) = &mut self.node.up else { return };
+        let tp = up.core.topics().get(EXPIRING).unwrap().partition(0);
+        let end = up.core.marks(tp).unwrap().committed_end;
+        self.checker.progress(tp, end);
+        let progress = vec![(tp, end)];
+        up.core.handle_note(now, Control::Forwarded { progress });
+        for _ in 0..6 {
+            self.pass(RETENTION_MS);
             self.calm();
         }
         let Some(up) = &self.node.up else { return };
-        let tp = up.core.topics().get(EXPIRING).unwrap().partition(0);
-        let marks = up.core.marks(tp).unwrap();
-        let usage = up.store.usage();
-        let open = usage.slices.iter().filter(|slice| !slice.sealed);
-        let spans = open.flat_map(|slice| &slice.partitions);
-        let open = spans.filter(|span| span.partition == tp);
-        let open = open.map(|span| span.first_offset).min();
-        let expired = open.unwrap_or(i64::MAX).min(marks.committed_end);
-        assert!(marks.start >= expired, "{marks:?}, below {expired} is old");
+        assert_eq!(up.core.marks(tp).unwrap().start, end);
     }
 
     fn count(&mut self) {

@@ -59,6 +59,14 @@ impl Site {
         site
     }
 
+    /// One gateway that has never founded a site.
+    pub fn unfounded(seed: u64) -> Site {
+        let mut site = Site::prepare(seed, 1, false, |_| Vec::new());
+        site.start(0);
+        assert!(site.until(60_000, Site::has_topics));
+        site
+    }
+
     fn prepare(seed: u64, gateways: usize, referee: bool, must: Must) -> Site {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut config = site_config(&mut rng);

@@ -161,6 +161,16 @@ impl Consensus {
         now.wall_ms.min(self.catch_up.all_there_ms)
     }
 
+    /// The last frame that every member has applied and synced, by what each said last.
+    pub fn index_at_all(&self, replica: &Replica) -> u64 {
+        let others = replica.state.members.list.keys();
+        let others = others.filter(|id| **id != self.id).map(|id| {
+            let hello = self.heard(*id).map(|heard| &heard.hello);
+            hello.map_or(0, |hello| hello.applied_index.min(hello.durable_index))
+        });
+        others.fold(replica.state.applied_index, u64::min)
+    }
+
     /// The first entry that raft can bring to others from here.
     pub(super) fn first_index(&self) -> u64 {
         let raw = self.raw.as_ref();

@@ -4,7 +4,7 @@ use alarm_codes::AlarmCode;
 use edge_log::Usage;
 
 use super::Disk;
-use crate::core::retention::{Plan, Situation, plan};
+use crate::core::retention::{Plan, Situation, plan_for_slices};
 use crate::core::{Outbox, Output, Replica, Room, compaction};
 use crate::model::Now;
 
@@ -40,7 +40,7 @@ impl Disk {
     }
 
     fn plan(&self, now: Now, usage: &Usage, wanted_bytes: u64, replica: &Replica) -> Plan {
-        plan(&Situation {
+        let situation = Situation {
             state: &replica.state,
             usage,
             now: replica.moment(now),
@@ -48,7 +48,8 @@ impl Disk {
             forwarding: replica.config.site.forwarding,
             wanted_bytes,
             waited: self.room.has_waited(now),
-        })
+        };
+        plan_for_slices(&situation, replica.config.site.store.slice_bytes)
     }
 
     /// The log of a site has to fit on each of its disks: the plan as if this disk were the

@@ -81,6 +81,7 @@ impl<T> SiteCore<T> {
         }
         disk.tell_compaction(self.consensus.tombstone_time_ms(now, replica), replica, out);
         disk.check_compacted(replica, out);
+        self.check_quiet_log(now);
         self.refuse_if_unable(now);
         self.consensus.follow_window(&self.replica, &self.disk);
         self.advance(now);

@@ -100,7 +100,7 @@ impl<T> Proposer<T> {
         self.frame_seen_ms = now.mono_ms;
     }
 
-    pub(super) fn idle_ms(&self, now: Now) -> u64 {
+    pub fn idle_ms(&self, now: Now) -> u64 {
         now.mono_ms.saturating_sub(self.frame_seen_ms)
     }
 

@@ -101,6 +101,10 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
         text("delete.retention.ms", Long(0), "86400000",
             "in a compacted topic, a record without a value stays so long"),
         text("min.compaction.lag.ms", Long(0), "0", "younger records are not compacted"),
+        text("max.compaction.lag.ms", Long(1), NEVER,
+            "replaced records go within this time, if it is from ten minutes to a day"),
+        text("segment.ms", Long(1), "604800000",
+            "in a compacted topic, the same as max.compaction.lag.ms; the lower one counts"),
         text("min.insync.replicas", Int(1, ANY), "1",
             "above 1, acks=all waits for a second gateway, if the site has one"),
         text("compression.type", Choice(CODECS), "producer",
@@ -117,7 +121,6 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
         kept("index.interval.bytes", Int(0, ANY), "4096"),
         kept("local.retention.bytes", Long(-2), "-2"),
         kept("local.retention.ms", Long(-2), "-2"),
-        kept("max.compaction.lag.ms", Long(1), NEVER),
         kept("message.downconversion.enable", Bool, "false"),
         kept("message.timestamp.difference.max.ms", Long(0), NEVER),
         kept("min.cleanable.dirty.ratio", Ratio, "0.5"),
@@ -128,7 +131,6 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
         kept("segment.bytes", Int(14, ANY), "16777216"),
         kept("segment.index.bytes", Int(4, ANY), "10485760"),
         kept("segment.jitter.ms", Long(0), "0"),
-        kept("segment.ms", Long(1), "604800000"),
         kept("unclean.leader.election.enable", Bool, "false"),
     ]
 };
@@ -297,6 +299,18 @@ impl TopicConfig {
     /// `min.compaction.lag.ms`.
     pub fn min_compaction_lag_ms(&self) -> i64 {
         self.number("min.compaction.lag.ms")
+    }
+
+    /// The lower of `max.compaction.lag.ms` and `segment.ms`.
+    pub(crate) fn max_compaction_lag_ms(&self) -> u64 {
+        let lag_ms = self.number("max.compaction.lag.ms");
+        lag_ms.min(self.number("segment.ms")).unsigned_abs()
+    }
+
+    /// `retention.ms`; none if no record of the topic expires by its age.
+    pub(crate) fn expires_after_ms(&self) -> Option<u64> {
+        let retention_ms = u64::try_from(self.retention_ms).ok();
+        retention_ms.filter(|_| self.cleanup_policy.expires())
     }
 
     /// `min.insync.replicas`.

@@ -1,0 +1,67 @@
+//! When the leader looks for expired records, and when it writes down that time has passed.
+
+use super::Disk;
+use crate::core::Replica;
+use crate::core::retention::{Expired, Plan, expiry};
+use crate::model::Now;
+
+/// Starts move by expiry at most once in this time, because each move may cost a sync.
+const PAUSE_MS: u64 = 20_000;
+
+/// With a shorter retention the leader looks more often, but not more often than this.
+const CHECK_MS: u64 = 500;
+
+/// Running time is only stored with frames, and a power cut loses the time since the last one. So a
+/// log that waits for time to pass gets a frame at least this often.
+const IDLE_MS_MAX: u64 = 3_600_000;
+
+/// The lookups of expired records. Times are milliseconds since boot.
+#[derive(Default)]
+pub(super) struct Lookups {
+    pub(super) is_reading: bool,
+    check_at_ms: u64,
+    begun_ms: u64,
+}
+
+impl Disk {
+    /// The partitions whose expired records are to be looked up now.
+    pub fn poll_expired(&mut self, now: Now, replica: &Replica) -> Option<Vec<Expired>> {
+        let (lookups, state) = (&mut self.lookups, &replica.state);
+        if lookups.is_reading || replica.stopping || now.mono_ms < lookups.check_at_ms {
+            return None;
+        }
+        lookups.check_at_ms = now.mono_ms + CHECK_MS;
+        let configs = state.topics.values().map(|topic| &topic.config);
+        let shortest_ms = configs.filter_map(|it| it.expires_after_ms()).min()?;
+        if now.mono_ms < lookups.begun_ms + shortest_ms.min(PAUSE_MS) {
+            return None;
+        }
+        lookups.begun_ms = now.mono_ms;
+        let found = expiry::candidates(state, replica.moment(now), replica.config.site.forwarding);
+        lookups.is_reading = !found.is_empty();
+        lookups.is_reading.then_some(found)
+    }
+
+    /// Takes the outcome of a lookup, and returns the moves that follow from it.
+    pub fn handle_expired(&mut self, now: Now, found: &[Expired], replica: &Replica) -> Plan {
+        let forwarding = replica.config.site.forwarding;
+        let planned = expiry::plan(&replica.state, replica.moment(now), forwarding, found);
+        self.lookups.is_reading = false;
+        if !planned.moves.is_empty() {
+            self.lookups.check_at_ms = self.lookups.begun_ms + PAUSE_MS;
+        }
+        planned
+    }
+
+    /// Whether the leader has to write a frame, so that records age. It saw none for `idle_ms`.
+    pub fn is_idle_too_long(&self, idle_ms: u64, replica: &Replica) -> bool {
+        let state = &replica.state;
+        let idle_ms_max = match state.ages.follows(replica.store_id) {
+            true => IDLE_MS_MAX,
+            false => PAUSE_MS,
+        };
+        let has_dead = |slice| super::sweep::has_dead_records(slice, state);
+        idle_ms >= idle_ms_max
+            && (expiry::expiring(state).next().is_some() || self.usage.slices.iter().any(has_dead))
+    }
+}

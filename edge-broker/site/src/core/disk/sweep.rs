@@ -1,0 +1,130 @@
+//! When this gateway's store is swept: twice a day, and more often for compacted topics that ask.
+//!
+//! ```text
+//! a period begins ─▶ the newest slice is closed, if records may go from it ─▶ a frame follows
+//!                 ─▶ a checkpoint covers the closed slices ─▶ 30 s later the store frees them
+//! ```
+//! Periods are counted in the site's running time, so restarts do not put a sweep off.
+
+use edge_log::{PartitionSpan, SliceInfo, Sweep};
+
+use super::Disk;
+use crate::core::{Outbox, Replica};
+use crate::model::{Now, State};
+
+/// Dead records are removed this often. If one sweep is missed, they still go within a day.
+const PERIOD_MS: u64 = 12 * 3_600_000;
+
+/// Compacted topics are not swept more often than this.
+const PERIOD_MS_MIN: u64 = 5 * 60_000;
+
+/// The bytes that may be copied in [`PERIOD_MS`], once for retention and once for compaction. That
+/// is 5 % of a card's default budget.
+const COPIED_BYTES_MAX: u64 = 256 << 20;
+
+/// The time for a frame to reach all gateways, and for a checkpoint.
+const CLOSING_MS: u64 = 30_000;
+
+/// The sweeps of this gateway.
+#[derive(Default)]
+pub(super) struct Sweeps {
+    /// The running time at which the last one began.
+    begun_ms: u64,
+    closing: Option<Closing>,
+    step: Option<Sweep>,
+}
+
+/// A sweep that waits for its slices to be closed and covered.
+struct Closing {
+    /// Milliseconds since boot.
+    until_ms: u64,
+    compaction_bytes: u64,
+    retention_bytes: u64,
+}
+
+impl Sweeps {
+    /// The first one comes in the period after that of this state's last frame.
+    pub(super) fn after(state: &State) -> Sweeps {
+        Sweeps {
+            begun_ms: state.ages.ran_until_last_ms(),
+            ..Sweeps::default()
+        }
+    }
+}
+
+impl Disk {
+    /// Begins a sweep if one is due. The last frame came `idle_ms` ago, and all gateways have those
+    /// up to `index`. Returns whether a frame is needed: a slice ends when the next one begins.
+    pub fn begin_sweep(&mut self, now: Now, idle_ms: u64, index: u64, replica: &Replica) -> bool {
+        let (sweeps, state) = (&mut self.sweeps, &replica.state);
+        let idle_until_ms = state.ages.ran_until_last_ms() + idle_ms;
+        let ran_ms = state.ages.ran_ms(replica.moment(now)).max(idle_until_ms);
+        let is_new = |period_ms: u64| ran_ms / period_ms > sweeps.begun_ms / period_ms;
+        let (removes, period_ms) = (is_new(PERIOD_MS), compaction_period_ms(state));
+        if sweeps.closing.is_some() || !removes && !is_new(period_ms) {
+            return false;
+        }
+        sweeps.begun_ms = ran_ms;
+        sweeps.closing = Some(Closing {
+            until_ms: now.mono_ms + CLOSING_MS,
+            compaction_bytes: COPIED_BYTES_MAX * period_ms / PERIOD_MS,
+            retention_bytes: if removes { COPIED_BYTES_MAX } else { 0 },
+        });
+        // While a gateway is away, closed slices would only pile up in raft's window.
+        let newest = self.usage.slices.last();
+        let closes = newest
+            .filter(|it| it.first_index <= index)
+            .is_some_and(|newest| {
+                removes && has_dead_records(newest, state) || has_compacted_records(newest, state)
+            });
+        sweeps.step = closes.then_some(Sweep::CloseSlice);
+        closes
+    }
+
+    /// Goes on with the sweep that has begun. All gateways have the frames up to `index`.
+    pub fn continue_sweep<T>(
+        &mut self,
+        now: Now,
+        index: u64,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
+        let closing = &mut self.sweeps.closing;
+        if let Some(closed) = closing.take_if(|it| now.mono_ms >= it.until_ms) {
+            self.sweeps.step = Some(Sweep::Run {
+                index,
+                compaction_bytes: closed.compaction_bytes,
+                retention_bytes: closed.retention_bytes,
+            });
+        } else if closing.is_some() {
+            self.cover_slices(replica, out);
+        }
+    }
+
+    /// The step that the store is to take.
+    pub fn poll_sweep(&mut self) -> Option<Sweep> {
+        self.sweeps.step.take()
+    }
+}
+
+/// Half of the shortest lag that a compacted topic allows.
+fn compaction_period_ms(state: &State) -> u64 {
+    let configs = state.topics.values().map(|topic| &topic.config);
+    let compacted = configs.filter(|config| config.cleanup_policy.compacts());
+    let lag_ms = compacted.map(|it| it.max_compaction_lag_ms()).min();
+    lag_ms.map_or(PERIOD_MS, |ms| (ms / 2).clamp(PERIOD_MS_MIN, PERIOD_MS))
+}
+
+/// Whether a slice has records below the start of their partition, or of a deleted topic.
+pub(super) fn has_dead_records(slice: &SliceInfo, state: &State) -> bool {
+    slice.partitions.iter().any(|span| {
+        let marks = state.partition(span.partition);
+        marks.is_none_or(|marks| span.first_offset < marks.start)
+    })
+}
+
+fn has_compacted_records(slice: &SliceInfo, state: &State) -> bool {
+    let topic = |span: &PartitionSpan| state.topics.get(&span.partition.topic);
+    let mut topics = slice.partitions.iter().filter_map(topic);
+    topics.any(|topic| topic.config.cleanup_policy.compacts())
+}

@@ -1,0 +1,50 @@
+//! Events that come of time alone: records expire, and the store is swept.
+
+use edge_log::Sweep;
+
+use crate::core::SiteCore;
+use crate::core::retention::Expired;
+use crate::model::{Control, Now};
+
+impl<T> SiteCore<T> {
+    /// Partitions whose expired records are to be looked up in the store. Answered by
+    /// [`handle_expired`](Self::handle_expired).
+    pub fn poll_expired(&mut self, now: Now) -> Option<Vec<Expired>> {
+        self.leads()
+            .then(|| self.disk.poll_expired(now, &self.replica))?
+    }
+
+    /// Takes those partitions back, with the offsets that the store has found.
+    pub fn handle_expired(&mut self, now: Now, found: &[Expired]) {
+        let planned = self.disk.handle_expired(now, found, &self.replica);
+        if let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_ready()) {
+            let notes = leader.propose_moves(&planned, &self.replica);
+            self.appender.add_notes(now, notes);
+        }
+    }
+
+    /// The next step for [`edge_log::Store::sweep`].
+    pub fn poll_sweep(&mut self) -> Option<Sweep> {
+        self.disk.poll_sweep()
+    }
+
+    /// Sweeps the store when that is due, and writes the frames that a quiet log needs.
+    pub(super) fn check_quiet_log(&mut self, now: Now) {
+        let (leads, replica, disk) = (self.leads(), &self.replica, &mut self.disk);
+        if self.consensus.leader().is_none() || replica.halted.is_some() || replica.stopping {
+            return;
+        }
+        let idle_ms = self.proposer.idle_ms(now);
+        let index = self.consensus.index_at_all(replica);
+        disk.continue_sweep(now, index, replica, &mut self.out);
+        let closes = disk.begin_sweep(now, idle_ms, index, replica);
+        if (closes || leads && disk.is_idle_too_long(idle_ms, replica))
+            && !self.appender.has_notes()
+        {
+            // This entry changes nothing, and every version reads it.
+            let (starts, loss) = (Vec::new(), None);
+            let nothing = Control::StartsMoved { starts, loss };
+            self.appender.add_notes(now, [nothing]);
+        }
+    }
+}

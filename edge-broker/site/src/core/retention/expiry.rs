@@ -1,0 +1,72 @@
+//! Expiry batch by batch, wherever a record lies in the log. Pure.
+//!
+//! ```text
+//! retention.ms ─ages─▶ the newest frame that is too old ─store's index─▶ offset ─▶ new start
+//! ```
+//! It takes no record that an uplink still holds, and none of an open transaction.
+
+use edge_log::TopicPartition;
+
+use super::{Plan, loss_by_expiry};
+use crate::model::age::Moment;
+use crate::model::{PartitionState, State, partitions_of};
+
+/// The records of a partition that are too old.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expired {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The newest frame that is too old for its topic.
+    pub index: u64,
+    /// The offset behind these records. It is the partition's start until the caller has raised it
+    /// by [`edge_log::Reader::end_at`].
+    pub offset: i64,
+}
+
+/// The partitions that have records which will expire, each with its `retention.ms`.
+pub(crate) fn expiring(state: &State) -> impl Iterator<Item = (TopicPartition, u64)> {
+    let has_records = |marks: &PartitionState| marks.records_between(marks.start, marks.end) > 0;
+    state.topics.iter().flat_map(move |(&id, topic)| {
+        let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
+        let filled = all.filter(move |(_, marks)| has_records(marks));
+        filled.filter_map(move |(tp, _)| Some((tp, topic.config.expires_after_ms()?)))
+    })
+}
+
+/// The partitions that may have expired records.
+pub(crate) fn candidates(state: &State, now: Moment, forwarding: bool) -> Vec<Expired> {
+    let candidate = |(partition, retention_ms)| {
+        let index = state.ages.newest_older_than(retention_ms, now)?;
+        let offset = state.partition(partition)?.start;
+        (offset < first_kept(state, partition, forwarding)).then_some(Expired {
+            partition,
+            index,
+            offset,
+        })
+    };
+    expiring(state).filter_map(candidate).collect()
+}
+
+/// The new starts. Settings and marks may have changed while the offsets were looked up.
+pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expired]) -> Plan {
+    let moved = |one: &Expired| {
+        let tp = one.partition;
+        let retention_ms = state.topics.get(&tp.topic)?.config.expires_after_ms()?;
+        let start = one.offset.min(first_kept(state, tp, forwarding));
+        let start = state.cursors().boundary_below(tp, start);
+        let is_old = state.ages.age_ms(one.index, now) > retention_ms;
+        let loss = loss_by_expiry(state, tp, forwarding);
+        (is_old && start > state.partition(tp)?.start).then_some((tp, (start, loss)))
+    };
+    Plan {
+        moves: found.iter().filter_map(moved).collect(),
+        ..Plan::default()
+    }
+}
+
+/// The first offset that stays whatever its age.
+fn first_kept(state: &State, tp: TopicPartition, forwarding: bool) -> i64 {
+    let held_from = state.delivery(tp, forwarding).held_from;
+    state.stable_end(tp).min(held_from.unwrap_or(i64::MAX))
+}
