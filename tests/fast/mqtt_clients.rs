@@ -214,3 +214,17 @@ fn a_new_subscriber_gets_the_clients_that_are_connected_now() {
         client
     });
 }
+
+#[test]
+fn a_topic_that_begins_with_an_underscore_is_an_ordinary_one() {
+    let gateway = Gateway::fresh();
+    gateway.add_user("anna", "");
+    let mut client = gateway.connect(&Hello::v3("plug"));
+    for topic in ["_status", "_users", "_retained"] {
+        client.retain_acked(topic, b"on");
+        let mut reader = gateway.subscriber(&Hello::v3("reader"), topic, 1);
+        reader.expect_message(topic, b"on", true);
+    }
+    assert_eq!(gateway.values("mqtt"), ["on"; 3]);
+    assert_eq!(gateway.json("user list").as_array().unwrap().len(), 1);
+}

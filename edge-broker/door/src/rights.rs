@@ -294,7 +294,8 @@ fn add_to(sides: [&mut Side; 2], rules: &Rules, names: Option<Names<'_>>, dollar
     subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);
 }
 
-/// Names of the gateway's own topics, as `_users`. Nobody reads or writes them.
+/// Whether version 0.2 reserved this MQTT topic, as it did `_status`.
+#[deprecated(note = "such MQTT topics are ordinary; for the log, use `edge_site::is_internal`")]
 #[inline]
 pub fn is_own(topic: &[u8]) -> bool {
     topic.first() == Some(&b'_') && !topic.contains(&b'/')
