@@ -128,6 +128,7 @@ fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
 /// Says that TLS or the WebSocket did not come about.
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     hub.monitor.counters.protocol_errors.add(1);
+    hub.monitor.counters.connections_refused.add(1);
     if may_say(hub, peer, refused.what) {
         log::warn!("connection from {peer} refused: {refused}");
     }
@@ -230,6 +231,7 @@ impl<S: Transport> Guest<S> {
 
     async fn refuse_connect(&mut self, refusal: &ConnectRefusal) {
         self.hub.monitor.counters.protocol_errors.add(1);
+        self.hub.monitor.counters.connections_refused.add(1);
         self.say("connection", &refusal.violation);
         if let Some(version) = refusal.version {
             refuse(&mut self.stream, version, refusal.violation.reason).await;

@@ -147,7 +147,12 @@ fn status_counts_refused_logins_and_says_why() {
     ];
     assert_contains_all(&shown, &parts);
     assert!(!shown.contains("limits"), "{shown}");
-    let metric = "edge_mqtt_connections_refused_total 2\n";
+
+    let unknown_version = Hello::in_version(6, "c").packet();
+    let mut stranger = Client::raw(gateway.mqtt());
+    stranger.send(&unknown_version);
+    stranger.until_closed(SOON).unwrap();
+    let metric = "edge_mqtt_connections_refused_total 3\n";
     assert_contains(&gateway.get("/metrics").1, metric);
 }
 
