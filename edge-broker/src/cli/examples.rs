@@ -189,6 +189,7 @@ Examples:
 pub const STATUS: &str = "\
 How to read it:
   PUBACK p50, p99   median and 99th percentile of the time until the acknowledgement
+  denied, limits    why MQTT clients were refused since the start; the log names them
   behind, WAITING   messages that central does not have yet
   PARKED            central rejects this topic; a line below gives the reason and the remedy
   lost              messages that the disk lost
