@@ -154,3 +154,29 @@ fn paho_works_in_both_versions() {
     }
     proved!("paho-mqtt {}", said.join("; "));
 }
+
+/// It was `mosquitto_sub -t '#'` for every user without a topic to publish to.
+#[test]
+fn the_line_that_user_add_prints_works() {
+    let gateway = Gateway::fresh();
+    let cases = [
+        ("--publish dev/%c/#", "mosquitto_pub", ""),
+        ("--subscribe hall/+/%u", "mosquitto_sub", " -E"),
+        ("--subscribe to/%c", "mosquitto_sub", " -E"),
+        ("--publish $kafka/topic/orders", "kcat", ""),
+    ];
+    for (number, (rights, program, end)) in cases.into_iter().enumerate() {
+        let said = gateway.command(&format!("user add user{number} {rights}"));
+        let (_, rest) = said.split_once("on this machine:\n  ").expect(&said);
+        let line = rest.split("\n\n").next().unwrap().trim_end();
+        assert!(line.starts_with(program), "{said}");
+        let out = tools::run("sh", &["-c", &format!("{line}{end}")]);
+        assert!(
+            out.status.success() && out.stderr.is_empty(),
+            "{line}: {out:?}"
+        );
+    }
+    let said = gateway.ask(&["user", "add", "idle", "--publish", ""]);
+    assert!(!said.contains("To try"), "{said}");
+    proved!("the lines of user add with mosquitto_pub, mosquitto_sub and kcat");
+}

@@ -249,6 +249,15 @@ pub struct UserInfo {
     /// A topic that it may publish to; only where it was just added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
+    /// In the place of `topic`, a filter that it may subscribe to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
+    /// The client id that it needs for that topic or filter, if it needs one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
+    /// In the place of both, the listeners for Kafka clients, as `SASL_SSL://[::]:9093`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kafka_addresses: Vec<String>,
     /// Doors that it can connect to, as `mqtts://[::]:8883`; only where it was just added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,

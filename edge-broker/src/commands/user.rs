@@ -114,20 +114,53 @@ fn added_to(user: &UserInfo) -> String {
         None => return format!("{line}\n\nIt logs in by a certificate with this name.\n"),
     };
     let password = user.password.as_deref().unwrap_or("PASSWORD");
-    let login = format!(
-        "{} -u {} -P {password}",
-        reached_at(&user.addresses),
-        quoted(&user.name)
-    );
-    let example = match &user.topic {
-        Some(topic) => format!("mosquitto_pub{login} -q 1 -t {} -m hello", quoted(topic)),
-        None => format!("mosquitto_sub{login} -v -t '#'"),
-    };
+    let example = mqtt_example(user, password).or_else(|| kafka_example(user, password));
+    let example = example.map(|line| format!("To try it on this machine:\n  {line}"));
     let first = match user.is_first {
         true => "\nThis is the first user. From now on a client that gives a name has to be one.\n",
         false => "",
     };
-    format!("{line}\n{shown}To try it on this machine:\n  {example}\n{first}")
+    let text = format!("{line}\n{shown}{}", example.unwrap_or_default());
+    format!("{}\n{first}", text.trim_end())
+}
+
+fn mqtt_example(user: &UserInfo, password: &str) -> Option<String> {
+    let id = user
+        .client_id
+        .as_deref()
+        .map(|id| format!(" -i {}", quoted(id)));
+    let (door, name) = (reached_at(&user.addresses), quoted(&user.name));
+    let login = format!("{door}{} -u {name} -P {password}", id.unwrap_or_default());
+    Some(match &user.topic {
+        Some(topic) => format!("mosquitto_pub{login} -q 1 -t {} -m hello", quoted(topic)),
+        None => format!(
+            "mosquitto_sub{login} -v -t {}",
+            quoted(user.filter.as_ref()?)
+        ),
+    })
+}
+
+/// Lists the topics that the user may know of, at a listener without TLS if there is one.
+fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
+    let doors = user
+        .kafka_addresses
+        .iter()
+        .filter_map(|url| url.split_once("://"));
+    let (protocol, address) = doors.min_by_key(|(protocol, _)| *protocol == "SASL_SSL")?;
+    let address = match address.parse::<SocketAddr>().ok()? {
+        any if any.ip().is_unspecified() => format!("localhost:{}", any.port()),
+        _ if address.starts_with('[') => quoted(address),
+        _ => address.to_owned(),
+    };
+    let trust = match protocol {
+        "SASL_SSL" => " -X ssl.ca.location=ca.crt",
+        _ => "",
+    };
+    Some(format!(
+        "kcat -b {address} -L -X security.protocol={protocol}{trust} \\\n    \
+         -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username={} -X sasl.password={password}",
+        quoted(&user.name)
+    ))
 }
 
 /// Flags for the first door that mosquitto_pub can use, one without TLS if there is one.

@@ -2,6 +2,8 @@
 //!
 //! What they change is stored first and then counts, also for those who are connected.
 
+mod example;
+
 use door::accounts::{DEFAULT, Group, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::rights::{Realm, Rules};
@@ -57,14 +59,7 @@ async fn let_in(
     store(app, name, &user).await?;
     Ok(UserInfo {
         password: drawn,
-        topic: example(app, name, &user),
-        addresses: app
-            .bridge
-            .doors()
-            .iter()
-            .map(|door| door.url.clone())
-            .collect(),
-        ..info(app, name, &user)
+        ..example::add_to(app, &user, info(app, name, &user))
     })
 }
 
@@ -296,25 +291,6 @@ async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
 async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
     stored.map_err(|error| refuse_topic(app, error))?;
     app.users.refresh().await.map_err(unread)
-}
-
-/// A topic that the user may publish to, for a first try.
-fn example(app: &App, name: &str, user: &User) -> Option<String> {
-    let tables = app.users.accounts.tables();
-    let rights = app.users.accounts.rights_of(name, name);
-    let groups = user
-        .groups
-        .iter()
-        .filter_map(|group| tables.groups.get(group));
-    let rules = groups.map(|group| &group.rules).chain([&user.rules]);
-    let filters = rules.flat_map(|rules| rules.publish.iter());
-    let filters = filters.filter(|filter| !filter.starts_with("$kafka/"));
-    let topics = filters.map(|filter| {
-        let named = filter.replace("%u", name).replace("%c", name);
-        named.replace(['+', '#'], "test")
-    });
-    let mut topics = std::iter::once("test".to_owned()).chain(topics);
-    topics.find(|topic| rights.may_publish(topic.as_bytes()))
 }
 
 fn info(app: &App, name: &str, user: &User) -> UserInfo {

@@ -1,0 +1,73 @@
+//! Finds something that a user with a new password may do, for a first try.
+
+use door::accounts::User;
+use door::rights::{Action, Resource};
+
+use crate::App;
+use crate::api::UserInfo;
+
+const KAFKA: &str = "$kafka/";
+
+/// Stands for the id that a client gets if it names none.
+const ANY_CLIENT_ID: &str = "edge-0";
+
+/// Adds the doors, and a topic to publish to. Without one it adds a filter to subscribe to, and
+/// without that the listeners for Kafka, if the user has rights there.
+pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
+    let doors = app.bridge.doors().iter();
+    info.addresses = doors.map(|door| door.url.clone()).collect();
+    let (tables, name) = (app.users.accounts.tables(), &info.name.clone());
+    let groups = user.groups.iter().filter_map(|one| tables.groups.get(one));
+    let rules = groups.map(|one| &one.rules).chain([&user.rules]);
+    let publish = rules.clone().flat_map(|rules| &rules.publish);
+    let subscribe = rules.flat_map(|rules| &rules.subscribe);
+    for filter in named(publish.clone(), name) {
+        let topic = filter.replace(['+', '#'], "test");
+        if let Some(id) = client_id(app, name, Action::Write, Resource::Topic(topic.as_bytes())) {
+            (info.topic, info.client_id) = (Some(topic), id.map(str::to_owned));
+            return info;
+        }
+    }
+    for filter in named(subscribe.clone(), name) {
+        if let Some(id) = client_id(app, name, Action::Read, Resource::Filter(filter.as_bytes())) {
+            (info.filter, info.client_id) = (Some(filter), id.map(str::to_owned));
+            return info;
+        }
+    }
+    if publish.chain(subscribe).any(|rule| rule.starts_with(KAFKA)) {
+        info.kafka_addresses = kafka_addresses(app);
+    }
+    info
+}
+
+/// `#`, and the MQTT filters among the rules, with the user's name also as the client id.
+fn named<'r>(rules: impl Iterator<Item = &'r String>, name: &str) -> Vec<String> {
+    let filters = rules.filter(|filter| !filter.starts_with(KAFKA));
+    let filters = filters.map(|filter| filter.replace("%u", name).replace("%c", name));
+    std::iter::once("#".to_owned()).chain(filters).collect()
+}
+
+/// The first client id with which a user may do something: none, or else its own name.
+fn client_id<'n>(
+    app: &App,
+    name: &'n str,
+    action: Action,
+    what: Resource,
+) -> Option<Option<&'n str>> {
+    [None, Some(name)].into_iter().find(|id| {
+        let rights = app
+            .users
+            .accounts
+            .rights_of(name, id.unwrap_or(ANY_CLIENT_ID));
+        rights.allows(action, what)
+    })
+}
+
+fn kafka_addresses(app: &App) -> Vec<String> {
+    let listeners = app.kafka.listeners.iter();
+    let addresses = listeners.map(|listener| match listener.tls() {
+        Some(_) => format!("SASL_SSL://{}", listener.address),
+        None => format!("SASL_PLAINTEXT://{}", listener.address),
+    });
+    addresses.collect()
+}
