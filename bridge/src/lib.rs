@@ -1,4 +1,4 @@
-//! The MQTT door of the gateway: devices and local applications speak MQTT 3.1.1 and 5 here.
+//! The MQTT door of the gateway: devices and local applications speak MQTT 3.1, 3.1.1 and 5 here.
 //!
 //! ```text
 //!  listener ─▶ connection ─▶ codec ─▶ protocol ─▶ router ─▶ Site::append ─▶ log
