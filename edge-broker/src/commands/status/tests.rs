@@ -315,7 +315,8 @@ alarms[].about alarms[].code alarms[].fix alarms[].message alarms[].since_ms ala
 before_left brings clock.synced clock.trusted
     device_door.connected device_door.damaged device_door.received device_door.refused
     device_door.repeats \
-devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.id_conflicts devices.in_per_s \
+devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.connections_refused \
+devices.id_conflicts devices.in_per_s \
 devices.limits[].count devices.limits[].key devices.received \
 devices.refused devices.sessions devices.sessions_away disk.bytes disk.free_bytes \
 disk.free_bytes_min disk.payload_bytes disk.room_s disk.wear_budget disk.wear_left_bytes \
