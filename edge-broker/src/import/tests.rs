@@ -152,9 +152,10 @@ fn an_old_configuration_keeps_its_port_and_its_bridge() {
         &[
             "mqtts://mqtt.example.com:8883",
             "A.conf:2: no_such_option 1",
+            "bridge_cafile: there is no such file: /c/ca.crt",
         ],
     );
-    for word in ["remote_username", "bridge_cafile", "retain_available"] {
+    for word in ["remote_username", "retain_available"] {
         assert!(!made.contains(word), "{word}: {made}");
     }
 }

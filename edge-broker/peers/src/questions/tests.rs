@@ -66,6 +66,14 @@ fn addresses_that_do_not_answer_are_told_apart_from_wrong_ones() {
 }
 
 #[test]
+fn a_port_that_serves_something_else_is_explained() {
+    let (at, own) = (server(&identity()), identity());
+    let asked = block_on(ask(&at, None, &own, b"other", "hello".into(), LIMIT));
+    let why = asked.unwrap_err().to_string();
+    assert!(why.contains("the port belongs to another program"), "{why}");
+}
+
+#[test]
 fn four_questions_take_all_places_and_a_fifth_hears_so() {
     block_on(async {
         let at = server(&identity());
