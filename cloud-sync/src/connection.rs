@@ -218,10 +218,8 @@ impl Connection {
         };
         let mut version = 3;
         loop {
-            let frame = self
-                .writer
-                .frame(version, &request)
-                .map_err(|e| odd(e.to_string()))?;
+            let frame = self.writer.frame(version, &request);
+            let frame = frame.map_err(|e| odd(e.to_string()))?;
             let frame = self.exchange(&frame).await.map_err(unanswered)?;
             // A broker that does not know our version answers in the oldest (KIP-511).
             if version > 0 && frame.get(4..6) == Some(&UNSUPPORTED_VERSION) {

@@ -120,15 +120,6 @@ fn told_server(made: &Made, is_renewed: bool) -> String {
              Put this into the configuration, and restart the gateway:"
         ),
     };
-    let [cert_file, key_file] = [&made.cert_file, &made.key_file].map(|path| as_toml(path));
-    let sections = format!(
-        "\n[[mqtt.listener]]\n\
-         address = \"localhost:1883\"       # programs on this machine, as before\n\n\
-         [[mqtt.listener]]\n\
-         address = \":8883\"                # all others, with TLS\n\
-         cert_file = {cert_file}\n\
-         key_file = {key_file}\n\n"
-    );
     let trial = format!(
         "Add a user, which prints its password, and try it from another machine:\n  \
          edge-broker user add press-7\n  \
@@ -136,7 +127,25 @@ fn told_server(made: &Made, is_renewed: bool) -> String {
          -t plant/press1/temp -m 71.3",
         made.names.first().map_or("localhost", String::as_str),
     );
-    [comment(&head), sections, comment(&trial), remark(made)].concat()
+    [
+        comment(&head),
+        sections(made),
+        comment(&trial),
+        remark(made),
+    ]
+    .concat()
+}
+
+fn sections(made: &Made) -> String {
+    let [cert_file, key_file] = [&made.cert_file, &made.key_file].map(|path| as_toml(path));
+    format!(
+        "\n[[mqtt.listener]]\n\
+         address = \"localhost:1883\"       # programs on this machine, as before\n\n\
+         [[mqtt.listener]]\n\
+         address = \":8883\"                # all others, with TLS\n\
+         cert_file = {cert_file}\n\
+         key_file = {key_file}\n\n"
+    )
 }
 
 fn told_client(made: &Made) -> String {
@@ -155,8 +164,8 @@ fn told_client(made: &Made) -> String {
 }
 
 fn remark(made: &Made) -> String {
-    let mixed = "\nThe authority is older and signs with ECDSA. That does for a device that checks a\n\
-                 fingerprint. One that knows only RSA and checks the authority needs a new one:\n  \
+    let mixed = "\nThe authority is older and signs with ECDSA. That does for a device that\n\
+                 checks a fingerprint. One that checks the authority may need a new one:\n  \
                  edge-broker certificate --rsa --out DIR";
     comment(if made.is_mixed { mixed } else { "" })
 }
