@@ -10,6 +10,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, Packet, SOON};
 use test_support::raw_kafka::groups::Member;
 use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::transaction::Job;
 use test_support::{assert_contains_all, eventually, scratch};
 
 fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
@@ -167,6 +168,27 @@ fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() 
     let status = expect_ledger(&gateway, &[("overwritten_unread", 7)]);
     assert!(has_drop_alarm(&status));
     waits(&gateway, "hmi", 0);
+}
+
+#[test]
+fn the_records_that_a_full_store_takes_from_a_transaction_are_counted_only_if_it_commits() {
+    let gateway = Setup::fresh().config(SMALL_STORE).start();
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    let [mut early, mut late, mut failing] = ["a", "b", "c"].map(|id| Job::new(&gateway, id));
+    early.send("plant/set", &[1, 2, 3]);
+    late.send("plant/set", &[4]);
+    failing.send("plant/set", &[5]);
+    early.end(true);
+    waits(&gateway, "hmi", 3);
+    fill_store(&gateway);
+    failing.end(false);
+    expect_ledger(&gateway, &[("overwritten_unread", 3)]);
+    // Its records went before the commit, so nobody knows whom they were for.
+    late.end(true);
+    expect_ledger(
+        &gateway,
+        &[("overwritten_unread", 4), ("subscriber_gap", 1)],
+    );
 }
 
 #[test]

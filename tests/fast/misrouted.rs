@@ -1,4 +1,4 @@
-//! `mqtt.withhold_misrouted`: the output of a stream job keeps the header `mqtt.topic` of its input.
+//! `mqtt.withhold_misrouted`: the output of a stream job has the `mqtt.topic` of its input.
 
 use kafka_wire::{Compression, Header};
 

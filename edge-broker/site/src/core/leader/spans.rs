@@ -72,3 +72,40 @@ impl OpenSpans {
         ends.map(marker).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kafka_wire::{BatchBuilder, Compression, Record};
+
+    use super::*;
+    use crate::LogPosition;
+
+    #[test]
+    fn a_commit_marker_names_only_the_batches_since_its_producers_last_marker() {
+        let (tp, producer) = (LogPosition::start_of(0).partition, ProducerEpoch::default());
+        let batch = |offset| {
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.push(&Record::default());
+            let batch = builder.build(offset, 1).with_producer(producer.id, 0, 0);
+            (tp, batch.in_transaction())
+        };
+        let end = |spans: &mut OpenSpans, commits: [bool; 2]| {
+            let markers = spans.markers(commits.map(|it| (tp, producer, it)).into_iter(), 0);
+            spans.note(0, &markers);
+            [0, 1].map(|at| markers[at].1.marker_span())
+        };
+        let (mut spans, empty) = (OpenSpans::default(), TransactionSpan::default().encode());
+        spans.note(3, &[batch(10)]);
+        assert_eq!(end(&mut spans, [false, true]), [None, Some(empty.clone())]);
+        spans.note(5, &[batch(20)]);
+        spans.note(6, &[batch(30)]);
+        let span = TransactionSpan {
+            offsets: 20..31,
+            first_frame: Some(5),
+        };
+        assert_eq!(
+            end(&mut spans, [true, true]),
+            [Some(span.encode()), Some(empty)]
+        );
+    }
+}
