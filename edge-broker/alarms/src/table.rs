@@ -108,7 +108,7 @@ alarms! {
         "The configuration file has mistakes, so a reload changed nothing.", "None.",
         "Run `edge-broker check-config`, correct the file and reload again.";
     AccountsFile = "accounts.file",
-        "`mqtt.password_file` or `mqtt.acl_file` cannot be used.",
+        "A `password_file` or `acl_file` of `[mqtt]` or of a listener cannot be used.",
         "The users and rights that were read last stay in force. After a restart there are none.",
         "Correct the line that the alarm names. The gateway reads the file again by itself.";
     MqttCertificate = "mqtt.certificate",
