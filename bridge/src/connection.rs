@@ -234,7 +234,8 @@ impl<S: Transport> Connection<S> {
         progress |= was_read;
         self.note_held();
         // Packets before the end are taken first: a good-bye may be among them.
-        if self.eof && !(parsed || was_read) && !self.is_full() && !self.is_paced(now_ms) {
+        let has_moved = parsed || was_read;
+        if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
             return Err(lost());
         }
         // A client that sent something was not silent, however long this task stood still.

@@ -247,7 +247,7 @@ impl Driver {
                 session.handle_dialed(Ok(login), now);
             }
             Event::Dialed(Err(error)) => session.handle_dialed(Err(error), now),
-            Event::Read(request, read) => session.handle_read(request, read, now),
+            Event::Read(request, read) => session.handle_read(&request, read, now),
             Event::Retained(number, page) => session.handle_retained(number, page, now),
             Event::Letters(tp, written) => session.handle_letters(tp, written, now),
             Event::Stored => session.handle_stored(now),

@@ -129,7 +129,7 @@ impl Session {
 
     pub(super) fn handle_read(
         &mut self,
-        request: ReadRequest,
+        request: &ReadRequest,
         read: Result<Read, String>,
         now: Ms,
     ) {

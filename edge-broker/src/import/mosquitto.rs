@@ -19,7 +19,8 @@ use super::words::{self, DIFFERENCES, MISSING, NEEDLESS, names};
 /// The configuration that does the same, or less where it cannot do the same.
 pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     let mut draft = Draft::default();
-    draft.differences = DIFFERENCES.iter().map(ToString::to_string).collect();
+    let differences = DIFFERENCES.iter().map(ToString::to_string);
+    draft.differences.extend(differences);
     let scopes = Scopes::of(lines);
     let listeners = scopes.listeners.iter();
     let accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();

@@ -159,7 +159,7 @@ impl Outbox {
 
     pub(super) fn handle_read(
         &mut self,
-        request: ReadRequest,
+        request: &ReadRequest,
         read: Result<Read, String>,
         now: Ms,
     ) {

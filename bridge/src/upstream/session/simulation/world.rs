@@ -311,7 +311,7 @@ impl World {
             Output::Dial(address) => self.dial(address),
             Output::Read(request) => {
                 let read = self.read(request.clone());
-                self.session.handle_read(request, read, self.now);
+                self.session.handle_read(&request, read, self.now);
             }
             Output::ReadRetained { number, .. } => self.read_retained(number),
             Output::Letters(of, letters) => {
