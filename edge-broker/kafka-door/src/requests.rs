@@ -171,7 +171,7 @@ pub(super) async fn answer_streamed(
     let (key, version, id) = read_header(client, &mut body.read)?;
     find_api(key, version)?;
     client.admit().await?;
-    produce::stream::serve(client, (version, id), size, body).await
+    produce::serve_streamed(client, (version, id), size, body).await
 }
 
 /// The key, the version and the correlation id of a request.

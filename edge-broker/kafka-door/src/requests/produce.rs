@@ -7,7 +7,7 @@
 //! Repeats, sequences and transactions are judged by the leader of the site, before it gives
 //! offsets.
 
-pub(super) mod stream;
+mod stream;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,6 +23,7 @@ use kafka_wire::protocol::{
 };
 use kafka_wire::{BatchHeader, BatchRules, Compression, InvalidBatch, RecordBatch, RecordView};
 
+pub(super) use self::stream::serve_streamed;
 use super::{Answer, Api, Client, Closed};
 use crate::client::rights::{Action, Resource, partition};
 use crate::error::ApiError;

@@ -50,7 +50,7 @@ struct Stream<'s> {
 }
 
 /// Answers a request of `size` bytes, whose header was taken from `body`.
-pub(in crate::requests) async fn serve(
+pub(in crate::requests) async fn serve_streamed(
     client: &mut Client,
     (version, correlation_id): (i16, i32),
     size: usize,

@@ -293,8 +293,7 @@ impl<D: Disk> Store<D> {
     /// Rewrites neighbouring slices into one: each frees enough, or is small.
     fn next_group(&mut self, pass: &mut Pass) -> Option<Job> {
         let percent = (self.dirty_percent() / pass.filter.map.share().of()).max(1);
-        let (slice_bytes, frees_all) =
-            (self.config.slice_bytes, self.upkeep.compacting.frees_all());
+        let (bytes_max, frees_all) = (self.config.slice_bytes, self.upkeep.compacting.frees_all());
         let catalog = self.shared.catalog();
         let settled = self.settled_numbers(&catalog);
         let dead = |entry: &SliceEntry| pass.dead_bytes.get(&entry.number).copied().unwrap_or(0);
@@ -303,21 +302,15 @@ impl<D: Disk> Store<D> {
             let freed = entry.bytes.all - left(entry);
             dead(entry) > 0 && (frees_all || freed * 100 >= entry.bytes.all * percent)
         };
-        let left_if_joined = |entry: &SliceEntry| {
-            let is_small = is_small(left(entry), slice_bytes);
+        let joined = |entry: &SliceEntry| {
+            let is_small = is_small(left(entry), bytes_max);
             let number = &entry.number;
             let is_next = pass.slices.contains(number) && !pass.done.contains(number);
             let joins = is_next && settled.contains(number) && (frees(entry) || is_small);
             joins.then(|| left(entry))
         };
         let is_worth_it = |group: &[&SliceEntry]| group.iter().any(|entry| frees(entry));
-        let group = worth_joining(
-            &catalog,
-            slice_bytes,
-            GROUP_SLICES_MAX,
-            left_if_joined,
-            is_worth_it,
-        );
+        let group = worth_joining(&catalog, bytes_max, GROUP_SLICES_MAX, joined, is_worth_it);
         if frees_all {
             let bytes: u64 = group.iter().map(|entry| left(entry)).sum();
             self.upkeep.compacting.sweep_bytes_left -= bytes.cast_signed();
