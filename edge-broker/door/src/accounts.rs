@@ -310,7 +310,7 @@ impl Accounts {
             return allow(login.anonymous, Why::NoName);
         };
         let needs_proof = match realm.trusts_names && login.anonymous {
-            true => tables.knows(name) || name.len() > CLAIMED_BYTES_MAX,
+            true => tables.lacks_users || tables.knows(name) || name.len() > CLAIMED_BYTES_MAX,
             false => tables.has_passwords(),
         };
         match needs_proof {

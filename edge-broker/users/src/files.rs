@@ -146,6 +146,7 @@ impl Files {
         let mut files = accounts::Files::default();
         files.passwords = passwords.map(|file| file.contents.clone().unwrap_or_default());
         files.access = access.map(|file| file.contents.clone().unwrap_or_default());
+        files.lacks_users = passwords.is_some_and(|file| !file.is_whole);
         files.lacks_access = access.is_some_and(|file| file.contents.is_none());
         files
     }

@@ -116,6 +116,28 @@ fn without_passwords_a_client_has_the_rights_of_the_name_that_it_gives() {
 }
 
 #[test]
+fn no_name_is_trusted_while_the_password_file_may_lack_a_user() {
+    let (whole, damaged) = (format!("anna:{HASH}\n"), format!("anna:{HASH} # hall\n"));
+    for (users, code_of_bert) in [(Some(whole), 0), (Some(damaged), 4), (None, 4)] {
+        let (dir, address) = (scratch(), reserved_address());
+        let file = dir.path().join("users");
+        if let Some(users) = &users {
+            fs::write(&file, users).unwrap();
+        }
+        let listener = format!(
+            "[[mqtt.listener]]\naddress = '{address}'\npassword_file = '{}'\n\
+             trust_user_names = true\n",
+            file.display()
+        );
+        let setup = Setup::on(&dir.path().join("data"));
+        let _gateway = setup.listeners(&listener).start();
+        let code = |name| Client::connack_code(address, &Hello::v3("c").login(name, "wrong"));
+        assert_eq!([code("anna"), code("bert")], [4, code_of_bert], "{users:?}");
+        assert_eq!(Client::connack_code(address, &Hello::v3("c")), 0);
+    }
+}
+
+#[test]
 fn nothing_is_acknowledged_while_the_rights_cannot_be_read() {
     let dir = scratch();
     let text = "listener 1883\nallow_anonymous true\nacl_file HERE/missing\n";

@@ -111,6 +111,9 @@ pub struct Files {
     pub access: Option<Arc<AccessFile>>,
     /// The access file has never been read, and an empty one stands in for it.
     pub lacks_access: bool,
+    /// The password file has never been read, or has lines that cannot be used. So any name may be
+    /// that of a user.
+    pub lacks_users: bool,
     decoys: Arc<[Stored]>,
 }
 
@@ -131,6 +134,8 @@ pub struct Tables {
     pub slashes_in_names: bool,
     /// See [`Files::lacks_access`].
     pub(super) lacks_access: bool,
+    /// See [`Files::lacks_users`].
+    pub(super) lacks_users: bool,
     /// The files of each realm that a listener has. While it is empty, all have the default one.
     realms: Arc<BTreeMap<Realm, Files>>,
     /// Passwords whose check costs unknown names as much as known ones.
@@ -149,7 +154,8 @@ impl Tables {
 
     fn use_files(&mut self, files: Files) {
         (self.passwords, self.access) = (files.passwords, files.access);
-        (self.lacks_access, self.decoys) = (files.lacks_access, files.decoys);
+        (self.lacks_access, self.lacks_users) = (files.lacks_access, files.lacks_users);
+        self.decoys = files.decoys;
     }
 
     /// The tables as they are for the clients of a realm; `None` if that is unknown here.

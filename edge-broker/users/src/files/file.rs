@@ -81,6 +81,8 @@ pub(super) struct File<T> {
     pub(super) path: String,
     /// `None` until it could be used once.
     pub(super) contents: Option<Arc<T>>,
+    /// Whether it has contents, and no line is missing from them.
+    pub(super) is_whole: bool,
     /// Each begins with the setting, the path and the line.
     pub(super) doubts: Vec<String>,
     /// As it was read; `Some(None)` = it was not there.
@@ -96,6 +98,7 @@ impl<T: Contents> File<T> {
             key: format!("{section}.{}", T::KEY),
             path: path.to_owned(),
             contents: None,
+            is_whole: false,
             doubts: Vec::new(),
             read: None,
             seen: None,
@@ -142,7 +145,7 @@ impl<T: Contents> File<T> {
         if let Some(contents) = contents {
             self.warn_of_mode();
             log::info!("{} {}", self.name(), contents.summary());
-            self.contents = Some(Arc::new(contents));
+            (self.contents, self.is_whole) = (Some(Arc::new(contents)), mistakes.is_empty());
             let told = |one: &Mistake| format!("{}:{}: {}", self.name(), one.line, one.what);
             self.doubts = T::doubts(text).iter().take(DOUBTS_MAX).map(told).collect();
             self.doubts.iter().for_each(|doubt| log::warn!("{doubt}"));
