@@ -72,8 +72,9 @@ impl Counted {
 }
 
 fn describe(label: &Label, place: &str, records: &PerhapsTwice) -> String {
+    let plural = if records.records == 1 { "" } else { "s" };
     format!(
-        "{}, so {} records of {place} at offsets {} to {} may arrive twice at {}",
+        "{}, so {} record{plural} of {place} at offsets {} to {} may arrive twice at {}",
         reason(records.cause),
         records.records,
         records.offsets.start,

@@ -8,7 +8,7 @@ use admin::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite, path
 use admin::client::Gateway;
 use admin::report::{Member, Report};
 use host::failure::{Exit, Failure};
-use host::table::{Table, wrap};
+use host::table::{Table, counted, wrap};
 use host::units::{show_age, show_bytes, show_bytes_of, show_count};
 
 use super::{print_json, tell};
@@ -162,12 +162,12 @@ fn told(step: &JoinStep) -> String {
         JoinStep::Note { text, fix } => format!("note: {text}\n  {fix}"),
         JoinStep::Restarting { own: 0, .. } => "the gateway starts again".to_owned(),
         JoinStep::Restarting { own, forget: true } => format!(
-            "the gateway starts again, and drops {} messages that only it had",
-            show_count(*own)
+            "the gateway starts again, and drops {} that only it had",
+            counted(*own, "message")
         ),
         JoinStep::Restarting { own, .. } => format!(
-            "the gateway starts again; its {} messages of before go to the site's log",
-            show_count(*own)
+            "the gateway starts again; the site's log gets its {} of before",
+            counted(*own, "message")
         ),
         JoinStep::Copied { .. } | JoinStep::Refused(_) => String::new(),
     }
@@ -198,8 +198,8 @@ fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
     while report.brings {
         if told.elapsed().as_secs() >= 5 {
             told = Instant::now();
-            let left = show_count(report.before_left);
-            tell(&format!("{left} messages of before are left\n"));
+            let left = counted(report.before_left, "message");
+            tell(&format!("{left} of before left\n"));
         }
         std::thread::sleep(LOOK);
         report = gateway.get(path::STATUS)?;
@@ -282,8 +282,8 @@ fn shown(report: &Report) -> String {
         table(&report.members)
     );
     if report.before_left > 0 {
-        let left = show_count(report.before_left);
-        text += &format!("\n{left} messages of before it joined go to the site's log\n");
+        let left = counted(report.before_left, "message");
+        text += &format!("\nthe site's log still gets {left} of before it joined\n");
     }
     let alarms = report.alarms.iter();
     for alarm in alarms.filter(|one| one.code.starts_with("site.")) {

@@ -16,7 +16,7 @@ use cloud_sync::LinkStatus;
 use door::{Syntax, escape_as};
 use edge_site::{LostOffsets, is_internal};
 use host::failure::{Exit, Failure};
-use host::table::{Table, wrap};
+use host::table::{Table, counted, wrap};
 use host::units::{
     short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
 };
@@ -209,11 +209,11 @@ fn device_door(report: &Report) -> Option<String> {
     let door = &report.device_door;
     (door.connected + door.received + door.damaged > 0).then(|| {
         format!(
-            "{} with firmware-client   {} messages   {} refused   {} frames damaged",
+            "{} with firmware-client   {}   {} refused   {} damaged",
             show_count(door.connected),
-            show_count(door.received),
+            counted(door.received, "message"),
             show_count(door.refused),
-            show_count(door.damaged)
+            counted(door.damaged, "frame")
         )
     })
 }

@@ -175,10 +175,10 @@ fn describe(topic: &TopicInfo) -> String {
         .right("COMMITTED", |one| one.committed_end)
         .right("END", |one| one.end);
     format!(
-        "{}   id {}   {} records, {}\n\n{table}\n{}",
+        "{}   id {}   {}, {}\n\n{table}\n{}",
         topic.name,
         topic.id,
-        show_count(topic.records),
+        counted(topic.records, "record"),
         show_bytes(topic.stored_bytes),
         settings_of(topic)
     )

@@ -169,6 +169,7 @@ pub async fn print_uplinks(config: &Config, app: &App) {
         let backlog = match shown.waiting {
             _ if unknown => "how many messages wait is not known".to_owned(),
             0 => "nothing waits".to_owned(),
+            1 => "1 message waits".to_owned(),
             count => format!("{} messages wait", show_count(count)),
         };
         let name = match uplink.label().is_central() {

@@ -65,7 +65,7 @@ fn debug_text_on_the_line_costs_no_message_and_is_counted_at_once() {
     console.write_all(b"booting\r\n\0").unwrap();
     let damaged = || gateway.status()["device_door"]["damaged"].as_u64().unwrap();
     wait_until("text without a session is counted", SOON, || damaged() == 1);
-    assert_contains(&gateway.ask(&["status"]), "1 frames damaged");
+    assert_contains(&gateway.ask(&["status"]), "1 frame damaged");
 
     add(&gateway, "press-7");
     let mut sensor = Sensor::on("press-7", line);

@@ -103,16 +103,20 @@ impl Shared {
 
     /// Notes about the records that the uplink has passed, although a user may expect them there.
     fn passed_over(&self) -> impl Iterator<Item = String> {
-        let circled = "they had left this site before: the uplinks form a ring, or two sites have \
+        let circled = "the uplinks form a ring that leads back to this site, or two sites have \
                        the same site.name";
-        let without_topic = "neither a route nor the header mqtt.topic gives them an MQTT topic";
+        let without_topic = "neither a route nor the header mqtt.topic gives an MQTT topic";
         let counts = [
             (&self.circled, circled),
             (&self.without_topic, without_topic),
         ];
         counts.into_iter().filter_map(|(count, why)| {
-            let count = count.load(Ordering::Relaxed);
-            (count > 0).then(|| format!("{count} records were not sent, because {why}"))
+            let records = match count.load(Ordering::Relaxed) {
+                0 => return None,
+                1 => "1 record was".to_owned(),
+                count => format!("{count} records were"),
+            };
+            Some(format!("{records} not sent, because {why}"))
         })
     }
 

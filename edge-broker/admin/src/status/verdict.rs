@@ -150,6 +150,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
     if let Some(forward) = forward {
         parts.push(match forward.waiting {
             0 => "nothing waits".into(),
+            1 => "1 message waits on disk".into(),
             waiting => format!("{} wait on disk", counted(waiting, "message")),
         });
     }
@@ -240,6 +241,14 @@ mod tests {
             "central unreachable for 3 h. Devices are served; 182 311 messages wait on disk; room \
              for 19 d at this rate; next try in 21 s."
         );
+    }
+
+    #[test]
+    fn a_single_message_waits_in_the_singular() {
+        let mut report = report(vec![alarm("central.unreachable", 0, "timed out")]);
+        report.forward.as_mut().unwrap().waiting = 1;
+        let text = verdict(&report, true).text;
+        assert!(text.contains("; 1 message waits on disk;"), "{text}");
     }
 
     /// It said "central unreachable, check the uplink" while two of three brokers took records.
