@@ -8,7 +8,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, Packet, SOON};
 use test_support::{assert_contains_all, reserved_address, scratch};
 
-use super::{import, serve};
+use super::{import, program, serve};
 
 /// `mosquitto_passwd` made it of the password `secret`.
 const HASH: &str = "$7$101$SLWoIlYeREGRg/j7$PpdZoyXUE78F8mg4QTindt1khjg2qEycQreitormerW9hjGmUj\
@@ -135,6 +135,17 @@ fn no_name_is_trusted_while_the_password_file_may_lack_a_user() {
         assert_eq!([code("anna"), code("bert")], [4, code_of_bert], "{users:?}");
         assert_eq!(Client::connack_code(address, &Hello::v3("c")), 0);
     }
+}
+
+#[test]
+fn check_config_says_in_words_why_users_or_rights_cannot_be_read() {
+    let dir = scratch();
+    let (file, here) = (dir.path().join("gateway.toml"), dir.path().display());
+    let text = format!("[mqtt]\npassword_file = '{here}/absent'\nacl_file = '{here}'\n");
+    fs::write(&file, text).unwrap();
+    let checked = program().arg("check-config").arg(file).output().unwrap();
+    let said = String::from_utf8(checked.stderr).unwrap();
+    assert_contains_all(&said, &[": there is no such file\n", ": it is a folder\n"]);
 }
 
 #[test]
