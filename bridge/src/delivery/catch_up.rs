@@ -174,8 +174,7 @@ impl CatchUp {
             let is_deleted = table.by_id(first.partition.topic).is_none();
             for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
                 if self.found_bytes >= bytes_max {
-                    self.from = at;
-                    self.reader = Some(reader_at(hub, at, READ_BYTES));
+                    (self.from, self.reader) = (at, Some(reader_at(hub, at, READ_BYTES)));
                     return;
                 }
                 match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
