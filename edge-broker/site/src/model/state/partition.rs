@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::losses::INCARNATION_JUMP;
+
 /// One partition's applied marks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
@@ -12,7 +14,8 @@ pub struct PartitionState {
     /// First offset that central does not have; follows the start.
     pub forwarded: i64,
     /// Offsets `from..to` without records, ascending: never given away (jumps), or lost by the
-    /// disk; those below the start are dropped.
+    /// disk. Below the start only jumps are kept: a gateway that the site went on without finds by
+    /// them which of its records the site lacks, however late it returns.
     pub gaps: Vec<(i64, i64)>,
     /// Some (offset, site time) along the way, for "waiting since"; thinned out as it grows.
     pub samples: Vec<(i64, i64)>,
@@ -69,7 +72,8 @@ impl PartitionState {
             return 0;
         }
         let overlap = |&(a, b): &(i64, i64)| (b.min(to) - a.max(from)).max(0);
-        (to - from - self.gaps.iter().map(overlap).sum::<i64>()).max(0) as u64
+        let gaps = self.gaps.iter().filter(|(_, end)| *end > self.start);
+        (to - from - gaps.map(overlap).sum::<i64>()).max(0) as u64
     }
 
     /// About the site time of the first record that central lacks.
@@ -85,7 +89,8 @@ impl PartitionState {
         self.start = start.clamp(self.start, self.end);
         self.forwarded = self.forwarded.max(self.start);
         let start = self.start;
-        self.gaps.retain(|&(_, to)| to > start);
+        self.gaps
+            .retain(|&(from, to)| to > start || to - from >= INCARNATION_JUMP);
     }
 
     pub(super) fn jump_to(&mut self, base: i64) {

@@ -362,6 +362,22 @@ fn what_the_disk_lost_counts_once_and_is_no_record_any_more() {
     assert_eq!(again, world.state);
 }
 
+/// A gateway that the site went on without finds by the jump which of its records the site lacks.
+#[test]
+fn a_jump_stays_known_when_the_records_behind_it_have_expired() {
+    let mut marks = PartitionState {
+        end: 10,
+        ..PartitionState::default()
+    };
+    marks.add_gap(3, 5);
+    marks.jump_to(10 + INCARNATION_JUMP);
+    marks.end += 4;
+    marks.move_start(marks.end - 1);
+    assert_eq!(marks.gaps, [(10, 10 + INCARNATION_JUMP)]);
+    // Letters that are gone count as the offsets just below the start.
+    assert_eq!(marks.records_between(marks.start - 7, marks.end), 8);
+}
+
 #[test]
 fn gaps_stay_few_and_apart() {
     let mut marks = PartitionState {
