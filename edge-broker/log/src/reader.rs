@@ -4,6 +4,7 @@
 //! that retention took meanwhile makes it look again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -63,7 +64,17 @@ impl<D: Disk> Reader<D> {
         from_offset: i64,
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
-        self.attempt(|| self.read_once(partition, from_offset, bytes_max))
+        self.read_within(partition, from_offset..i64::MAX, bytes_max)
+    }
+
+    /// The same, but it stops behind the first batch that reaches the end of `offsets`.
+    pub fn read_within(
+        &self,
+        partition: TopicPartition,
+        offsets: Range<i64>,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        self.attempt(|| self.read_once(partition, &offsets, bytes_max))
     }
 
     /// Frames `from_index..to_index` as far as they are left, also below [`Reader::first_index`]:
@@ -187,11 +198,11 @@ impl<D: Disk> Reader<D> {
     fn read_once(
         &self,
         partition: TopicPartition,
-        from_offset: i64,
+        offsets: &Range<i64>,
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
         let mut batches = Vec::new();
-        let (mut offset, mut bytes, mut from, mut copies) = (from_offset, 0, 0, None);
+        let (mut offset, mut bytes, mut from, mut copies) = (offsets.start, 0, 0, None);
         loop {
             let catalog = self.shared.catalog();
             if copies.replace(catalog.copies) != Some(catalog.copies) {
@@ -205,39 +216,42 @@ impl<D: Disk> Reader<D> {
             let Some(lookup) = lookup else {
                 return Ok(batches);
             };
-            let room = bytes_max.saturating_sub(bytes);
-            let (places, has_more) =
-                self.places(&lookup, partition, offset, room, batches.is_empty())?;
+            let (left, room) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
+            let (places, is_last) =
+                self.places(&lookup, partition, left, room, batches.is_empty())?;
             for (sequence, place) in places {
                 bytes += place.len as usize;
                 offset = place.next_offset();
                 batches.push(self.batch(lookup.number, sequence, &place)?);
             }
-            if has_more {
+            if is_last {
                 return Ok(batches);
             }
             from = lookup.place + 1;
         }
     }
 
-    /// Places of batches in one slice, as many as fit, and whether it has more.
+    /// Places of batches in one slice, as many as fit, and whether the read ends with them.
     fn places(
         &self,
         lookup: &Lookup,
         partition: TopicPartition,
-        offset: i64,
+        offsets: Range<i64>,
         bytes_max: usize,
         first: bool,
     ) -> Result<(Vec<Place>, bool), ReadError> {
         self.with_index(lookup, |index, void_from| {
             let (mut found, mut bytes) = (Vec::new(), 0);
-            let batches = index.batches_from(partition, offset, void_from);
+            let batches = index.batches_from(partition, offsets.start, void_from);
             for batch in batches {
                 bytes += batch.len as usize;
                 if bytes > bytes_max && !(first && found.is_empty()) {
                     break;
                 }
                 found.push((index.frames[batch.frame as usize].sequence, *batch));
+                if batch.next_offset() >= offsets.end {
+                    return (found, true);
+                }
             }
             let has_more = found.len() < batches.len();
             (found, has_more)

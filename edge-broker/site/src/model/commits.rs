@@ -153,6 +153,12 @@ impl Commits {
         })
     }
 
+    /// The offset behind the last record that is wanted of a partition. All spans must be known.
+    pub fn end_in(&self, tp: TopicPartition) -> i64 {
+        let here = self.left.iter().filter(|one| one.tp == tp);
+        here.map(|one| one.unread().end).max().unwrap_or(0)
+    }
+
     /// Leaves out all records before a position.
     pub fn skip_to(&mut self, to: LogPosition) {
         if to.frame != self.index() {

@@ -1,6 +1,7 @@
 //! Reads of the log from any thread, behind a trait that hides the type of the disk.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, TopicPartition};
@@ -17,6 +18,12 @@ pub(crate) trait LogReader: Send + Sync {
         &self,
         tp: TopicPartition,
         from: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError>;
+    fn read_within(
+        &self,
+        tp: TopicPartition,
+        offsets: Range<i64>,
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError>;
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
@@ -44,6 +51,15 @@ impl<D: Disk> LogReader for Reader<D> {
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
         Reader::read(self, tp, from, bytes_max)
+    }
+
+    fn read_within(
+        &self,
+        tp: TopicPartition,
+        offsets: Range<i64>,
+        bytes_max: usize,
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        Reader::read_within(self, tp, offsets, bytes_max)
     }
 
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {

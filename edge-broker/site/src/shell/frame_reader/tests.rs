@@ -145,8 +145,8 @@ fn one_retained_topic_set_again_and_again_pushes_nothing_out_of_a_small_store() 
     });
 }
 
-/// Begins a transaction, and writes batches of 100 kB.
-async fn transact(site: &Site, tp: TopicPartition, count: i32) -> ProducerEpoch {
+/// Begins a transaction, and writes batches of this size.
+async fn transact(site: &Site, tp: TopicPartition, count: i32, bytes: usize) -> ProducerEpoch {
     let init = TransactionCall::Init {
         timeout_ms: 900_000,
         was: None,
@@ -158,7 +158,7 @@ async fn transact(site: &Site, tp: TopicPartition, count: i32) -> ProducerEpoch 
     for sequence in 0..count {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
-            value: Some(vec![7; 100_000].into()),
+            value: Some(vec![7; bytes].into()),
             ..Record::default()
         });
         let batch = builder.build(0, -1).in_transaction();
@@ -186,7 +186,7 @@ fn a_large_transaction_comes_in_small_pieces_with_the_frame_that_commits_it() {
         let disk = MemDisk::new(1);
         let (site, _) = Site::open_on(disk.clone(), config(48 << 20)).unwrap();
         let tp = topic(&site, "orders", &[]).await;
-        let producer = transact(&site, tp, 30).await;
+        let producer = transact(&site, tp, 30, 100_000).await;
         append(&site, tp, "plain", 1).await;
         site.stop().await;
         let (site, _) = Site::open_on(disk.restarted(), config(48 << 20)).unwrap();
@@ -208,6 +208,34 @@ fn a_large_transaction_comes_in_small_pieces_with_the_frame_that_commits_it() {
 }
 
 #[test]
+fn a_backlog_of_small_transactions_is_not_read_again_for_each_commit() {
+    smol::block_on(async {
+        let disk = MemDisk::new(1);
+        let (site, _) = Site::open_on(disk.clone(), config(48 << 20)).unwrap();
+        let tp = topic(&site, "orders", &[]).await;
+        for _ in 0..100 {
+            commit(&site, transact(&site, tp, 1, 10).await).await;
+        }
+        // Only the reads of closed slices are counted.
+        let other = topic(&site, "other", &[]).await;
+        for _ in 0..25 {
+            append(&site, other, "", 100_000).await;
+        }
+        site.stop().await;
+        let disk = disk.restarted();
+        let (site, _) = Site::open_on(disk.clone(), config(48 << 20)).unwrap();
+        disk.fail_reads(3000, u32::MAX);
+        let (mut frames, mut found) = (site.frames(Some(1)).read_committed(), Vec::new());
+        while found.len() < 100 {
+            let piece = frames.next().await.unwrap();
+            found.extend(piece.batches.iter().map(|(_, batch)| batch.base_offset()));
+        }
+        assert_eq!(found, (0..200).step_by(2).collect::<Vec<_>>());
+        site.stop().await;
+    });
+}
+
+#[test]
 fn the_removal_of_a_transactions_records_is_told_for_the_frame_of_its_commit() {
     smol::block_on(async {
         let disk = MemDisk::new(1);
@@ -216,7 +244,7 @@ fn the_removal_of_a_transactions_records_is_told_for_the_frame_of_its_commit() {
             topic(&site, "orders", &[]).await,
             topic(&site, "other", &[]).await,
         );
-        let producer = transact(&site, tp, 30).await;
+        let producer = transact(&site, tp, 30, 100_000).await;
         for _ in 0..250 {
             append(&site, other, "", 100_000).await;
         }

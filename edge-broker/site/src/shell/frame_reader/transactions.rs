@@ -1,5 +1,6 @@
 //! Reads the records of transactions when their frame of markers comes (`model::commits`).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use edge_log::TopicPartition;
@@ -85,7 +86,8 @@ impl FrameReader {
         let Some(from) = commits.next() else {
             return Ok(reading.commits.take().map(Commits::finish));
         };
-        let batches = read(&self.shared, from, self.read_bytes).await?;
+        let offsets = from.offset..commits.end_in(from.partition);
+        let batches = read(&self.shared, from.partition, offsets, self.read_bytes).await?;
         check_start(&self.shared, commits, from, &batches)?;
         let piece = commits.take(from, batches);
         reading.commits.take_if(|commits| commits.next().is_none());
@@ -101,7 +103,8 @@ async fn search_spans(
 ) -> Result<(), FrameReadError> {
     for commit in commits.left.iter_mut().filter(|one| one.span.is_none()) {
         let (shared, wanted) = (shared.clone(), commit.clone());
-        let search = move || wanted.search(|at| read_stored(&shared, wanted.tp, at, bytes_max));
+        let (tp, end) = (commit.tp, commit.marker_offset);
+        let search = move || wanted.search(|at| read_stored(&shared, tp, at..end, bytes_max));
         commit.span = Some(smol::unblock(search).await?);
     }
     Ok(())
@@ -110,25 +113,27 @@ async fn search_spans(
 /// Batches of a partition. Like frames, they may be below a start that has moved since.
 async fn read(
     shared: &Arc<Shared>,
-    from: LogPosition,
+    tp: TopicPartition,
+    offsets: Range<i64>,
     bytes_max: usize,
 ) -> Result<Vec<RecordBatch>, FrameReadError> {
-    let recent = shared.recent().read(from.partition, from.offset, bytes_max);
+    let recent = shared.recent().read(tp, offsets.start, bytes_max);
     if let Some(batches) = recent {
         return Ok(batches);
     }
     let shared = shared.clone();
-    smol::unblock(move || read_stored(&shared, from.partition, from.offset, bytes_max)).await
+    smol::unblock(move || read_stored(&shared, tp, offsets, bytes_max)).await
 }
 
+/// Stops at the end of the offsets, so that a small transaction in a backlog costs a small read.
 fn read_stored(
     shared: &Shared,
     tp: TopicPartition,
-    from: i64,
+    offsets: Range<i64>,
     bytes_max: usize,
 ) -> Result<Vec<RecordBatch>, FrameReadError> {
     let reader = shared.reader().ok_or(FrameReadError::Stopping)?;
-    let read = reader.read(tp, from, bytes_max);
+    let read = reader.read_within(tp, offsets, bytes_max);
     read.map_err(|error| FrameReadError::Storage(error.to_string()))
 }
 
