@@ -21,7 +21,10 @@ const ROUNDS: [&str; 2] = ["checkpoint", "log"];
 const FORWARDED: usize = 50;
 
 /// Fields of answers that a start may change. Waiting messages are checked as clients get them.
-const CHANGING: [&str; 6] = [
+const CHANGING: [&str; 9] = [
+    "connected",
+    "line",
+    "heard_ms",
     "away_ms",
     "ends_in_ms",
     "waiting",
