@@ -68,17 +68,22 @@ pub(crate) fn read_small(path: &str) -> Result<Vec<u8>, String> {
 
 /// The reason why a file cannot be read, and its path.
 pub(crate) fn cannot_read(path: &str, error: &io::Error) -> String {
+    format!("{}: {path}", why_unreadable(error))
+}
+
+/// The reason why a file cannot be read, in words.
+pub fn why_unreadable(error: &io::Error) -> String {
     let user = rustix::process::geteuid().as_raw();
     match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory => format!("there is no such file: {path}"),
-        ErrorKind::IsADirectory => format!("it is a folder: {path}"),
+        ErrorKind::NotFound | ErrorKind::NotADirectory => "there is no such file".into(),
+        ErrorKind::IsADirectory => "it is a folder".into(),
         ErrorKind::PermissionDenied => {
-            format!("user {user} may not read it, or may not enter its folder: {path}")
+            format!("user {user} may not read it, or may not enter its folder")
         }
         _ => {
             let why = error.to_string();
             let why = why.split(" (os error").next().unwrap_or_default();
-            format!("it cannot be read ({why}): {path}")
+            format!("it cannot be read ({why})")
         }
     }
 }

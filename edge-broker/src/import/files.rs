@@ -108,7 +108,8 @@ fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Optio
     match &text {
         Ok(text) => remedies.extend(about(text)),
         Err(error) => remedies.push(format!(
-            "It cannot be read: {error}. Until it can, nobody has anything by it."
+            "Nobody has anything by it until it can be read: {}.",
+            door::why_unreadable(error)
         )),
     }
     if !remedies.is_empty() {

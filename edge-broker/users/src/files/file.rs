@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
@@ -127,7 +127,7 @@ impl<T: Contents> File<T> {
         self.read = Some(now);
         let problem = match read(&self.path) {
             Ok(text) => self.take(&text),
-            Err(error) => Some(format!(": {}", cause(&error))),
+            Err(error) => Some(format!(": {}", door::why_unreadable(&error))),
         };
         self.problem = problem.map(|what| format!("{}{what}", self.name()));
         if let Some(problem) = &self.problem {
@@ -175,20 +175,6 @@ impl<T: Contents> File<T> {
             );
         }
     }
-}
-
-/// The reason why a file cannot be read, in words.
-fn cause(error: &io::Error) -> String {
-    let text = error.to_string();
-    let words = match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory => "there is no such file",
-        ErrorKind::IsADirectory => "it is a folder",
-        ErrorKind::PermissionDenied => {
-            "permission denied; the user that the gateway runs as has to be able to read it"
-        }
-        _ => text.split(" (os error").next().unwrap_or_default(),
-    };
-    words.to_owned()
 }
 
 fn read(path: &str) -> io::Result<String> {
