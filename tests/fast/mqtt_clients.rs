@@ -104,8 +104,8 @@ fn a_client_that_goes_beyond_the_receive_maximum_leaves_its_messages_and_its_wil
     let route = "[[route]]\nfilter = \"a\"\ntopic = \"a\"\nack = \"central\"\n";
     let unreachable = test_support::reserved_address().to_string();
     let gateway = Setup::fresh().config(route).central(&unreachable).start();
-    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "#", 0);
-    let mut client = gateway.connect(&Hello::v5("loop").will("state", "gone", 1, false));
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "a", 0);
+    let mut client = gateway.connect(&Hello::v5("loop").will("a", "gone", 1, false));
     burst(&mut client, 200);
     assert!(
         client.is_alive(),
@@ -113,7 +113,7 @@ fn a_client_that_goes_beyond_the_receive_maximum_leaves_its_messages_and_its_wil
     );
     drop(client);
     (1..=200_u16).for_each(|id| watcher.expect_message("a", &id.to_be_bytes(), false));
-    watcher.expect_message("state", b"gone", false);
+    watcher.expect_message("a", b"gone", false);
 }
 
 /// As with `max_inflight_messages 1000`, for a subscriber that acknowledges in batches.
