@@ -29,8 +29,8 @@ struct Known {
     most_connected: u64,
     /// When the figures were taken, and what they were.
     before: (u64, BridgeStats),
-    /// When the messages were made, and how many clients were connected then.
-    described: (u64, u64),
+    /// The same for the figures that are in the messages.
+    described: (u64, BridgeStats),
 }
 
 /// A new subscriber gets figures of this age at most. Taking them looks at every session.
@@ -73,13 +73,16 @@ impl Sys {
         }
     }
 
-    /// Takes the figures anew for a subscriber, if they are old or a client has come or gone.
+    /// Takes the figures anew for a subscriber, if they are old. The clients are those of now.
     pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BridgeStats) {
-        let (described_ms, were_connected) = lock(&self.0).described;
-        if connected != were_connected || now_ms >= described_ms + AGE_MS_MAX {
-            let stats = stats();
-            lock(&self.0).describe(now_ms, &stats);
+        let (mut taken_ms, mut figures) = lock(&self.0).described;
+        if now_ms >= taken_ms + AGE_MS_MAX {
+            (taken_ms, figures) = (now_ms, stats());
+        } else if connected == figures.connected {
+            return;
         }
+        figures.connected = connected;
+        lock(&self.0).describe(taken_ms, &figures);
     }
 
     /// Sends the newest figures to a new subscription.
@@ -121,7 +124,7 @@ impl Known {
 
     /// Makes the messages. The averages stay as they are until the next interval.
     fn describe(&mut self, now_ms: u64, stats: &BridgeStats) {
-        self.described = (now_ms, stats.connected);
+        self.described = (now_ms, *stats);
         self.most_connected = self.most_connected.max(stats.connected);
         let all = self
             .figures(now_ms, stats)
@@ -190,6 +193,19 @@ fn message(name: &str, value: String) -> Arc<Message> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_crowd_of_new_subscribers_has_the_sessions_counted_once_a_second() {
+        let (sys, mut counts) = (Sys::default(), 0);
+        for connected in 1..=100 {
+            sys.update(AGE_MS_MAX + connected, connected, || {
+                counts += 1;
+                BridgeStats::default()
+            });
+        }
+        assert_eq!(counts, 1);
+        assert_eq!(lock(&sys.0).messages[2].publish.payload, "100");
+    }
 
     #[test]
     fn averages_follow_the_traffic_the_slower_the_longer_they_are() {
