@@ -9,9 +9,15 @@ use clap::{Args, Parser, Subcommand};
 use demo::DemoArgs;
 use host::failure::Exit;
 
+pub mod backup;
 mod clients;
+pub mod completions;
+pub mod dashboard;
 mod delivery;
+pub mod doctor;
 mod examples;
+pub mod export;
+pub mod reload;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -44,6 +50,7 @@ pub enum Command {
     /// Check a configuration file, or print every key with the value in use.
     #[command(after_help = examples::CHECK_CONFIG)]
     CheckConfig(CheckConfigArgs),
+    Reload(reload::ReloadArgs),
     /// List, create, describe, change or delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -56,6 +63,8 @@ pub enum Command {
     /// Show the health of the gateway: its alarms, backlog and disk space.
     #[command(after_help = examples::STATUS)]
     Status(StatusArgs),
+    Dashboard(dashboard::DashboardArgs),
+    Doctor(doctor::DoctorArgs),
     /// List the messages that were lost or dropped: how many, of which topic, and why.
     #[command(after_help = examples::LEDGER)]
     Ledger(Common),
@@ -104,6 +113,10 @@ pub enum Command {
     /// Import the configuration, messages and sessions of another broker.
     #[command(subcommand)]
     Import(ImportCommand),
+    Export(export::ExportArgs),
+    Backup(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
+    Completions(completions::CompletionsArgs),
 }
 
 /// Flags of every command.
@@ -377,6 +390,7 @@ pub enum ImportCommand {
     /// Import Mosquitto's retained messages, sessions and queued messages into the running gateway.
     #[command(after_help = examples::IMPORT_MOSQUITTO_DB)]
     MosquittoDb(TakeOverArgs),
+    Messages(export::ImportMessagesArgs),
 }
 
 /// Flags of `import mosquitto-db`.

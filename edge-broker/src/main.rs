@@ -60,6 +60,13 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Verify(args) => commands::verify::run(&args),
         Command::Certificate(args) => commands::certificate::run(&args),
         Command::Site(command) => commands::site::run(&command),
+        Command::Reload(args) => commands::reload::run(&args),
+        Command::Dashboard(args) => commands::dashboard::run(&args),
+        Command::Doctor(args) => commands::doctor::run(&args),
+        Command::Export(args) => commands::export::run(&args),
+        Command::Backup(args) => commands::backup::run(&args),
+        Command::Restore(args) => commands::backup::restore(&args),
+        Command::Completions(args) => commands::completions::run(&args),
         Command::Referee(args) => commands::referee::run(&args),
     }
 }

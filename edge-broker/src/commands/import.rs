@@ -23,6 +23,7 @@ pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
             secrets,
         } => configuration(common, file, secrets),
         ImportCommand::MosquittoDb(args) => take_over::run(args),
+        ImportCommand::Messages(args) => super::export::import(args),
     }
 }
 

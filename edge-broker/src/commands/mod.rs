@@ -2,19 +2,25 @@
 //!
 //! Each reads its flags, asks over the admin socket, prints. `serve` and `demo` are elsewhere.
 
+pub mod backup;
 pub mod central;
 pub mod certificate;
 mod check;
 pub mod check_config;
 pub mod clients;
+pub mod completions;
 mod confirm;
+pub mod dashboard;
 pub mod device;
+pub mod doctor;
+pub mod export;
 mod format;
 pub mod group;
 pub mod import;
 pub mod ledger;
 pub mod publish;
 pub mod referee;
+pub mod reload;
 pub mod retained;
 pub mod site;
 pub mod status;

@@ -1,0 +1,1 @@
+//! Variables, flags that all commands share, completions and manual pages.

@@ -1,0 +1,13 @@
+//! The gateway as its operator sees it. Some tests need Chromium or Prometheus.
+//!
+//! `tests/run operations` runs them; plain `cargo test` does not.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+mod backup;
+mod command_line;
+mod dashboard;
+mod doctor;
+mod export;
+mod monitoring;
+mod reload;

@@ -1,0 +1,1 @@
+//! The Grafana board and the alert rules, with a real Prometheus.

@@ -1,0 +1,1 @@
+//! `reload`, and the last good configuration.
