@@ -6,6 +6,7 @@
 //! `text`: time, level, module, message. `json`: one object per line. `auto`: text; without the
 //! time where the journal writes its own. Called by the `log` macros of every package.
 
+mod recent;
 mod released;
 mod repeats;
 
@@ -18,6 +19,7 @@ use door::{Syntax, escape, escape_as, lock};
 use log::{Level, LevelFilter, Metadata, Record};
 
 use crate::units;
+pub use recent::{LogLine, recent};
 use released::is_within;
 use repeats::{Repeats, Verdict};
 
@@ -211,6 +213,12 @@ impl log::Log for Logger {
             message: &message,
             repeated,
         };
+        recent::keep(LogLine {
+            number: 0,
+            time_ms: event.unix_ms,
+            level: event.level.as_str().to_lowercase(),
+            text: event.text(),
+        });
         // One write per line, so that lines of two threads do not mix. A closed stderr leaves
         // nobody to tell.
         let _ = std::io::stderr()
