@@ -160,7 +160,8 @@ impl App {
         self.started.elapsed().as_millis() as u64
     }
 
-    pub(crate) async fn sample(&self) {
+    /// Updates the rates and the log of alarms, and returns the report that they follow from.
+    pub(crate) async fn sample(&self) -> Report {
         self.look_at_files(self.now_ms()).await;
         let report = self.report().await;
         let now_ms = self.now_ms();
@@ -169,6 +170,7 @@ impl App {
             log::log!(line.level, "{}", line.text);
         }
         self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
+        report
     }
 }
 

@@ -1,21 +1,25 @@
 //! HTTP/1.1 on a connection: bounds it, hands each request to the door's service.
 //!
-//! Two doors use it: the Unix socket (commands) and the TCP address (reading only). hyper does the
-//! protocol; what a request means is `service`'s business.
+//! Two doors use it: the Unix socket and the TCP address. hyper does the protocol; what a request
+//! means is `service`'s business.
 
 use std::convert::Infallible;
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host::failure::{Failure, Refusal};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use smol::io::{AsyncRead, AsyncWrite};
 use smol::lock::Semaphore;
 use smol::stream::{Stream, StreamExt};
@@ -64,11 +68,27 @@ impl From<Failure> for Refused {
     }
 }
 
+/// The other end of a TCP connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    /// Its address.
+    pub address: IpAddr,
+    /// Whether it speaks TLS.
+    pub is_encrypted: bool,
+}
+
+impl Peer {
+    /// Whether nobody on the network can read what it sends.
+    pub fn is_private(self) -> bool {
+        self.is_encrypted || self.address.is_loopback()
+    }
+}
+
 /// Sockets of one door at the same time; beyond it a new one is closed at once.
 const CONNECTIONS_MAX: usize = 64;
 
 /// A request's head must be there within this.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Largest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -83,6 +103,50 @@ pub fn streamed<T: Into<Bytes>>(chunks: impl Stream<Item = T> + Send + 'static) 
     StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk.into())))).boxed_unsync()
 }
 
+/// An answer in JSON, with the status 200.
+pub fn ok<T: Serialize>(answer: &T) -> Result<Response<Body>, Refused> {
+    Ok(json(StatusCode::OK, answer))
+}
+
+/// An answer in JSON.
+pub fn json<T: Serialize>(status: StatusCode, answer: &T) -> Response<Body> {
+    match serde_json::to_vec(answer) {
+        Ok(bytes) => respond(status, "application/json", full(bytes)),
+        Err(error) => respond(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "text/plain",
+            full(format!("answer cannot be written: {error}\n")),
+        ),
+    }
+}
+
+/// An answer with its content type.
+pub fn respond(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+/// Reads the whole body of a request.
+pub async fn body(request: Request<Incoming>, bytes_max: usize) -> Result<Vec<u8>, Refused> {
+    let limited = Limited::new(request.into_body(), bytes_max);
+    let collected = limited.collect().await.map_err(|_| {
+        Refused::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("body is over {bytes_max} bytes"),
+        )
+    })?;
+    Ok(collected.to_bytes().to_vec())
+}
+
+/// Decodes the body of a command.
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
+    serde_json::from_slice(body)
+        .map_err(|error| Refused::bad_request(format!("command is not understood: {error}")))
+}
+
 /// The permits for the connections of one door.
 pub fn permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(CONNECTIONS_MAX))
@@ -94,29 +158,45 @@ pub fn permits() -> Arc<Semaphore> {
 pub fn serve<S, F, Answer>(stream: S, permits: &Arc<Semaphore>, handle: F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    F: Fn(Request<Incoming>) -> Answer + Clone + Send + 'static,
+    F: Fn(Request<Incoming>) -> Answer + Send + 'static,
     Answer: Future<Output = Response<Body>> + Send + 'static,
 {
-    let Some(permit) = permits.try_acquire_arc() else {
-        return;
-    };
-    smol::spawn(async move {
-        let service = service_fn(move |request| {
-            let answer = handle(request);
-            async move { Ok::<_, Infallible>(answer.await) }
+    spawn_if_permitted(permits, converse(stream, handle));
+}
+
+/// Runs the task of one connection, or drops it if the door has too many.
+pub fn spawn_if_permitted(
+    permits: &Arc<Semaphore>,
+    connection: impl Future<Output = ()> + Send + 'static,
+) {
+    if let Some(permit) = permits.try_acquire_arc() {
+        let task = smol::spawn(async move {
+            connection.await;
+            drop(permit);
         });
-        let served = http1::Builder::new()
-            .timer(SmolTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
-            .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(FuturesIo::new(stream), service)
-            .await;
-        if let Err(error) = served {
-            log::debug!("admin: {error}");
-        }
-        drop(permit);
-    })
-    .detach();
+        task.detach();
+    }
+}
+
+/// Answers the requests of one connection until it closes.
+pub async fn converse<S, F, Answer>(stream: S, handle: F)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Fn(Request<Incoming>) -> Answer + Send + 'static,
+    Answer: Future<Output = Response<Body>> + Send + 'static,
+{
+    let service = service_fn(move |request| {
+        let answer = handle(request);
+        async move { Ok::<_, Infallible>(answer.await) }
+    });
+    let connection = http1::Builder::new()
+        .timer(SmolTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(FuturesIo::new(stream), service);
+    if let Err(error) = connection.await {
+        log::debug!("admin: {error}");
+    }
 }
 
 #[cfg(test)]

@@ -27,4 +27,4 @@ pub mod verify;
 
 pub use app::{App, Handles};
 pub use parts::{Facts, Part, Parts, Snapshot, Stage};
-pub use server::{Admin, AdminSettings, StartupGate};
+pub use server::{Admin, AdminSettings, Prepared, StartupGate};

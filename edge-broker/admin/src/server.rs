@@ -1,45 +1,59 @@
 //! Listens on the admin socket and on the HTTP address, and hands each request to the service.
 
+mod dispatch;
+mod hosts;
 mod service;
 mod startup_gate;
+mod state;
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use door::{Stream, lock};
+use door::{Stream, Tls, lock, within};
 use host::bind_failure::cannot_listen;
-use host::failure::Failure;
-use smol::Async;
+use host::failure::{Exit, Failure};
 use smol::future::Boxed;
+use smol::{Async, Task};
 
 use self::service::Door;
 pub use self::startup_gate::StartupGate;
-use crate::report::Doors;
-use crate::{App, Part, http, socket};
+pub use self::state::AdminSettings;
+use self::state::{Rules, State};
+use crate::http::Peer;
+use crate::report::{Doors, Report};
+use crate::status::alarms;
+use crate::{App, Part, Snapshot, http, socket};
 
 /// Counters are sampled this often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-settings::settings! {
-    /// `[admin]`
-    pub struct AdminSettings {
-        socket: String = "auto".into(), Text,
-            "for commands of the same user; auto = admin.sock in storage.dir";
-        http: String = "localhost:9883".into(), AddressOrOff,
-            r#"only for reading: /health /ready /metrics /status; "" = off"#;
-    }
-}
+/// The files of the certificate are looked at with every so many samples.
+const SAMPLES_PER_LOOK: u64 = 10;
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
+
+type Listeners = Vec<(SocketAddr, Async<TcpListener>)>;
 
 /// The open doors; dropped, they close.
 pub struct Admin {
-    /// Real addresses; those of clients and devices are not known yet.
+    /// Real addresses at the start; those of clients and devices are not known yet.
     pub doors: Doors,
-    gate: Arc<StartupGate>,
-    tasks: Mutex<Vec<smol::Task<()>>>,
+    state: Arc<State>,
+    tasks: Mutex<Vec<Task<()>>>,
+    listeners: Mutex<Vec<(SocketAddr, Task<()>)>>,
     socket: Option<socket::Socket>,
+}
+
+/// New settings that have been checked, for [`Admin::commit`]. Dropped, it changes nothing.
+pub struct Prepared {
+    rules: Rules,
+    /// `None` if the address stays, or if its port is free only once the old listeners are closed.
+    listeners: Option<Listeners>,
 }
 
 impl Admin {
@@ -55,41 +69,129 @@ impl Admin {
             socket: path.unwrap_or_default(),
             ..Doors::default()
         };
-        let gate = Arc::new(StartupGate::new(doors.clone()));
+        let state = Arc::new(State::new(StartupGate::new(doors.clone()), config));
         let mut tasks = Vec::new();
         if let Some(socket) = &socket {
-            let answer = answering(gate.clone(), Door::Socket);
+            let answer = answer_commands(state.clone());
             let accept = door::accept(socket.listener()?, UnixListener::accept, answer);
-            tasks.push(smol::spawn(accept));
-        }
-        for (_, listener) in listeners {
-            let answer = answering(gate.clone(), Door::Http);
-            let accept = door::accept(listener, TcpListener::accept, answer);
             tasks.push(smol::spawn(accept));
         }
         Ok(Admin {
             doors,
-            gate,
+            listeners: Mutex::new(listen(&state, listeners)),
+            state,
             tasks: Mutex::new(tasks),
             socket,
         })
     }
 
-    /// Answers from now on. If a listener ends after this, the gateway stops.
+    /// Answers from now on. If the socket's listener ends after this, the gateway stops.
     pub fn enter(&self, app: &Arc<App>) {
         let mut tasks = lock(&self.tasks);
         let accepting = std::mem::take(&mut *tasks).into_iter();
         tasks.extend(accepting.map(|task| app.site.spawn("admin door", task)));
-        let sampling = sample_for_ever(app.clone());
+        let sampling = sample_for_ever(app.clone(), self.state.clone());
         tasks.push(app.site.spawn("sampling of figures", sampling));
-        self.gate.enter(app.clone());
+        self.state.gate.enter(app.clone());
+    }
+
+    /// The real addresses of `admin.http`, as they are now.
+    pub fn http(&self) -> Vec<String> {
+        let listeners = lock(&self.listeners);
+        listeners.iter().map(|(at, _)| at.to_string()).collect()
+    }
+
+    /// Loads the certificate of new settings and opens their port. `admin.socket` is ignored.
+    pub fn prepare(&self, settings: &AdminSettings) -> Result<Prepared, Failure> {
+        let old = self.state.rules();
+        let files = |it: &AdminSettings| (it.cert_file.clone(), it.key_file.clone());
+        let tls = match settings.tls_files() {
+            _ if files(settings) == files(&old.settings) => old.tls.clone(),
+            Some(files) => {
+                let first = |mut faults: Vec<(_, String)>| faults.swap_remove(0).1;
+                let checked = files.check().map_err(first);
+                checked.map_err(|why| Failure::new(Exit::CONFIG, why))?;
+                Some(Tls::open(files))
+            }
+            None => None,
+        };
+        let moves = settings.http != old.settings.http;
+        let listeners = match moves {
+            true => self.bind_beside(&settings.http)?,
+            false => None,
+        };
+        let rules = Rules {
+            generation: old.generation + u64::from(moves || tls.is_some() != old.tls.is_some()),
+            settings: settings.clone(),
+            tls,
+        };
+        Ok(Prepared { rules, listeners })
+    }
+
+    /// Binds a new address while the old one is open. `None` means that the old one is in its way.
+    fn bind_beside(&self, address: &str) -> Result<Option<Listeners>, Failure> {
+        if address.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        let is_own = |at: SocketAddr| {
+            let listeners = lock(&self.listeners);
+            listeners.iter().any(|(own, _)| own.port() == at.port())
+        };
+        match door::bind("admin.http", address) {
+            Ok(listeners) => Ok(Some(listeners)),
+            Err(it)
+                if it.error.kind() == ErrorKind::AddrInUse && it.resolved.is_some_and(is_own) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(cannot_listen(&error, "--admin", 9883)),
+        }
+    }
+
+    /// Switches to the new settings. Logins stay.
+    pub async fn commit(&self, prepared: Prepared) {
+        let Prepared {
+            mut rules,
+            listeners,
+        } = prepared;
+        let old_address = self.state.rules().settings.http.clone();
+        if rules.settings.http == old_address {
+            return self.state.set_rules(rules);
+        }
+        self.close_http().await;
+        let listeners = listeners.map_or_else(|| bind_http(&rules.settings.http), Ok);
+        let listeners = listeners.unwrap_or_else(|failure| {
+            log::error!("{}; admin.http stays {old_address}", failure.message);
+            rules.settings.http = old_address;
+            bind_http(&rules.settings.http).unwrap_or_default()
+        });
+        self.state.set_rules(rules);
+        *lock(&self.listeners) = listen(&self.state, listeners);
+    }
+
+    async fn close_http(&self) {
+        let listeners = std::mem::take(&mut *lock(&self.listeners));
+        for (_, task) in listeners {
+            task.cancel().await;
+        }
     }
 }
 
 impl Part for Admin {
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        let rules = self.state.rules();
+        if let Some(tls) = &rules.tls {
+            let url = format!("https://{}", rules.settings.http);
+            let certificate = (url.as_str(), tls.fault(), tls.not_after());
+            let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
+            report.alarms.extend(alarm);
+        }
+    }
+
     fn stop(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async move {
             self.socket.iter().for_each(socket::Socket::remove);
+            self.close_http().await;
             let tasks = std::mem::take(&mut *lock(&self.tasks));
             for task in tasks {
                 task.cancel().await;
@@ -99,35 +201,106 @@ impl Part for Admin {
 }
 
 /// Listens on every address that `address` means; "" = none.
-fn bind_http(address: &str) -> Result<Vec<(SocketAddr, Async<TcpListener>)>, Failure> {
+fn bind_http(address: &str) -> Result<Listeners, Failure> {
     if address.is_empty() {
         return Ok(Vec::new());
     }
     door::bind("admin.http", address).map_err(|error| cannot_listen(&error, "--admin", 9883))
 }
 
-async fn sample_for_ever(app: Arc<App>) {
-    loop {
+async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
+    for count in 1_u64.. {
         app.sample().await;
+        let tls = state.rules().tls.clone();
+        if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
+            smol::unblock(move || tls.look()).await;
+        }
         smol::Timer::after(SAMPLE_INTERVAL).await;
     }
 }
 
-/// Serves each connection to one door.
-fn answering<Peer>(gate: Arc<StartupGate>, door: Door) -> impl FnMut(Stream, Peer) {
+fn answer_commands<Address>(state: Arc<State>) -> impl FnMut(Stream, Address) {
     let permits = http::permits();
     move |stream, _| {
-        let gate = gate.clone();
+        let state = state.clone();
         http::serve(stream, &permits, move |request| {
-            service::handle(gate.clone(), door, request)
+            service::handle(state.clone(), Door::Socket, request)
         });
     }
 }
 
+/// Starts a task for each listener.
+fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<(SocketAddr, Task<()>)> {
+    let start = |(address, listener)| {
+        let (state, permits) = (state.clone(), http::permits());
+        let answer = move |stream, from| {
+            http::spawn_if_permitted(&permits, answer_http(state.clone(), stream, from));
+        };
+        let accept = door::accept(listener, TcpListener::accept, answer);
+        (address, smol::spawn(accept))
+    };
+    listeners.into_iter().map(start).collect()
+}
+
+/// Serves one TCP connection. The first byte decides about TLS, so that programs on this machine
+/// and SSH tunnels need no certificate, and others can be told to use `https://`.
+async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
+    let rules = state.rules();
+    let open = async {
+        match &rules.tls {
+            Some(tls) if stream.first_byte().await? == HANDSHAKE => {
+                let shaken = tls.accept(stream).await;
+                let shaken = shaken.inspect_err(|why| log::debug!("admin: {from}: {why}"));
+                Some((shaken.ok()?.0, true))
+            }
+            _ => Some((stream, false)),
+        }
+    };
+    let opened = within(http::HEAD_TIMEOUT, Box::pin(open)).await;
+    let Some((stream, is_encrypted)) = opened.flatten() else {
+        return;
+    };
+    let peer = Peer {
+        address: from.ip().to_canonical(),
+        is_encrypted,
+    };
+    let door = Door::Http(peer, rules.generation);
+    let handle = move |request| service::handle(state.clone(), door, request);
+    http::converse(stream, handle).await;
+}
+
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     #[test]
     fn without_an_address_nothing_listens_for_http() {
-        assert!(super::bind_http("").is_ok_and(|bound| bound.is_empty()));
+        assert!(bind_http("").is_ok_and(|bound| bound.is_empty()));
+    }
+
+    #[test]
+    fn new_settings_move_the_port_only_when_they_are_committed() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |http: String| AdminSettings {
+            http,
+            ..AdminSettings::default()
+        };
+        let admin = Admin::start(folder.path(), &at("127.0.0.1:0".into())).unwrap();
+        let (first, second) = (admin.http(), test_support::reserved_address());
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = at(taken.local_addr().unwrap().to_string());
+        assert!(admin.prepare(&taken).is_err());
+        drop(admin.prepare(&at(second.to_string())));
+        assert_eq!(admin.http(), first);
+        // The second address overlaps the first.
+        for address in [second.to_string(), format!("localhost:{}", second.port())] {
+            smol::block_on(admin.commit(admin.prepare(&at(address.clone())).unwrap()));
+            assert_eq!(admin.state.rules().settings.http, address);
+            assert_eq!(admin.http()[0], second.to_string());
+            assert_eq!(
+                test_support::gateway::get(second, "/health").unwrap().0,
+                200
+            );
+        }
     }
 }

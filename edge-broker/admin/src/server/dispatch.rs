@@ -1,0 +1,148 @@
+//! The commands of the admin socket: each path, and the function that answers it.
+
+use std::sync::Arc;
+
+use ::users::USERS;
+use device_door::registry;
+use edge_site::ReadError;
+use hyper::body::Incoming;
+use hyper::{Request, Response, StatusCode};
+use smol::stream::{self, StreamExt};
+
+use crate::App;
+use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
+use crate::check::{AskCheck, Checked, CheckedSite, choose};
+use crate::commands::{self, clients, devices, import, users};
+use crate::http::{Body, Refused, body, ok, parse, respond, streamed};
+use crate::tail::{Query, Tail, TailError};
+use crate::verify::{AskVerify, Verifier};
+
+const JSON_LINES: &str = "application/x-ndjson";
+
+/// Carries out one command.
+pub async fn command(
+    app: &Arc<App>,
+    name: &str,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Refused> {
+    let body = body(request, BODY_BYTES_MAX).await?;
+    match name {
+        path::ADD_DEVICE => ok(&devices::add(app, parse(&body)?).await?),
+        path::DEVICES => ok(&devices::list(app).await?),
+        path::REVOKE => ok(&devices::revoke(app, parse(&body)?).await?),
+        path::ADD_USER => ok(&users::add(app, parse(&body)?).await?),
+        path::USERS => ok(&users::list(app).await?),
+        path::SET_USER => ok(&users::set(app, parse(&body)?).await?),
+        path::PASSWORD => ok(&users::password(app, parse(&body)?).await?),
+        path::REMOVE_USER => ok(&users::remove(app, parse(&body)?).await?),
+        path::GROUPS => ok(&users::groups(app).await?),
+        path::SET_GROUP => ok(&users::set_group(app, parse(&body)?).await?),
+        path::REMOVE_GROUP => ok(&users::remove_group(app, parse(&body)?).await?),
+        path::CLIENTS => ok(&clients::clients(app, parse(&body)?).await),
+        path::SESSIONS => ok(&clients::sessions(app, parse(&body)?).await),
+        path::SUBSCRIPTIONS => ok(&clients::subscriptions(app, parse(&body)?).await),
+        path::RETAINED => ok(&clients::retained(app, parse(&body)?).await?),
+        path::CLEAR_RETAINED => ok(&clients::clear_retained(app, parse(&body)?).await?),
+        path::KICK => ok(&clients::kick(app, parse(&body)?).await?),
+        path::TAKE_OVER => ok(&import::take_over(app, parse(&body)?).await?),
+        path::TOPICS => ok(&commands::topics(app).await),
+        path::CREATE => ok(&commands::create(app, parse(&body)?).await?),
+        path::DESCRIBE => ok(&commands::describe(app, &parse(&body)?).await?),
+        path::SET => ok(&commands::set(app, parse(&body)?).await?),
+        path::DELETE => ok(&commands::delete(app, parse(&body)?).await?),
+        path::PUBLISH => ok(&commands::publish(app, parse(&body)?).await?),
+        path::RETRY => ok(&commands::uplinks::retry(app, parse(&body)?).await?),
+        path::FORGET_UPLINK => ok(&commands::uplinks::forget(app, parse(&body)?).await?),
+        path::LETTERS => ok(&commands::letters(app, parse(&body)?).await?),
+        path::CHECK => ok(&check(app, parse(&body)?).await?),
+        path::VERIFY => verify(app, parse(&body)?),
+        path::INVITE => ok(&app.membership.invite(&parse(&body)?).await?),
+        path::JOIN => Ok(join(app, parse(&body)?)),
+        path::REMOVE_GATEWAY => ok(&remove_gateway(app, parse(&body)?).await?),
+        path::PROMOTE => ok(&app.membership.promote().await?),
+        path::TAIL => tail(app, parse(&body)?).await,
+        path::WATCH => Ok(watch(app, parse(&body)?)),
+        _ => Err(unknown(name)),
+    }
+}
+
+/// The refusal of a path that no command has.
+pub fn unknown(name: &str) -> Refused {
+    Refused::not_found(format!("nothing here: {name}"))
+        .fix("the command and the gateway may be of different versions")
+}
+
+async fn remove_gateway(app: &App, wanted: RemoveFromSite) -> Result<RemoveFromSite, Refused> {
+    app.membership.remove(&wanted.name).await?;
+    Ok(wanted)
+}
+
+/// Checks the uplinks that this gateway runs.
+async fn check(app: &App, ask: AskCheck) -> Result<Vec<Checked>, Refused> {
+    let (site, mut checked) = (CheckedSite::of(&app.site), Vec::new());
+    for uplink in choose(&app.uplinks.configs(), ask.name.as_deref())? {
+        checked.push(crate::check::check(&uplink, &site).await);
+    }
+    Ok(checked)
+}
+
+/// Lines of progress, and then the result. The verification ends with the command.
+fn verify(app: &App, ask: AskVerify) -> Result<Response<Body>, Refused> {
+    let lines = Verifier::new(&app.site, &app.uplinks.configs(), ask)?.lines()?;
+    let lines = lines.map(|line| serde_json::to_string(&line).unwrap_or_default() + "\n");
+    Ok(respond(StatusCode::OK, JSON_LINES, streamed(lines)))
+}
+
+/// Steps of joining a site as they come, a line for each. The gateway goes on without the command.
+fn join(app: &App, order: JoinSite) -> Response<Body> {
+    let (told, steps) = smol::channel::bounded(8);
+    smol::spawn(app.membership.clone().join(order, told)).detach();
+    let lines = steps.map(|step| serde_json::to_string(&step).unwrap_or_default() + "\n");
+    respond(StatusCode::OK, JSON_LINES, streamed(lines))
+}
+
+/// Frames of a device as they come, a line for each.
+fn watch(app: &App, what: ByName) -> Response<Body> {
+    let lines = app.devices.watch(what.name).map(|line| line + "\n");
+    respond(StatusCode::OK, "text/plain; charset=utf-8", streamed(lines))
+}
+
+/// Lines as they are read; the next read starts when the socket took the last one.
+async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
+    let secret = match query.topic.as_deref() {
+        Some(registry::TOPIC) => Some(("keys of devices", "edge-broker device list")),
+        Some(USERS) => Some(("passwords, hashed or not,", "edge-broker user list")),
+        _ => None,
+    };
+    if let Some((what, fix)) = secret {
+        let text = format!("{what} are shown to nobody");
+        return Err(Refused::new(StatusCode::FORBIDDEN, text).fix(fix));
+    }
+    let tail = Tail::open(app.site.clone(), query)
+        .await
+        .map_err(|error| match error {
+            TailError::UnknownTopic(name) => commands::unknown_topic(app, &name),
+            TailError::UnknownPartition(number) => {
+                Refused::not_found(format!("no such partition: {number}"))
+            }
+            TailError::Filter(what) => Refused::bad_request(what),
+            TailError::Read(error) => refuse_read(&error),
+        })?;
+    let chunks = stream::unfold(tail, |mut tail| async move {
+        Some((tail.next_chunk().await?, tail))
+    });
+    Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
+}
+
+/// A damaged store mends itself within seconds; how it found the damage is for the log.
+fn refuse_read(error: &ReadError) -> Refused {
+    match error {
+        ReadError::Storage(what) => {
+            log::warn!("edge-broker tail finds no message to begin with: {what}");
+            Refused::unavailable("no message found to begin with: the log is damaged there")
+                .fix("the gateway repairs it within seconds: try again, or use --from-beginning")
+                .fix("to see which messages were lost: edge-broker status")
+        }
+        other => Refused::unavailable(other),
+    }
+}

@@ -1,0 +1,74 @@
+//! The check of the `Host` header.
+//!
+//! A web page in the operator's browser could read this port by a name of its own that points here
+//! (DNS rebinding). So only addresses, the machine's own names and `admin.hosts` are answered.
+
+use std::net::IpAddr;
+
+use hyper::StatusCode;
+
+use crate::http::Refused;
+
+/// Monitors ask for these by whatever name they know.
+const FOR_ANY_NAME: [&str; 3] = ["/health", "/ready", "/metrics"];
+
+/// Refuses a request for `path` unless its `Host` is one of ours.
+pub fn check(path: &str, host: &str, more: &[String]) -> Result<(), Refused> {
+    let machine = rustix::system::uname();
+    let name = name_of(host);
+    if FOR_ANY_NAME.contains(&path) || is_ours(&name, &machine.nodename().to_string_lossy(), more) {
+        return Ok(());
+    }
+    let text = format!("this gateway is not known by the name {name:.253?}");
+    Err(Refused::new(StatusCode::MISDIRECTED_REQUEST, text)
+        .fix("use http://localhost:9883 or an IP address, or add the name to admin.hosts"))
+}
+
+/// The name in a `Host` header: in lower case, without port, brackets or a final dot.
+fn name_of(host: &str) -> String {
+    let without_port = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
+        _ => host,
+    };
+    let bare = without_port.trim_start_matches('[');
+    bare.trim_end_matches([']', '.']).to_ascii_lowercase()
+}
+
+fn is_ours(name: &str, machine: &str, more: &[String]) -> bool {
+    let machine = machine.to_ascii_lowercase();
+    let short = machine.split('.').next().unwrap_or_default();
+    let own = ["localhost", &machine, short, &format!("{short}.local")];
+    let is_listed = |listed: &String| door::stands_for(&name_of(listed), name.as_bytes());
+    let is_known = own.contains(&name) || more.iter().any(is_listed);
+    !name.is_empty() && (is_known || name.parse::<IpAddr>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(host: &str) -> bool {
+        let more = ["Gateway.example".to_owned(), "*.ts.example".to_owned()];
+        is_ours(&name_of(host), "GW7.plant.example", &more)
+    }
+
+    #[test]
+    fn addresses_own_names_and_listed_names_pass() {
+        let addresses = "localhost localhost:9883 127.0.0.1:9883 [::1]:9883 [::1] 10.0.0.5";
+        let own = "gw7 gw7.local:9883 GW7.local. gw7.plant.example";
+        let listed = "gateway.example:443 a.ts.example";
+        for host in [addresses, own, listed].join(" ").split(' ') {
+            assert!(passes(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn other_names_pass_only_for_monitors() {
+        let others = " evil.example:9883 localhost.evil.example gw7.evil.example ts.example";
+        for host in others.split(' ') {
+            assert!(!passes(host), "{host}");
+            assert!(check("/status", host, &[]).is_err(), "{host}");
+            assert!(check("/metrics", host, &[]).is_ok(), "{host}");
+        }
+    }
+}

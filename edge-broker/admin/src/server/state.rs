@@ -1,0 +1,89 @@
+//! The settings of the admin server, and the state that all its connections share.
+
+use std::sync::{Arc, Mutex};
+
+use door::{Tls, TlsFiles, lock};
+
+use super::startup_gate::StartupGate;
+
+settings::settings! {
+    /// `[admin]`
+    pub struct AdminSettings {
+        socket: String = "auto".into(), Text,
+            "for commands of the same user; auto = admin.sock in storage.dir";
+        http: String = "localhost:9883".into(), AddressOrOff,
+            r#"the dashboard, and /health /ready /metrics /status; "" = off"#;
+        hosts: Vec<String> = Vec::new(), Texts,
+            "names under which it answers, besides addresses and the machine's own name; * = any \
+             letters";
+        cert_file: String = String::new(), Text,
+            "a certificate (PEM) for HTTPS; without one, only this machine can log in";
+        key_file: String = String::new(), Text, "its private key (PEM)";
+        actions: bool = false, Bool,
+            "true = users with the right $admin/act may retry, kick, clear and publish from the \
+             dashboard";
+    }
+}
+
+impl AdminSettings {
+    /// The files of its certificate, if it has one.
+    pub fn tls_files(&self) -> Option<TlsFiles> {
+        let mut files = TlsFiles::default();
+        files.section = "admin".to_owned();
+        files.cert_file.clone_from(&self.cert_file);
+        files.key_file.clone_from(&self.key_file);
+        (!self.cert_file.is_empty()).then_some(files)
+    }
+
+    /// Keys that cannot be used as they are, each with the rest of a sentence that says why.
+    pub fn contradictions(&self) -> Vec<(&'static str, String)> {
+        let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "-_.*".contains(letter);
+        let is_wrong = |name: &&String| name.is_empty() || !name.chars().all(is_of_name);
+        let wrong = self.hosts.iter().filter(is_wrong).map(|name| {
+            let remedy = "takes names such as gw7.example.com, without scheme, port or path";
+            ("hosts", format!("{remedy}: {name:?}"))
+        });
+        let half = match (self.cert_file.is_empty(), self.key_file.is_empty()) {
+            (false, true) => Some(("cert_file", "needs admin.key_file, too".to_owned())),
+            (true, false) => Some(("key_file", "needs admin.cert_file, too".to_owned())),
+            _ => None,
+        };
+        wrong.chain(half).collect()
+    }
+}
+
+/// The settings in force.
+pub struct Rules {
+    pub settings: AdminSettings,
+    pub tls: Option<Arc<Tls>>,
+    /// Grows when the address changes, or TLS is switched. Older connections are then closed.
+    pub generation: u64,
+}
+
+/// The state that all connections share.
+pub struct State {
+    pub gate: StartupGate,
+    rules: Mutex<Arc<Rules>>,
+}
+
+impl State {
+    pub fn new(gate: StartupGate, settings: &AdminSettings) -> State {
+        let rules = Rules {
+            settings: settings.clone(),
+            tls: settings.tls_files().map(Tls::open),
+            generation: 0,
+        };
+        State {
+            gate,
+            rules: Mutex::new(Arc::new(rules)),
+        }
+    }
+
+    pub fn rules(&self) -> Arc<Rules> {
+        lock(&self.rules).clone()
+    }
+
+    pub fn set_rules(&self, rules: Rules) {
+        *lock(&self.rules) = Arc::new(rules);
+    }
+}
