@@ -11,4 +11,5 @@ pub mod nearest;
 pub mod runtime_file;
 pub mod signals;
 pub mod table;
+pub mod times;
 pub mod units;

@@ -8,7 +8,8 @@ use admin::record::{Blob, Line, Streamed, hex};
 use admin::tail::{Query, Start};
 use door::{Syntax, escape, escape_as};
 use host::failure::Failure;
-use host::units::{DURATION_FORM, parse_duration_ms, show_time};
+use host::times;
+use host::units::show_time;
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::ended;
@@ -95,9 +96,7 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
         return Ok(Start::Beginning);
     }
     if let Some(since) = &args.since {
-        let ms = parse_duration_ms(since)
-            .ok_or_else(|| Failure::usage(format!("--since takes {DURATION_FORM}: {since}")))?;
-        return Ok(Start::Timestamp(door::wall_ms() - ms as i64));
+        return times::flag("--since", since, door::wall_ms()).map(Start::Timestamp);
     }
     Ok(match (args.offset, args.count) {
         (Some(back), _) if back < 0 => Start::Back(back.saturating_neg()),
@@ -208,6 +207,8 @@ mod tests {
         assert_eq!(start_of(&["--offset", "18211"]), Start::Offset(18_211));
         assert_eq!(start_of(&["--offset", "-5"]), Start::Back(5));
         assert!(matches!(start_of(&["--since", "10m"]), Start::Timestamp(_)));
+        let day = Start::Timestamp(86_400_000);
+        assert_eq!(start_of(&["--since", "1970-01-02"]), day);
     }
 
     #[test]

@@ -13,7 +13,8 @@ use cloud_sync::verify::Progress;
 use door::{escape, lock};
 use host::failure::{Exit, Failure};
 use host::table::counted;
-use host::units::{DURATION_FORM, parse_duration_ms, show_bytes};
+use host::times;
+use host::units::show_bytes;
 
 use super::tell;
 use crate::cli::{ServeArgs, VerifyArgs};
@@ -25,13 +26,10 @@ const LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 /// Verifies, and ends with 1 if a record is missing or there twice.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
-    let since = &args.since;
-    let ms = parse_duration_ms(since)
-        .ok_or_else(|| Failure::usage(format!("--since takes {DURATION_FORM}: {since}")))?;
     let ask = AskVerify {
         topic: args.topic.clone(),
         uplink: args.uplink.clone(),
-        since_ms: door::wall_ms().saturating_sub_unsigned(ms),
+        since_ms: times::flag("--since", &args.since, door::wall_ms())?,
     };
     let display = Display::new();
     let done = match args.adopt {
