@@ -529,8 +529,7 @@ impl<S: Transport> Connection<S> {
         if is_refused {
             counters.publishes_refused.add(left_line);
         } else if left_line > 0 {
-            counters.publishes_acked.add(left_line);
-            door::lock(&counters.pubacks).add(sent.since.elapsed().as_micros() as u64);
+            counters.add_acked(left_line, sent.since.elapsed().as_micros() as u64);
         }
         close.map_or(Ok(()), Err)
     }

@@ -54,7 +54,7 @@ pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
-pub use metrics::BridgeStats;
+pub use metrics::{AckTimes, BridgeStats};
 pub use publish::Published;
 pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
 pub use retained::{RetainedContent, RetainedInfo};
@@ -278,6 +278,11 @@ impl Bridge {
             pre_auth: guests.sum::<usize>() as u64,
             ..self.hub.stats()
         }
+    }
+
+    /// The times from PUBLISH to PUBACK since the start.
+    pub fn ack_times(&self) -> AckTimes {
+        lock(&self.hub.monitor.counters.pubacks).1
     }
 
     /// How often each setting refused something to a client since the start, by its key.

@@ -1,5 +1,6 @@
 //! The metrics of the MQTT door: counters that connections add to, read as one snapshot.
 
+mod ack_times;
 mod monitor;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use door::lock;
 use edge_site::Durations;
 
+pub use self::ack_times::AckTimes;
 pub(crate) use self::monitor::Monitor;
 
 /// Figures since the start, and what is open now.
@@ -91,14 +93,22 @@ pub(crate) struct Counters {
     pub(crate) id_conflicts: Counter,
     /// Refusals by settings, by their keys.
     pub(crate) limits: Mutex<BTreeMap<&'static str, u64>>,
-    /// The newest times from PUBLISH to PUBACK, one per append.
-    pub(crate) pubacks: Mutex<Durations>,
+    /// The newest times from PUBLISH to PUBACK, one per append, and those of all publishes.
+    pub(crate) pubacks: Mutex<(Durations, AckTimes)>,
 }
 
 impl Counters {
+    /// Counts the publishes of one append, which were acknowledged so long after they were read.
+    pub(crate) fn add_acked(&self, count: u64, us: u64) {
+        self.publishes_acked.add(count);
+        let (newest, all) = &mut *lock(&self.pubacks);
+        newest.add(us);
+        all.add(us, count);
+    }
+
     /// The counters; the gauges are filled in by the caller.
     pub(crate) fn snapshot(&self) -> BridgeStats {
-        let pubacks = lock(&self.pubacks).percentiles();
+        let pubacks = lock(&self.pubacks).0.percentiles();
         BridgeStats {
             connections: self.connections.get(),
             connections_refused: self.connections_refused.get(),

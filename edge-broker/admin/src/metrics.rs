@@ -7,13 +7,15 @@ use std::sync::atomic::AtomicU64;
 use alarm_codes::AlarmCode;
 use kafka_door::Metrics;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use smol::stream::{self, StreamExt};
 
-use super::report::{Member, Report, Topic, Uplink};
+use super::report::{AckTimes, Certificate, Member, Report, Topic, Uplink};
 use crate::http::{Body, full, streamed};
 
 /// With less text than this about the Kafka door, the answer is sent whole, with its length.
@@ -105,6 +107,7 @@ pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
 fn text(report: &Report) -> String {
     let mut all = Registry::default();
     let mut page = Page(all.sub_registry_with_prefix("edge"));
+    page.gateway_gauges(report);
     page.door_gauges(report);
     page.log_gauges(report);
     page.central_gauges(report);
@@ -123,6 +126,24 @@ fn text(report: &Report) -> String {
 struct Page<'r>(&'r mut Registry);
 
 impl Page<'_> {
+    fn gateway_gauges(&mut self, report: &Report) {
+        let info = [
+            label("version", &report.version),
+            label("site", &report.site),
+            label("node", &report.node),
+        ];
+        let help = "Always 1; its labels say which gateway this is";
+        self.table("info", help, std::iter::once((info.concat(), 1.0)));
+        let help = "Exit code of status: 0 OK, 1 DEGRADED, 2 NOT STORING";
+        self.gauge("verdict", help, u64::from(report.verdict.degree.code()));
+        let help = "Time until the log is full, while the messages that it must keep grow";
+        self.gauge("room_seconds", help, report.disk.room_s);
+        let help = "End of a listener's certificate, in seconds since 1970";
+        let end = |one: &Certificate| (label("listener", &one.listener), one.end_ms as f64 / 1e3);
+        let ends = report.certificates.iter().map(end);
+        self.table("certificate_end_seconds", help, ends);
+    }
+
     fn door_gauges(&mut self, report: &Report) {
         let (mqtt, devices) = (&report.devices, &report.device_door);
         let help = "Seconds since the gateway started";
@@ -139,6 +160,9 @@ impl Page<'_> {
         self.seconds("ack_p50_seconds", help, mqtt.ack_us_p50);
         let help = "Time from PUBLISH to PUBACK, 99th percentile";
         self.seconds("ack_p99_seconds", help, mqtt.ack_us_p99);
+        let help = "Time from PUBLISH to PUBACK";
+        self.0
+            .register("ack_seconds", help, Histogram(mqtt.ack_times));
     }
 
     fn log_gauges(&mut self, report: &Report) {
@@ -299,6 +323,27 @@ impl Page<'_> {
     }
 }
 
+/// A histogram that was counted elsewhere. That of the library can only count by itself.
+#[derive(Debug)]
+struct Histogram(AckTimes);
+
+impl EncodeMetric for Histogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let AckTimes { counts, sum_us, .. } = self.0;
+        let bounds = AckTimes::BOUNDS_US.map(|us| match us {
+            u64::MAX => f64::INFINITY,
+            us => us as f64 / 1e6,
+        });
+        let buckets: Vec<_> = bounds.into_iter().zip(counts).collect();
+        let (sum, count) = (sum_us as f64 / 1e6, counts.iter().sum());
+        encoder.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}
+
 fn label(name: &'static str, value: &str) -> Labels {
     vec![(name, value.to_owned())]
 }
@@ -361,8 +406,35 @@ mod tests {
     }
 
     #[test]
+    fn a_gateway_tells_its_name_verdict_room_certificates_and_ack_times() {
+        let mut report = Report::default();
+        (report.version, report.site) = ("0.3.0".into(), "hall \"7\"".into());
+        report.verdict.degree = crate::report::Degree::NotStoring;
+        report.disk.room_s = Some(3600);
+        report.certificates.push(Certificate {
+            listener: "mqtts://[::]:8883".into(),
+            end_ms: 1_795_252_323_000,
+        });
+        report.devices.ack_times.counts[1] = 3;
+        report.devices.ack_times.counts[15] = 1;
+        let text = text(&report);
+        for line in [
+            r#"edge_info{version="0.3.0",site="hall \"7\"",node=""} 1.0"#,
+            "edge_verdict 2.0",
+            "edge_room_seconds 3600.0",
+            r#"edge_certificate_end_seconds{listener="mqtts://[::]:8883"} 1795252323.0"#,
+            r#"edge_ack_seconds_bucket{le="0.001"} 3"#,
+            r#"edge_ack_seconds_bucket{le="+Inf"} 4"#,
+            "edge_ack_seconds_count 4",
+        ] {
+            assert!(text.lines().any(|it| it == line), "no {line} in {text}");
+        }
+    }
+
+    #[test]
     fn what_is_not_known_is_left_out() {
         let mut report = Report::default();
+        assert!(!text(&report).contains("room_seconds"));
         assert!(!text(&report).contains("central_reachable"));
         assert!(!text(&report).contains("ack_p50"));
         report.forward = Some(Forward {

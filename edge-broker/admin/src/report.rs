@@ -3,9 +3,11 @@
 //! Plain data; a figure that is not known is left out, never invented. Filled by `parts`, shown by
 //! the `status` command, kept stable by a test of the whole shape.
 
+pub use bridge::AckTimes;
 use cloud_sync::LinkStatus;
 use device_door::DeviceStats;
 use edge_site::LostOffsets;
+use host::failure::Exit;
 use host::units::show_count;
 pub use membership::api::Joining;
 use serde::{Deserialize, Serialize};
@@ -31,6 +33,9 @@ pub struct Report {
     pub clock: Clock,
     /// Real addresses of the doors.
     pub doors: Doors,
+    /// The certificates of the listeners with TLS.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<Certificate>,
     /// Clients and messages of the MQTT door.
     pub devices: Devices,
     /// Devices with `firmware-client`.
@@ -125,6 +130,17 @@ pub enum Degree {
     NotStoring,
 }
 
+impl Degree {
+    /// The exit code of `status`, which is also the value of `edge_verdict`.
+    pub fn code(self) -> u8 {
+        match self {
+            Degree::Ok => 0,
+            Degree::Degraded => Exit::DEGRADED,
+            Degree::NotStoring => Exit::NOT_STORING,
+        }
+    }
+}
+
 /// One word and one sentence.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
@@ -161,6 +177,15 @@ pub struct Doors {
     pub socket: String,
 }
 
+/// The certificate of a listener.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// The address of the listener.
+    pub listener: String,
+    /// The end of its validity, in milliseconds since 1970.
+    pub end_ms: i64,
+}
+
 /// Clients and messages of the MQTT door.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Devices {
@@ -193,6 +218,9 @@ pub struct Devices {
     /// The same, 99th percentile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ack_us_p99: Option<u64>,
+    /// The same since the start, as a histogram. Only `/metrics` sends it.
+    #[serde(skip)]
+    pub ack_times: AckTimes,
 }
 
 /// A setting that refused something.

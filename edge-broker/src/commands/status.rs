@@ -44,7 +44,7 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
     }
     let report: Report = gateway.get(path::STATUS)?;
     args.common.answer(&report, shown)?;
-    Ok(ExitCode::from(code(report.verdict.degree)))
+    Ok(ExitCode::from(report.verdict.degree.code()))
 }
 
 /// Until Ctrl-C, or until nobody reads any more. A gateway that restarts is waited for.
@@ -93,14 +93,6 @@ fn cut(text: &str, lines: usize) -> String {
     let shown = text.lines().take(lines.saturating_sub(2));
     let shown: String = shown.map(|line| format!("{line}\n")).collect();
     format!("{shown}… more: edge-broker status\n")
-}
-
-fn code(degree: Degree) -> u8 {
-    match degree {
-        Degree::Ok => 0,
-        Degree::Degraded => Exit::DEGRADED,
-        Degree::NotStoring => Exit::NOT_STORING,
-    }
 }
 
 /// The whole picture; before the log is open the verdict is all there is.

@@ -85,6 +85,11 @@ impl Part for Users {
 
 fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
     let Some(tls) = tls else { return };
+    let known = |end_s: u64| report::Certificate {
+        listener: url.to_owned(),
+        end_ms: end_s.cast_signed().saturating_mul(1000),
+    };
+    report.certificates.extend(tls.not_after().map(known));
     let certificate = (url, tls.fault(), tls.not_after());
     let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
     report.alarms.extend(alarm);
@@ -110,5 +115,6 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         limits: limits.collect(),
         ack_us_p50: known(stats.puback_p50_us),
         ack_us_p99: known(stats.puback_p99_us),
+        ack_times: bridge.ack_times(),
     }
 }

@@ -54,6 +54,7 @@ fn in_trouble() -> Report {
             http: vec!["127.0.0.1:9883".into()],
             socket: "/var/lib/edge-broker/admin.sock".into(),
         },
+        certificates: Vec::new(),
         device_door: DeviceStats::default(),
         devices: Devices {
             connected: 48,
@@ -67,6 +68,7 @@ fn in_trouble() -> Report {
             limits: vec![limit("mqtt.packet_bytes_max", 1)],
             ack_us_p50: Some(6_000),
             ack_us_p99: Some(19_000),
+            ack_times: admin::report::AckTimes::default(),
         },
         log: Log {
             end: 9_182_340,
@@ -287,9 +289,9 @@ fn while_the_log_is_opened_there_is_only_a_verdict() {
 
 #[test]
 fn exit_codes_are_the_degrees() {
-    assert_eq!(code(Degree::Ok), 0);
-    assert_eq!(code(Degree::Degraded), 1);
-    assert_eq!(code(Degree::NotStoring), 2);
+    assert_eq!(Degree::Ok.code(), 0);
+    assert_eq!(Degree::Degraded.code(), 1);
+    assert_eq!(Degree::NotStoring.code(), 2);
 }
 
 /// Every field by its path, `[]` for items: programs read this, so a change is a decision.
