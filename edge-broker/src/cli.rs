@@ -2,6 +2,7 @@
 //!
 //! Leaves to others: what a command does. Called by `main`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -17,6 +18,8 @@ mod delivery;
 pub mod doctor;
 mod examples;
 pub mod export;
+pub mod ledger;
+mod parse;
 pub mod reload;
 mod site;
 #[cfg(test)]
@@ -24,6 +27,7 @@ mod tests;
 mod users;
 
 pub use delivery::{CheckArgs, VerifyArgs};
+pub use parse::{VARIABLE_PREFIX, parse, variables};
 pub use site::{JoinArgs, RefereeArgs, SiteCommand};
 pub use users::{AddUserArgs, GroupCommand, UserCommand, given};
 
@@ -33,6 +37,9 @@ pub use clients::{ClientsArgs, KickArgs, RetainedArgs, SessionsArgs, Subscriptio
 #[derive(Debug, Parser)]
 #[command(name = "edge-broker", version, max_term_width = 100, after_help = examples::FIRST_STEPS)]
 pub struct Cli {
+    // These flags may stand before the command, and clap hands them on to it.
+    #[command(flatten)]
+    _common: Common,
     /// The command.
     #[command(subcommand)]
     pub command: Command,
@@ -67,7 +74,7 @@ pub enum Command {
     Doctor(doctor::DoctorArgs),
     /// List the messages that were lost or dropped: how many, of which topic, and why.
     #[command(after_help = examples::LEDGER)]
-    Ledger(Common),
+    Ledger(ledger::LedgerArgs),
     /// Manage the users of MQTT and Kafka clients, with their passwords and rights.
     #[command(subcommand)]
     User(UserCommand),
@@ -123,22 +130,25 @@ pub enum Command {
 #[derive(Debug, Clone, Default, Args)]
 pub struct Common {
     /// Data folder of the gateway [default: storage.dir of the configuration]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, global = true, value_name = "DIR")]
     pub data: Option<PathBuf>,
+    /// Configuration file [default: $EDGE_BROKER_CONFIG, else /etc/edge-broker/edge-broker.toml,
+    /// else built-in values]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub config: Option<PathBuf>,
     /// Print the result as JSON
-    #[arg(long)]
+    #[arg(long, global = true)]
     pub json: bool,
 }
 
-/// Flags of `serve`. They win over the configuration file.
+/// Flags of `serve`. They win over variables and the configuration file.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ServeArgs {
     #[command(flatten)]
     pub common: Common,
-    /// Configuration file [default: $EDGE_BROKER_CONFIG, else /etc/edge-broker/edge-broker.toml,
-    /// else built-in values]
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
+    /// The variables of the environment that begin with [`VARIABLE_PREFIX`].
+    #[arg(skip = variables())]
+    pub variables: Vec<(String, OsString)>,
     /// Address for MQTT clients: localhost:1883 for this machine only, :1883 for every network
     /// [default: localhost:1883]
     #[arg(long, value_name = "ADDR")]
@@ -173,8 +183,9 @@ pub struct CheckConfigArgs {
     #[command(flatten)]
     pub common: Common,
     /// File to check [default: the one that serve would read]
+    #[arg(conflicts_with = "config")]
     pub file: Option<PathBuf>,
-    /// Print every key with its value and an explanation, as a valid configuration file
+    /// Print every key with its value, its source and an explanation, as a valid configuration file
     #[arg(long)]
     pub effective: bool,
 }
@@ -315,6 +326,9 @@ pub struct StatusArgs {
     /// Show it again every two seconds, until Ctrl-C
     #[arg(short, long)]
     pub watch: bool,
+    /// For a health check: exit with 1 if the gateway hangs or is gone, and else with 0
+    #[arg(long, conflicts_with = "watch")]
+    pub alive: bool,
 }
 
 /// Commands about devices.

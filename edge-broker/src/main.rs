@@ -20,7 +20,6 @@ mod tests;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use host::failure::Failure;
 
 use crate::cli::{Cli, Command};
@@ -28,7 +27,7 @@ use crate::cli::{Cli, Command};
 fn main() -> ExitCode {
     heap::keep_little();
     private::set_umask();
-    let cli = match Cli::try_parse() {
+    let cli = match cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return cli::wrong_usage(&error),
     };
@@ -44,8 +43,9 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Topic(command) => commands::topic::run(&command),
         Command::Tail(args) => commands::tail::run(&args),
         Command::Publish(args) => commands::publish::run(&args),
+        Command::Status(args) if args.alive => Ok(commands::alive::run(&args.common)),
         Command::Status(args) => commands::status::run(&args),
-        Command::Ledger(common) => commands::ledger::run(&common),
+        Command::Ledger(args) => commands::ledger::run(&args),
         Command::User(command) => commands::user::run(&command),
         Command::Group(command) => commands::group::run(&command),
         Command::Import(command) => commands::import::run(&command),

@@ -9,6 +9,7 @@ use door::rights::Rules;
 pub use membership::api::{InviteToSite, Invited, JoinSite, JoinStep, RemoveFromSite};
 use serde::{Deserialize, Serialize};
 
+pub use self::settings::{Setting, SettingSource};
 use super::record::Blob;
 pub use clients::{
     AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
@@ -18,6 +19,7 @@ pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
 
 mod clients;
 mod import;
+mod settings;
 
 /// Largest body of a command: one message and its frame.
 pub const BODY_BYTES_MAX: usize = 4 << 20;

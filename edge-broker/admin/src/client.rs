@@ -3,6 +3,7 @@
 //! Finds the gateway by its data folder; turns every refusal into a failure with its remedy.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use host::failure::{Exit, Failure, Refusal};
@@ -45,6 +46,14 @@ impl Gateway {
     /// Reads a read-only path.
     pub fn get<A: DeserializeOwned>(&self, path: &str) -> Result<A, Failure> {
         smol::block_on(async { parse(self.send(Method::GET, path, &()).await?).await })
+    }
+
+    /// Whether the gateway answers within the limit, and its tasks run.
+    pub fn health(&self, limit: Duration) -> Result<(), Failure> {
+        let answer = smol::block_on(door::within(limit, self.send(Method::GET, "/health", &())));
+        let seconds = limit.as_secs();
+        let late = || broken(format!("it has been silent for {seconds} s"));
+        answer.ok_or_else(late)?.map(drop)
     }
 
     /// Asks for a stream of lines.
@@ -148,7 +157,11 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
             fixes: refusal.fix,
             ..Failure::refused(refusal.error)
         },
-        Err(_) => Failure::refused(format!("the gateway refused: {status}")),
+        // The route of the health check says its reason as a line of text.
+        Err(_) => match String::from_utf8_lossy(&bytes).trim() {
+            "" => Failure::refused(format!("the gateway refused: {status}")),
+            reason => Failure::refused(reason),
+        },
     }
 }
 

@@ -139,6 +139,11 @@ impl Process {
     /// Starts a command. All that it prints goes to the end of a file.
     pub fn spawn(mut command: Command, log: &Path) -> io::Result<Process> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
+        // The settings of the machine's own gateway would send the demo's messages to its uplinks.
+        let names = std::env::vars_os().map(|(name, _)| name);
+        for name in names.filter(|name| name.as_encoded_bytes().starts_with(b"EDGE_BROKER_")) {
+            command.env_remove(name);
+        }
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -1,7 +1,5 @@
 //! The commands that prove delivery: `central check` and `verify`.
 
-use std::path::PathBuf;
-
 use clap::Args;
 
 use super::Common;
@@ -49,9 +47,6 @@ pub struct CheckArgs {
     pub common: Common,
     /// Name of one uplink, such as central [default: all]
     pub name: Option<String>,
-    /// Configuration file [default: the one that serve would read]
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
     /// Bootstrap servers of a Kafka cluster, as for serve
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub central: Vec<String>,
@@ -77,9 +72,6 @@ pub struct VerifyArgs {
     /// folder, and the gateway must be stopped
     #[arg(long)]
     pub adopt: bool,
-    /// With --adopt: configuration file [default: the one that serve would read]
-    #[arg(long, value_name = "FILE", requires = "adopt")]
-    pub config: Option<PathBuf>,
     /// With --adopt: bootstrap servers, if serve gets them by this flag
     #[arg(
         long,

@@ -45,7 +45,10 @@ Examples:
 pub const CHECK_CONFIG: &str = "\
 Examples:
   edge-broker check-config plant.toml                   # every mistake, with its line
-  edge-broker check-config --effective > all.toml       # every key with its value, explained";
+  edge-broker check-config --effective > all.toml       # every key with its value, explained
+
+Each key has a variable, which wins over the file: EDGE_BROKER_CENTRAL__BOOTSTRAP=a:9092,b:9092 sets
+central.bootstrap. This command reads them as serve does.";
 
 /// `edge-broker device add --help`.
 pub const DEVICE_ADD: &str = "\
@@ -196,7 +199,8 @@ How to read it:
   dropped           messages dropped for any other cause; edge-broker ledger explains each
 
 The exit code is 0 if all is well, 1 if devices are served but an alarm needs your attention, 2 if
-messages are not being stored, and 3 if no gateway answers.";
+messages are not being stored, and 3 if no gateway answers. With --alive it is 0 whatever the alarms
+are, also while the log is being opened, and 1 if the gateway is gone or has hung for 10 s.";
 
 /// `edge-broker clients --help`.
 pub const CLIENTS: &str = "\
@@ -277,6 +281,7 @@ Messages at QoS 0 are counted, too. They were never acknowledged, so they do not
 
 Examples:
   edge-broker ledger
+  edge-broker ledger --topic mqtt --since 7d
   edge-broker ledger --json                             # with times in ms, and the lost offsets";
 
 /// `edge-broker central retry --help`.

@@ -24,11 +24,9 @@ const NAME_COLUMNS: usize = 14;
 /// Checks the uplinks one after the other, and prints each as soon as it is done.
 pub fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let config = Config::load(&ServeArgs {
-        common: args.common.clone(),
-        config: args.config.clone(),
         central: args.central.clone(),
         uplink: args.uplink.clone(),
-        ..ServeArgs::default()
+        ..args.common.flags()
     })?;
     let say = |text: &str| match args.common.json {
         true => Ok(()),
@@ -49,7 +47,7 @@ fn check_all(
 ) -> Result<Vec<Checked>, Failure> {
     let gateway = Gateway::at(config.storage.dir.clone());
     let running = site_of_gateway(&gateway);
-    if config.uplinks.is_empty() && args.config.is_none() && running.is_some() {
+    if config.uplinks.is_empty() && args.common.config.is_none() && running.is_some() {
         let name = args.name.clone();
         let all: Vec<Checked> = gateway.ask(path::CHECK, &AskCheck { name })?;
         say("checking the uplinks and topics of the running gateway\n")?;

@@ -1,24 +1,22 @@
 //! `check-config [FILE] [--effective]`: what is wrong with a configuration, or what it comes to.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use door::escape;
 use host::failure::{Exit, Failure};
 
 use super::{print, print_json, tell};
-use crate::cli::{CheckConfigArgs, ServeArgs};
+use crate::cli::CheckConfigArgs;
 use crate::config::{Config, Problem, Refused, Source};
 
 /// Checks as `serve` would, without starting anything.
 pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
-    let source = Source::find(args.file.as_deref());
-    let flags = ServeArgs {
-        common: args.common.clone(),
-        ..ServeArgs::default()
-    };
+    let flags = args.common.flags();
+    let source = Source::find(args.file.as_deref().or(args.common.config.as_deref()));
     let text = source.read()?;
     match Config::from_text(&text, &source, &flags) {
-        Ok(config) if args.effective && args.common.json => print_json(&config.effective_json()),
+        Ok(config) if args.effective && args.common.json => print_json(&effective(&config)),
         Ok(config) if args.effective => print(&config.effective()),
         Ok(config) => {
             let found = config.check_files();
@@ -26,6 +24,14 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
         }
         Err(refused) => report(args, &source, refused.problems, &[]),
     }
+}
+
+/// The values by their sections, and beside these the source of each by its path.
+fn effective(config: &Config) -> serde_json::Value {
+    let sources = config.settings().into_iter().map(|it| (it.key, it.source));
+    let mut answer = config.effective_json();
+    answer["sources"] = serde_json::json!(BTreeMap::from_iter(sources));
+    answer
 }
 
 fn report(

@@ -7,12 +7,17 @@ use std::process::ExitCode;
 use admin::api::path;
 use admin::report::{Ledger, LedgerEntry, Report};
 use alarm_codes::AlarmCode;
+use door::escape;
+use edge_site::LossCause;
 use host::failure::Failure;
+use host::nearest::nearest;
 use host::table::{Table, cell};
+use host::times;
 use host::units::{show_count, show_time};
 use serde::Serialize;
 
-use crate::cli::Common;
+use super::tell;
+use crate::cli::ledger::LedgerArgs;
 
 /// The ledger as `status --json` has it, and whether it makes the gateway degraded now.
 #[derive(Serialize)]
@@ -22,26 +27,89 @@ struct Answer {
     ledger: Ledger,
 }
 
+/// The part of the ledger that is asked for.
+struct Selection<'a> {
+    topic: Option<&'a str>,
+    since_ms: Option<i64>,
+}
+
 /// Prints the ledger.
-pub fn run(common: &Common) -> Result<ExitCode, Failure> {
-    let report: Report = common.gateway()?.get(path::STATUS)?;
+pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
+    let since = |text| times::flag("--since", text, door::wall_ms());
+    let selection = Selection {
+        topic: args.topic.as_deref(),
+        since_ms: args.since.as_deref().map(since).transpose()?,
+    };
+    let report: Report = args.common.gateway()?.get(path::STATUS)?;
     let mut alarms = report.alarms.iter();
     let answer = Answer {
         degraded: alarms.any(|alarm| alarm.code == AlarmCode::MessagesDropped),
-        ledger: report.ledger,
+        ledger: selection.of(&report.ledger),
     };
-    common.answer(&answer, shown)
+    if let Some(name) = selection.topic {
+        warn_of_unknown(name, &report);
+    }
+    args.common.answer(&answer, |it| shown(it, &selection))
 }
 
-fn shown(answer: &Answer) -> String {
+/// A typing mistake would otherwise read as "nothing was lost". A deleted topic still has losses.
+fn warn_of_unknown(name: &str, report: &Report) {
+    let of_losses = report.ledger.entries.iter().map(|entry| &*entry.topic);
+    let known = report.topics.iter().map(|it| &*it.name).chain(of_losses);
+    if !known.clone().any(|known| known == name) {
+        let near = nearest(name, known).map(|near| format!("; did you mean {near}?"));
+        let text = format!("no such topic: {name}{}", near.unwrap_or_default());
+        tell(&format!("warning: {}\n", escape(&text)));
+    }
+}
+
+impl Selection<'_> {
+    /// An entry without a topic stays, because its messages may have been of this one.
+    fn of(&self, ledger: &Ledger) -> Ledger {
+        let mut chosen = Ledger::default();
+        let is_of_topic = |name: &str| name.is_empty() || self.topic.is_none_or(|it| it == name);
+        let is_recent = |entry: &LedgerEntry| self.since_ms.is_none_or(|ms| entry.last_ms >= ms);
+        let by_damage = [LossCause::DiskLoss, LossCause::Undecodable].map(LossCause::as_str);
+        for entry in &ledger.entries {
+            if is_of_topic(&entry.topic) && is_recent(entry) {
+                match by_damage.contains(&&*entry.cause) {
+                    true => chosen.lost += entry.count,
+                    false => chosen.shed += entry.count,
+                }
+                chosen.entries.push(entry.clone());
+            }
+        }
+        // Offsets have no time of their own.
+        let is_shown = |name: &str| {
+            let mut entries = chosen.entries.iter();
+            let is_its = |it: &LedgerEntry| it.cause == by_damage[0] && it.topic == name;
+            self.since_ms.is_none() || entries.any(is_its)
+        };
+        let offsets = ledger.lost_offsets.iter();
+        let offsets = offsets.filter(|it| is_of_topic(&it.topic_name) && is_shown(&it.topic_name));
+        chosen.lost_offsets = offsets.cloned().collect();
+        chosen
+    }
+}
+
+fn shown(answer: &Answer, selection: &Selection<'_>) -> String {
     let entries = &answer.ledger.entries;
     if entries.is_empty() {
-        return "no message was lost or dropped\n".to_owned();
+        let topic = selection.topic.map(|name| format!(" of {}", cell(name)));
+        let since = selection
+            .since_ms
+            .map(|ms| format!(" since {}", show_time(ms)));
+        let (topic, since) = (topic.unwrap_or_default(), since.unwrap_or_default());
+        return format!("no message{topic} was lost or dropped{since}\n");
     }
     let mut text = format!("{}\n", table(entries));
     let causes = entries.iter().map(|entry| (&entry.cause, &entry.words));
     for (cause, words) in causes.collect::<BTreeMap<_, _>>() {
         let _ = writeln!(text, "{cause}: {words}\n  {}", remedy(cause));
+    }
+    let began_earlier = |ms| entries.iter().any(|entry| entry.first_ms < ms);
+    if selection.since_ms.is_some_and(began_earlier) {
+        text += "\nA line counts all its messages from FIRST on, also those before --since.\n";
     }
     if answer.degraded {
         text += "\nThe status is DEGRADED for 15 minutes after a drop that you did not choose.\n";
@@ -112,5 +180,43 @@ fn remedy(cause: &str) -> &'static str {
             "Raise storage.bytes_max, or bring the client back: edge-broker sessions."
         }
         _ => "The gateway runs a newer version than this command, which does not know the cause.",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selection_has_its_own_sums_and_says_that_a_line_began_earlier() {
+        let entry = |cause: &str, topic: &str, count, last_ms| LedgerEntry {
+            cause: cause.into(),
+            topic: topic.into(),
+            count,
+            last_ms,
+            ..LedgerEntry::default()
+        };
+        let entries = vec![
+            entry("disk_loss", "a", 1, 10),
+            entry("retention", "a", 2, 30),
+            entry("retention", "b", 4, 30),
+            entry("clean_start", "", 8, 20),
+        ];
+        let all = Ledger {
+            entries,
+            ..Ledger::default()
+        };
+        for (topic, since_ms, sums) in [
+            (None, None, (1, 14)),
+            (Some("a"), None, (1, 10)),
+            (None, Some(20), (0, 14)),
+            (Some("b"), Some(21), (0, 4)),
+        ] {
+            let selection = Selection { topic, since_ms };
+            let (ledger, degraded) = (selection.of(&all), false);
+            assert_eq!((ledger.lost, ledger.shed), sums);
+            let text = shown(&Answer { degraded, ledger }, &selection);
+            assert_eq!(text.contains("before --since"), since_ms.is_some());
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each reads its flags, asks over the admin socket, prints. `serve` and `demo` are elsewhere.
 
+pub mod alive;
 pub mod backup;
 pub mod central;
 pub mod certificate;
@@ -34,14 +35,16 @@ pub mod verify;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Once;
 
 use admin::client::Gateway;
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use serde::Serialize;
 
-use crate::cli::{Common, ServeArgs};
-use crate::config::Config;
+use crate::cli::{Common, ServeArgs, variables};
+use crate::config::{Config, Source, data_dir_in};
+use crate::import::shell_word;
 
 /// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
 ///
@@ -80,12 +83,46 @@ fn print_json<T: Serialize>(answer: &T) -> Result<ExitCode, Failure> {
 }
 
 impl Common {
+    /// The flags and variables that `serve` would have in the place of this command.
+    fn flags(&self) -> ServeArgs {
+        ServeArgs {
+            common: self.clone(),
+            variables: variables(),
+            ..ServeArgs::default()
+        }
+    }
+
+    /// The configuration that `serve` would have.
+    fn load(&self) -> Result<Config, Failure> {
+        Config::load(&self.flags())
+    }
+
     /// `--data`, or else the folder that the configuration on this machine names.
     fn data_folder(&self) -> Result<PathBuf, Failure> {
-        match &self.data {
-            Some(data) => Ok(data.clone()),
-            None => Ok(Config::load(&ServeArgs::default())?.storage.dir),
+        if let Some(data) = &self.data {
+            return Ok(data.clone());
         }
+        let named = self.load().map(|config| config.storage.dir);
+        named.or_else(|failure| self.folder_despite(&failure).ok_or(failure))
+    }
+
+    /// The data folder of a wrong configuration, since a gateway may still run on an earlier one.
+    /// None if it does not exist, or if `--config` names no file: that may mean another gateway.
+    fn folder_despite(&self, failure: &Failure) -> Option<PathBuf> {
+        static TOLD: Once = Once::new();
+        let text = Source::find(self.config.as_deref()).read_leniently();
+        let text = text.or_else(|| self.config.is_none().then(String::new))?;
+        let folder = Some(data_dir_in(&text, &self.flags())).filter(|it| it.is_dir())?;
+        TOLD.call_once(|| {
+            let mistake = failure.message.lines().next().unwrap_or_default();
+            let (folder, file) = (folder.to_string_lossy(), self.config.as_ref());
+            let file = file.map_or(String::new(), |it| format!(" {}", shell_word(it)));
+            let text = format!(
+                "going on with the data folder {folder}; see edge-broker check-config{file}"
+            );
+            tell(&format!("warning: {mistake}\n  {}\n", door::escape(&text)));
+        });
+        Some(folder)
     }
 
     /// The gateway that the command is about.

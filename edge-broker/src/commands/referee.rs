@@ -30,6 +30,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     logger::start(&Log::default());
     let folder = match &args.common.data {
         Some(folder) => folder.clone(),
+        None if args.common.config.is_some() => args.common.load()?.storage.dir.join("referee"),
         None => data_dir_by_default().join("referee"),
     };
     let listen = listen(&args.listen)?;

@@ -71,10 +71,8 @@ async fn ask_gateway(
 /// Opens the log itself: a gateway that runs would send what waits before it could be adopted.
 fn adopt(args: &VerifyArgs, ask: AskVerify, display: &Display) -> Result<Verification, Failure> {
     let config = Config::load(&ServeArgs {
-        common: args.common.clone(),
-        config: args.config.clone(),
         central: args.central.clone(),
-        ..ServeArgs::default()
+        ..args.common.flags()
     })?;
     admin::check::choose(&config.uplinks, ask.uplink.as_deref())?;
     offline::with_log(&config, async |site| {

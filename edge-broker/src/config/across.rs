@@ -22,6 +22,7 @@ impl Config {
         problems.extend(self.listeners(place));
         problems.extend(self.sockets(place));
         problems.extend(self.kafka_listeners(place));
+        problems.extend(self.admin_port(place));
         problems.extend(self.stores(place));
         problems.extend(self.referee(place));
         problems.extend(self.levels(place));
@@ -76,6 +77,16 @@ impl Config {
             })
         });
         problems.collect()
+    }
+
+    fn admin_port(&self, place: &Place<'_>) -> impl Iterator<Item = Problem> {
+        self.admin
+            .contradictions()
+            .into_iter()
+            .map(|(key, remedy)| {
+                let key = format!("admin.{key}");
+                place.problem(&key, format!("{key} {remedy}"))
+            })
     }
 
     /// Two doors cannot share an address, however it is written.

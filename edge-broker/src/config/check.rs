@@ -15,12 +15,12 @@ use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
 pub use self::slips::decode;
-use super::schema::{self, SECTIONS, Schema, Section, UPLINK, key_named, keys_in};
+use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS, key_named, keys_in};
 
 /// One thing that is wrong, and where.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// `path:line`, a flag, or the file alone.
+    /// `path:line`, a variable, a flag, or the file alone.
     pub place: String,
     /// Its line; 0 where it has none. Problems are told in this order.
     #[serde(skip)]
@@ -93,10 +93,18 @@ pub struct Checked {
 }
 
 /// Reads `text`; `place` is how problems name it.
+#[cfg(test)]
 pub fn check(text: &str, place: &str) -> Checked {
+    check_with(text, place, None)
+}
+
+/// Reads `text`; `place` is how problems name it. The first uplink may lack the key `server`,
+/// because a variable has it.
+pub fn check_with(text: &str, place: &str, server: Option<&'static str>) -> Checked {
     let mut reader = Reader {
         text,
         place,
+        server,
         schema: SECTIONS,
         lines: BTreeMap::new(),
         problems: Vec::new(),
@@ -162,6 +170,8 @@ fn descend<'t>(root: &'t mut Table, name: &str, repeated: bool) -> Option<&'t mu
 struct Reader<'a> {
     text: &'a str,
     place: &'a str,
+    /// The key of a server that the next uplink gets from a variable.
+    server: Option<&'static str>,
     /// The sections that can occur where the reader is.
     schema: Schema,
     lines: BTreeMap<String, usize>,
@@ -205,7 +215,12 @@ impl Reader<'_> {
         let (line, mut inner) = (self.line(item.span().start), Table::new());
         self.lines.insert(path.to_owned(), line);
         let table = item.get_ref().as_table();
-        let schema = schema::of_uplink(|key| table.is_some_and(|table| table.contains_key(key)));
+        let has_key = |key: &str| table.is_some_and(|table| table.contains_key(key));
+        let has_server = UPLINKS.iter().any(|(key, _)| has_key(key));
+        if let Some(server) = self.server.take().filter(|_| !has_server) {
+            inner.insert(server.to_owned(), Value::Array(Vec::new()));
+        }
+        let schema = schema::of_uplink(|key| has_key(key) || inner.contains_key(key));
         if let Some((table, schema)) = table.zip(schema) {
             let outer = std::mem::replace(&mut self.schema, schema);
             self.table(UPLINK, path, table, &mut inner);
@@ -387,7 +402,8 @@ fn join(section: &str, key: &str) -> String {
     }
 }
 
-fn shorten(text: &str) -> String {
+/// The beginning of a value, for a message.
+pub fn shorten(text: &str) -> String {
     match text.char_indices().nth(60) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

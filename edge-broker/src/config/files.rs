@@ -11,7 +11,8 @@ use door::{TlsFiles, wall_ms};
 use host::units::show_day;
 use toml::Value;
 
-use super::{Config, Place, Problem, schema};
+use super::sources::name_variables;
+use super::{Config, Problem, schema};
 
 /// systemd fills this folder for a service when it starts it.
 const CREDENTIALS: &str = "/run/credentials/";
@@ -31,23 +32,21 @@ pub struct Findings {
 impl Config {
     /// Loads every file that a key names. Blocks.
     pub fn check_files(&self) -> Findings {
-        let mut findings = Findings::default();
+        let mut findings = Findings {
+            warnings: self.ignored.clone(),
+            ..Findings::default()
+        };
         let mut faults = self.listener_faults(&mut findings.warnings);
         faults.extend(self.uplink_faults());
         faults.extend(users::check_files(&self.bridge.mqtt));
         findings.warnings.extend(users::doubts(&self.bridge.mqtt));
         let named = self.named_files();
-        let place = Place {
-            source: &self.source,
-            lines: &self.lines,
-            flagged_uplink: None,
-        };
         for (key, message) in faults {
             let path = named.iter().find(|(named, _)| *named == key);
             match path.and_then(|(_, path)| doubt(path)) {
                 Some(doubt) => findings.warnings.push(format!("{message}; {doubt}")),
                 None if key == CENTRAL_PASSWORD => findings.warnings.push(message),
-                None => findings.problems.push(place.problem(&key, message)),
+                None => findings.problems.push(self.problem(&key, message)),
             }
         }
         let closed = named
@@ -56,6 +55,14 @@ impl Config {
         findings.warnings.extend(closed);
         findings.problems.sort_by_key(|problem| problem.line);
         findings
+    }
+
+    /// A problem at the line or the variable of a key.
+    fn problem(&self, key: &str, message: String) -> Problem {
+        let line = self.lines.get(key).copied().unwrap_or(0);
+        let mut problem = Problem::at(&self.source.to_string(), line, key, message);
+        name_variables(&mut problem, &self.overrides);
+        problem
     }
 
     /// Each key that names a file, with its path.
@@ -74,7 +81,8 @@ impl Config {
         let kafka = kafka.filter(|(_, one)| !one.address.is_empty());
         let mqtt = mqtt.map(|(at, one)| one.tls_files(at));
         let mut faults = Vec::new();
-        for files in mqtt.chain(kafka.map(|(at, one)| one.tls_files(at))) {
+        let kafka = kafka.map(|(at, one)| one.tls_files(at));
+        for files in mqtt.chain(kafka).chain(self.admin.tls_files()) {
             let placed = |(key, message)| (format!("{}.{key}", files.section), message);
             match files.check() {
                 Ok(not_after) => warnings.extend(not_after.and_then(|end| expired(&files, end))),

@@ -1,7 +1,7 @@
 //! The configuration: where it comes from, what it says, and who gets which part.
 //!
 //! ```text
-//!  file ─▶ check ─▶ values (defaults filled in) ◀─ flags
+//!  file ─▶ check ─▶ values (defaults filled in) ◀─ variables ◀─ flags
 //!                     │
 //!                     ├─▶ Config: typed by the tables of each package
 //!                     └─▶ render: --effective
@@ -15,13 +15,16 @@ mod paths;
 mod render;
 mod schema;
 mod site;
+mod sources;
 mod uplinks;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use admin::AdminSettings;
+use admin::api::SettingSource;
 use admin::uplinks::UplinkConfig;
 use bridge::{BridgeConfig, MqttConfig, RouteConfig};
 use cloud_sync::CentralConfig;
@@ -36,9 +39,11 @@ use toml::{Table, Value};
 
 use crate::cli::ServeArgs;
 pub use check::Problem;
-pub use paths::{Source, data_dir_by_default};
+pub use paths::{Source, data_dir_by_default, data_dir_in};
 use schema::{SECTIONS, UPLINK};
 pub use site::{Disk, site_config, wear_budget};
+use sources::{Overrides, name_variables};
+use variables::Variables;
 
 /// Everything that `serve` is told.
 #[derive(Debug)]
@@ -67,9 +72,12 @@ pub struct Config {
     pub memory: MemorySettings,
     /// `[log]`
     pub log: Log,
+    /// A warning for each variable that looks like a key and is none.
+    pub ignored: Vec<String>,
     values: Table,
-    /// The line of each key that the file has.
+    /// The line of each key that the file has; 0 where a variable sets it.
     lines: BTreeMap<String, usize>,
+    overrides: Overrides,
 }
 
 /// Everything that is wrong with a configuration.
@@ -104,45 +112,66 @@ impl From<Refused> for Failure {
 }
 
 impl Config {
-    /// Reads the file that rules and lays the flags over it.
+    /// Reads the file that rules and lays the variables and the flags over it.
     pub fn load(args: &ServeArgs) -> Result<Config, Failure> {
-        let source = Source::find(args.config.as_deref());
+        let source = Source::find(args.common.config.as_deref());
         Ok(Config::from_text(&source.read()?, &source, args)?)
     }
 
     /// The same from a text.
     pub fn from_text(text: &str, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
-        let mut checked = check::check(text, &source.to_string());
-        checked
-            .problems
-            .extend(lay_flags(&mut checked.values, args));
+        let (variables, mut overrides) = (Variables::of(args), Overrides::new());
+        let mut checked = check::check_with(text, &source.to_string(), variables.server);
+        variables.lay(&mut checked, &mut overrides);
+        let mut problems = checked.problems;
+        problems.extend(lay_flags(&mut checked.values, args, &mut overrides));
+        let flagged_uplink = uplinks::lay_flag(&mut checked.values, &args.uplink);
+        overrides
+            .extend(flagged_uplink.map(|at| flagged(format!("uplink[{at}].mqtt"), "--uplink")));
         let place = Place {
             source,
             lines: &checked.lines,
-            flagged_uplink: uplinks::lay_flag(&mut checked.values, &args.uplink),
+            flagged_uplink,
         };
-        let mut problems = checked.problems;
-        let (config, mut across) = match Config::typed(checked.values, &place) {
+        let mut config = Config::whole(checked.values, &place, problems, overrides)?;
+        config.ignored = variables.warnings;
+        Ok(config)
+    }
+
+    /// Types the values, and adds the mistakes of several keys to those of single ones.
+    fn whole(
+        values: Table,
+        place: &Place<'_>,
+        mut problems: Vec<Problem>,
+        overrides: Overrides,
+    ) -> Result<Config, Refused> {
+        let (config, mut across) = match Config::typed(values, place) {
             Ok(typed) => typed,
             // The rest cannot be looked at; where something is wrong already, it is due to that.
             Err(refused) if problems.is_empty() => return Err(refused),
             Err(_) => return Err(Refused::sorted(problems)),
         };
-        across.extend(config.across(&place));
+        across.extend(config.across(place));
         across.retain(|found| !problems.iter().any(|known| known.hides(found)));
+        for problem in &mut across {
+            name_variables(problem, &overrides);
+        }
         problems.extend(across);
         match problems.is_empty() {
-            true => Ok(config),
+            true => Ok(Config {
+                overrides,
+                ..config
+            }),
             false => Err(Refused::sorted(problems)),
         }
     }
 
-    /// Every key with the value that rules, as a commented file.
+    /// Every key with the value that rules and its source, as a commented file.
     pub fn effective(&self) -> String {
-        render::render(&self.values)
+        render::render(&self.values, &|path| self.source_of(path))
     }
 
-    /// The same as JSON.
+    /// The values as JSON.
     pub fn effective_json(&self) -> serde_json::Value {
         serde_json::to_value(&self.values).unwrap_or_default()
     }
@@ -196,6 +225,8 @@ impl Config {
         Config {
             source: place.source.clone(),
             lines: place.lines.clone(),
+            overrides: Overrides::new(),
+            ignored: Vec::new(),
             storage: sections.storage,
             bridge: BridgeConfig {
                 site_name: sections.site.name.clone(),
@@ -251,8 +282,8 @@ impl Place<'_> {
     }
 }
 
-/// Flags win over the file; all that is wrong with them.
-fn lay_flags(values: &mut Table, args: &ServeArgs) -> Vec<Problem> {
+/// Flags win over the variables and the file; all that is wrong with them.
+fn lay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) -> Vec<Problem> {
     let text = |text: &str| Value::String(text.to_owned());
     let data = args.common.data.as_ref();
     let data = data.map(|dir| text(&dir.to_string_lossy()));
@@ -260,6 +291,7 @@ fn lay_flags(values: &mut Table, args: &ServeArgs) -> Vec<Problem> {
     let servers = (!args.central.is_empty()).then(|| Value::Array(servers.collect()));
     let anonymous = args.allow_anonymous.then(|| text("yes"));
     let mqtt = args.mqtt.as_deref().map(text);
+    let no_socket = mqtt.as_ref().map(|_| text(""));
     let device = args.device.as_deref().map(text);
     let (anybody, kafka) = ("--allow-anonymous", args.kafka.as_deref().map(text));
     let flags = [
@@ -269,15 +301,35 @@ fn lay_flags(values: &mut Table, args: &ServeArgs) -> Vec<Problem> {
         (anybody, "mqtt.listener.allow_anonymous", anonymous.clone()),
         (anybody, "kafka.listener.allow_anonymous", anonymous),
         ("--mqtt", "mqtt.listener.address", mqtt),
+        ("--mqtt", "mqtt.listener.socket", no_socket),
         ("--device", "device.listener", device),
         ("--kafka", "kafka.listener.address", kafka),
     ];
-    let set = |(flag, path, value): (_, _, Option<Value>)| check::set(values, path, value?, flag);
-    let problems = flags.into_iter().filter_map(set).collect();
     for (door, flag) in [("mqtt", &args.mqtt), ("kafka", &args.kafka)] {
         flag.iter().for_each(|_| first_listener_only(values, door));
     }
-    problems
+    let given = flags.into_iter().filter_map(|it| Some((it.0, it.1, it.2?)));
+    let set = |(flag, path, value)| lay_flag(values, flag, path, value, overrides);
+    given.filter_map(set).collect()
+}
+
+/// Sets one key, in a list of tables that of each table.
+fn lay_flag(
+    values: &mut Table,
+    flag: &str,
+    path: &str,
+    value: Value,
+    overrides: &mut Overrides,
+) -> Option<Problem> {
+    let (section, key) = path.rsplit_once('.')?;
+    let tables = render::tables(values, section, 0).into_iter();
+    overrides.extend(tables.map(|(table, _)| flagged(format!("{table}.{key}"), flag)));
+    check::set(values, path, value, flag)
+}
+
+fn flagged(path: String, flag: &str) -> (String, SettingSource) {
+    let flag = flag.to_owned();
+    (path, SettingSource::Flag { flag })
 }
 
 /// `--mqtt` and `--kafka` name the one address, also in the place of a Unix socket; what else the
@@ -288,9 +340,6 @@ fn first_listener_only(values: &mut Table, door: &str) {
         .and_then(|door| door.get_mut("listener"));
     if let Some(list) = listeners.and_then(Value::as_array_mut) {
         list.truncate(1);
-        if let Some(socket) = list.first_mut().and_then(|first| first.get_mut("socket")) {
-            *socket = "".into();
-        }
     }
 }
 

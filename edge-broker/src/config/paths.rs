@@ -7,8 +7,11 @@ use std::path::{Path, PathBuf};
 
 use host::failure::{Exit, Failure};
 use host::machine::{first_folder_in, folder_in};
+use toml::Table;
 
 use super::check::decode;
+use super::variables::Variables;
+use crate::cli::ServeArgs;
 
 /// The configuration of the machine.
 const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
@@ -48,6 +51,16 @@ impl Source {
         }
     }
 
+    /// Its text in whatever encoding; none if it cannot be read.
+    pub fn read_leniently(&self) -> Option<String> {
+        let (Source::File(path) | Source::Variable(path) | Source::System(path)) = self else {
+            return Some(String::new());
+        };
+        let bytes = std::fs::read(path).ok()?;
+        // UTF-16 has a zero beside each letter of ASCII, and a mark at its beginning.
+        Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}', '\u{feff}'], ""))
+    }
+
     /// Its text.
     pub fn read(&self) -> Result<String, Failure> {
         let (path, fix) = match self {
@@ -77,6 +90,28 @@ impl fmt::Display for Source {
             Source::BuiltIn => out.write_str("built-in defaults"),
         }
     }
+}
+
+/// The data folder that a configuration names, whatever else is wrong with it.
+pub fn data_dir_in(text: &str, args: &ServeArgs) -> PathBuf {
+    let variable = Variables::of(args).text("storage", "dir");
+    match variable.map(str::to_owned).or_else(|| dir_line(text)) {
+        Some(dir) if !matches!(&*dir, "" | "auto") => dir.into(),
+        _ => data_dir_by_default(),
+    }
+}
+
+/// Reads each line by itself below its header, so that no mistake hides the lines behind it.
+fn dir_line(text: &str) -> Option<String> {
+    let mut header = "";
+    text.split(['\n', '\r']).map(str::trim).find_map(|line| {
+        if line.starts_with('[') {
+            header = line;
+            return None;
+        }
+        let table: Table = format!("{header}\n{line}").parse().ok()?;
+        Some(table.get("storage")?.get("dir")?.as_str()?.to_owned())
+    })
 }
 
 /// `storage.dir = "auto"`.

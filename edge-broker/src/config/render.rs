@@ -4,7 +4,8 @@
 
 use std::fmt::Write;
 
-use door::toml_string;
+use admin::api::SettingSource;
+use door::{escape, toml_string};
 use host::table::wrap;
 use settings::{Key, Kind};
 use toml::{Table, Value};
@@ -21,41 +22,104 @@ const COMMENT: &str = "# ";
 /// No line is longer.
 const WIDTH: usize = 100;
 
-/// Every key with its value and what it does; one that was left out where that means something is
-/// a comment. The result reads back as the same values.
-pub fn render(values: &Table) -> String {
-    let mut out = String::new();
-    write_sections(&mut out, SECTIONS, values, "");
-    let uplinks = values.get(UPLINK).and_then(Value::as_array);
-    for uplink in uplinks.into_iter().flatten() {
-        let root = Table::from_iter([(UPLINK.to_owned(), uplink.clone())]);
-        let schema = schema::of_uplink(|key| uplink.get(key).is_some());
-        write_sections(&mut out, schema.unwrap_or_default(), &root, "");
+/// Stands above a text in which some value has a source.
+const LEGEND: &str = "# A value without \"from\" is the default.\n\n";
+
+/// Finds the source of a key by its path.
+type Sources<'a> = &'a dyn Fn(&str) -> SettingSource;
+
+/// Every key with its value, its source and what it does; one that was left out where that means
+/// something is a comment. The result reads back as the same values.
+pub fn render(values: &Table, sources: Sources<'_>) -> String {
+    let mut page = Page {
+        text: String::new(),
+        sources,
+        has_source: false,
+    };
+    for (schema, position, root) in roots(values) {
+        page.sections(schema, &root, Some(position));
     }
-    if uplinks.is_none() {
+    if !values.contains_key(UPLINK) {
         for (_, schema) in UPLINKS {
-            let defaults = with_defaults(schema, Table::new());
-            write_sections(&mut out, schema, &defaults, COMMENT);
+            page.sections(schema, &with_defaults(schema, Table::new()), None);
         }
     }
-    out
+    let legend = if page.has_source { LEGEND } else { "" };
+    format!("{legend}{}", page.text)
 }
 
-/// Writes the tables of a schema with `prefix` before each header and key.
-fn write_sections(out: &mut String, schema: Schema, values: &Table, prefix: &str) {
-    for parts in schema.chunk_by(|a, b| a.name == b.name) {
-        match lookup(values, parts[0].name) {
-            Some(Value::Table(table)) => write_section(out, parts, table, prefix),
-            Some(Value::Array(items)) if items.is_empty() => {
+/// The values by their schemas: all but the uplinks, and then each uplink with its position.
+pub fn roots(values: &Table) -> Vec<(Schema, usize, Table)> {
+    let uplinks = values.get(UPLINK).and_then(Value::as_array);
+    let uplinks = uplinks.into_iter().flatten().enumerate().map(|(at, one)| {
+        let schema = schema::of_uplink(|key| one.get(key).is_some());
+        let root = Table::from_iter([(UPLINK.to_owned(), one.clone())]);
+        (schema.unwrap_or_default(), at, root)
+    });
+    let others = (SECTIONS, 0, values.clone());
+    std::iter::once(others).chain(uplinks).collect()
+}
+
+/// The tables of a section with their paths, such as `uplink[1].out[0]`. `position` is that of the
+/// uplink, if the section belongs to one.
+pub fn tables<'t>(root: &'t Table, section: &str, position: usize) -> Vec<(String, &'t Table)> {
+    let path = section.replacen(UPLINK, &format!("{UPLINK}[{position}]"), 1);
+    match lookup(root, section) {
+        Some(Value::Array(items)) => {
+            let items = items.iter().filter_map(Value::as_table).enumerate();
+            items
+                .map(|(at, it)| (format!("{path}[{at}]"), it))
+                .collect()
+        }
+        Some(Value::Table(table)) => vec![(path, table)],
+        _ => Vec::new(),
+    }
+}
+
+struct Page<'a> {
+    text: String,
+    sources: Sources<'a>,
+    has_source: bool,
+}
+
+impl Page<'_> {
+    /// Writes the tables of a schema. Without a position they are only an example.
+    fn sections(&mut self, schema: Schema, root: &Table, position: Option<usize>) {
+        for parts in schema.chunk_by(|a, b| a.name == b.name) {
+            let tables = tables(root, parts[0].name, position.unwrap_or(0));
+            if tables.is_empty() {
                 let mut example = Table::new();
                 parts[0].fill(&mut example);
-                write_section(out, parts, &example, COMMENT);
+                self.section(parts, &example, None);
             }
-            Some(Value::Array(items)) => {
-                let tables = items.iter().filter_map(Value::as_table);
-                tables.for_each(|table| write_section(out, parts, table, prefix));
+            for (path, table) in tables {
+                self.section(parts, table, position.and(Some(&path)));
             }
-            _ => {}
+        }
+    }
+
+    /// Writes one table. Without a path it is only an example.
+    fn section(&mut self, parts: &[Section], table: &Table, path: Option<&str>) {
+        let (section, prefix) = (&parts[0], path.map_or(COMMENT, |_| ""));
+        if !self.text.is_empty() {
+            self.text.push('\n');
+        }
+        let header = match section.repeated || section.name == UPLINK {
+            true => format!("{prefix}[[{}]]", section.name),
+            false => format!("{prefix}[{}]", section.name),
+        };
+        line(&mut self.text, &header, None, section.about);
+        for key in parts.iter().flat_map(Section::keys) {
+            let name = quoted(key.name);
+            let text = match (table.get(key.name), key.unset) {
+                (Some(value), _) => format!("{prefix}{name} = {}", shown(key, value)),
+                (None, Some(unset)) => format!("# {name} = {unset}"),
+                (None, None) => continue,
+            };
+            let source = path.map(|path| (self.sources)(&format!("{path}.{}", key.name)));
+            let source = source.filter(|source| *source != SettingSource::Default);
+            self.has_source |= source.is_some();
+            line(&mut self.text, &text, source.as_ref(), key.about);
         }
     }
 }
@@ -67,41 +131,22 @@ pub fn lookup<'t>(values: &'t Table, name: &str) -> Option<&'t Value> {
     names.try_fold(first, |value, name| value.get(name))
 }
 
-fn write_section(out: &mut String, parts: &[Section], table: &Table, prefix: &str) {
-    let section = &parts[0];
-    if !out.is_empty() {
-        out.push('\n');
-    }
-    let header = match section.repeated || section.name == UPLINK {
-        true => format!("{prefix}[[{}]]", section.name),
-        false => format!("{prefix}[{}]", section.name),
-    };
-    line(out, &header, section.about);
-    for key in parts.iter().flat_map(Section::keys) {
-        let name = quoted(key.name);
-        match (table.get(key.name), key.unset) {
-            (Some(value), _) => {
-                let text = format!("{prefix}{name} = {}", shown(key, value));
-                line(out, &text, key.about);
-            }
-            (None, Some(unset)) => line(out, &format!("# {name} = {unset}"), key.about),
-            (None, None) => {}
-        }
-    }
-}
-
-/// Text and comment on one line; a long comment goes on below itself.
-fn line(out: &mut String, text: &str, about: &str) {
+/// Text and comment on one line; a long comment goes on below itself. A source comes first.
+fn line(out: &mut String, text: &str, source: Option<&SettingSource>, about: &str) {
     let mut text = text;
+    // Writing to a String cannot fail.
+    if let Some(source) = source {
+        let (text, width) = (std::mem::take(&mut text), COMMENT_COLUMN - 1);
+        let _ = writeln!(out, "{text:<width$} # from {}", escape(&source.to_string()));
+    }
     if text.len() >= COMMENT_COLUMN && !about.is_empty() {
         let _ = writeln!(out, "{}", std::mem::take(&mut text));
     }
     for part in wrap(about, WIDTH - COMMENT_COLUMN - 2) {
-        // Writing to a String cannot fail.
         let _ = writeln!(out, "{text:<COMMENT_COLUMN$}# {part}");
         text = "";
     }
-    if about.is_empty() {
+    if about.is_empty() && source.is_none() {
         let _ = writeln!(out, "{text}");
     }
 }

@@ -33,7 +33,7 @@ fn problem(text: &str) -> String {
 
 #[test]
 fn the_sample_file_is_the_defaults_explained() {
-    let rendered = render::render(&defaults());
+    let rendered = read("").unwrap().effective();
     let file = SAMPLE.split_once("\n\n").map_or("", |(_, body)| body);
     assert_eq!(
         file, rendered,

@@ -10,8 +10,8 @@ use toml::{Table, Value};
 
 use super::{Config, Place, Problem, check};
 
-/// The name of the uplink that `--uplink` configures.
-const UPSTREAM: &str = "upstream";
+/// The name of the uplink that `--uplink` or variables add.
+pub(super) const UPSTREAM: &str = "upstream";
 
 /// The `[[uplink]]` sections with their positions in the file. One without a server is left out.
 pub(super) type Sections = Vec<(usize, UplinkConfig)>;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::App;
+use admin::api::SettingSource;
 use admin::report::Doors;
 use alarm_codes::AlarmCode;
 use door::{Anonymous, ClientCertificate, Tls};
@@ -38,6 +39,14 @@ pub fn print_head(config: &Config, name: &str, node: &str) {
         env!("CARGO_PKG_VERSION")
     ));
     print(&format!("configuration   {}", config.source));
+    for setting in config.settings() {
+        if let SettingSource::Variable { variable } = setting.source {
+            print(&format!("variable        {variable}"));
+        }
+    }
+    for warning in &config.ignored {
+        log::warn!("{warning}");
+    }
     print(&format!("data            {}", config.storage.dir.display()));
 }
 

@@ -1,0 +1,64 @@
+//! The source of each value: a default, a line of the file, a variable or a flag. Pure.
+
+use std::collections::BTreeMap;
+
+use admin::api::{Setting, SettingSource};
+
+use super::render::{roots, tables};
+use super::schema::Section;
+use super::{Config, Problem};
+
+/// The keys that a variable or a flag has set, by their paths, such as `route[0].filter`.
+pub type Overrides = BTreeMap<String, SettingSource>;
+
+impl Config {
+    /// Every key with its value and its source, in the order of the file. No key holds a secret.
+    pub fn settings(&self) -> Vec<Setting> {
+        let mut settings = Vec::new();
+        for (schema, position, root) in roots(&self.values) {
+            for parts in schema.chunk_by(|a, b| a.name == b.name) {
+                for (path, table) in tables(&root, parts[0].name, position) {
+                    settings.extend(parts.iter().flat_map(Section::keys).map(|key| {
+                        let path = format!("{path}.{}", key.name);
+                        let value = serde_json::to_value(table.get(key.name)).unwrap_or_default();
+                        let source = self.source_of(&path);
+                        Setting::new(path, value, source)
+                    }));
+                }
+            }
+        }
+        settings
+    }
+
+    pub(super) fn source_of(&self, path: &str) -> SettingSource {
+        match (self.overrides.get(path), self.lines.get(path)) {
+            (Some(source), _) => source.clone(),
+            (None, Some(&line)) => SettingSource::File {
+                file: self.source.to_string(),
+                line,
+            },
+            (None, None) => SettingSource::Default,
+        }
+    }
+}
+
+/// Makes a problem of several keys name the variables among them.
+pub fn name_variables(problem: &mut Problem, overrides: &Overrides) {
+    let table_of = |path| str::rsplit_once(path, '.').unwrap_or((path, ""));
+    let (key, message) = (problem.key.clone(), problem.message.clone());
+    let has_line = problem.line > 0 || overrides.contains_key(&key);
+    for (path, source) in overrides {
+        let SettingSource::Variable { variable } = source else {
+            continue;
+        };
+        let (table, name) = table_of(path);
+        let is_near = table == table_of(&key).0 || table == key;
+        if *path == key {
+            problem.place.clone_from(variable);
+        } else if message.contains(path.as_str())
+            || is_near && (!has_line || message.contains(name))
+        {
+            problem.message += &format!(" ({path} is from {variable})");
+        }
+    }
+}
