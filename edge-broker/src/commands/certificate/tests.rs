@@ -9,6 +9,7 @@ use super::*;
 
 fn common(data: &Path) -> Common {
     Common {
+        config: None,
         data: Some(data.to_owned()),
         json: true,
     }
