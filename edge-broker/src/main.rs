@@ -11,6 +11,7 @@
 mod cli;
 mod commands;
 mod config;
+mod container;
 mod heap;
 mod import;
 mod private;
@@ -31,6 +32,12 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return cli::wrong_usage(&error),
     };
+    if !matches!(
+        cli.command,
+        Command::Serve(_) | Command::Demo(_) | Command::Referee(_)
+    ) {
+        host::signals::keep_defaults_as_first_process();
+    }
     run(cli).unwrap_or_else(|failure| failure.report())
 }
 

@@ -6,6 +6,7 @@
 
 mod backup;
 mod command_line;
+mod container;
 mod dashboard;
 mod doctor;
 mod export;

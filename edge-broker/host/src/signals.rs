@@ -43,6 +43,19 @@ pub const STOP: [i32; 9] = [
 /// They would end a program that does not know them.
 const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
 
+/// Lets signals end a command that is the first process of a container, as they end any other.
+/// The kernel gives that process only the signals that it has a handler for.
+pub fn keep_defaults_as_first_process() {
+    if std::process::id() != 1 {
+        return;
+    }
+    let always = Arc::new(AtomicBool::new(true));
+    for signal in STOP.into_iter().chain([SIGHUP]) {
+        // Without the handler the command still does its work.
+        let _ = flag::register_conditional_shutdown(signal, 128 + signal, always.clone());
+    }
+}
+
 /// The meaning of a signal to the gateway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {

@@ -144,6 +144,9 @@ impl Section {
     /// Adds the default of each key that is missing, but of those that may be left out.
     pub fn fill(&self, table: &mut Table) {
         let mut defaults = (self.defaults)();
+        for (key, value) in crate::container::defaults(self.name) {
+            defaults.insert(key.to_owned(), value.into());
+        }
         for key in self.keys() {
             if let Some(value) = defaults.remove(key.name) {
                 table.entry(key.name).or_insert(value);

@@ -17,6 +17,7 @@ use host::units::{show_count, show_duration};
 use kafka_door::Kafka;
 
 use crate::config::Config;
+use crate::container;
 
 /// Prints one line to stderr.
 pub fn print(line: &str) {
@@ -140,6 +141,16 @@ fn print_kafka(kafka: &Kafka) {
     }
 }
 
+/// The doors of the image let in users only, and a container has no terminal of its own.
+fn print_first_user(app: &App) {
+    let has_users = app.users.accounts.tables().has_passwords();
+    if let Some(exec) = container::exec_words().filter(|_| !has_users) {
+        print(&format!(
+            "users           none yet; add one: {exec} edge-broker user add press-7"
+        ));
+    }
+}
+
 pub fn print_doors(app: &App, doors: &Doors) {
     for door in app.bridge.doors() {
         let rules = (door.anonymous, door.client_certificate);
@@ -147,6 +158,7 @@ pub fn print_doors(app: &App, doors: &Doors) {
         print(&format!("mqtt            {}   {who}", door.url));
     }
     print_kafka(&app.kafka);
+    print_first_user(app);
     if !doors.device.is_empty() {
         let addresses = doors.device.join("  ");
         print(&format!(

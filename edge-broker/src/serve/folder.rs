@@ -13,6 +13,7 @@ use membership::swap;
 use rustix::fs::Access;
 
 use crate::config::{Config, Disk, site_config, wear_budget};
+use crate::container;
 
 /// With this variable the program acts as an earlier version, for trials of an update. A number
 /// says how many format levels earlier.
@@ -48,8 +49,12 @@ pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// The remedy for a folder that systemd may be keeping from the gateway: the unit of the package
-/// makes all but the service's own folders read-only, and hides those of users.
+/// makes all but the service's own folders read-only, and hides those of users. In a container, the
+/// folder that was mounted often belongs to root.
 fn sandbox_fix(dir: &Path) -> Option<String> {
+    if let Some(fix) = container::owner_fix(dir) {
+        return Some(fix);
+    }
     std::env::var_os("INVOCATION_ID")?;
     let own = machine::first_folder_in("STATE_DIRECTORY").and_then(|own| own.canonicalize().ok());
     let nearest = dir.ancestors().find(|folder| folder.exists())?;
@@ -82,6 +87,9 @@ pub struct Folder {
 impl Folder {
     pub fn lock(config: &Config) -> Result<Folder, Failure> {
         let dir = &config.storage.dir;
+        if let Some(warning) = container::volume_warning(dir) {
+            log::warn!("{warning}");
+        }
         let (bytes, _) = machine::filesystem(dir).unwrap_or_default();
         let medium = machine::medium(dir);
         let wear_budget = wear_budget(&config.storage, &medium).words;

@@ -1,0 +1,183 @@
+//! The gateway in its container image: other defaults, and advice that fits a container.
+//!
+//! The image says that it is one by a variable. The mounts tell the rest: whether the data folder
+//! outlives the container, and by which id the engine knows it.
+
+use std::path::Path;
+
+use rustix::fs::Access;
+use rustix::io::Errno;
+
+/// The image sets this to 1.
+const VARIABLE: &str = "EDGE_BROKER_IMAGE";
+
+/// Section, key and default in the image. Nobody reaches a container's own loopback address. Some
+/// engines let every client seem to come from there, so it proves nothing either.
+const DEFAULTS: [(&str, &str, &str); 5] = [
+    ("mqtt.listener", "address", ":1883"),
+    ("mqtt.listener", "allow_anonymous", "no"),
+    ("kafka.listener", "address", ":9092"),
+    ("kafka.listener", "allow_anonymous", "no"),
+    ("admin", "http", ":9883"),
+];
+
+/// Digits of the id of a container or of a volume without a name, and those that engines show.
+const ID_DIGITS: usize = 64;
+const SHORT_ID_DIGITS: usize = 12;
+
+fn is_image() -> bool {
+    std::env::var_os(VARIABLE).is_some_and(|value| value == "1")
+}
+
+/// The keys of a section that have another default in the image; none outside of it.
+pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let changed = DEFAULTS.into_iter();
+    let changed = changed.filter(move |(of, ..)| *of == section && is_image());
+    changed.map(|(_, key, value)| (key, value))
+}
+
+/// The words in front of a command that run it in this container; none outside of the image.
+pub fn exec_words() -> Option<String> {
+    is_image().then(|| exec_words_by(&mounts()))
+}
+
+/// A warning if the data folder is lost with the container.
+pub fn volume_warning(data: &Path) -> Option<String> {
+    let why = is_image().then(|| why_lost(&mounts(), data))??;
+    let data = data.display();
+    Some(format!(
+        "{data} {why}, so all messages and users are lost when this container is replaced; start \
+         it with a named volume: -v edge-broker:{data}"
+    ))
+}
+
+/// The remedy for a mounted folder of another user: the image has no shell and no `chown`.
+pub fn owner_fix(data: &Path) -> Option<String> {
+    let nearest = data.ancestors().find(|folder| folder.exists())?;
+    let is_closed = rustix::fs::access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
+    (is_image() && is_closed).then(|| {
+        let (user, data) = (rustix::process::geteuid().as_raw(), data.display());
+        format!(
+            "in a container, run sudo chown -R {user} on the host, for the folder that is mounted \
+             at {data}; or use a named volume: -v edge-broker:{data}"
+        )
+    })
+}
+
+fn mounts() -> String {
+    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    String::from_utf8_lossy(&table).into_owned()
+}
+
+/// A line of `/proc/self/mountinfo`.
+struct Mount<'a> {
+    /// The folder or file of the filesystem that is mounted.
+    source: &'a str,
+    /// The place at which this process sees it.
+    place: String,
+    filesystem: &'a str,
+}
+
+impl<'a> Mount<'a> {
+    fn parse(line: &'a str) -> Option<Mount<'a>> {
+        let (mount, filesystem) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(3);
+        Some(Mount {
+            source: fields.next()?,
+            place: fields.next()?.replace(r"\040", " "),
+            filesystem: filesystem.split(' ').next()?,
+        })
+    }
+
+    /// The id that stands in its source, below a folder whose name has this ending.
+    fn id_below(&self, ending: &str) -> Option<&'a str> {
+        let is_id = |name: &str| {
+            name.len() == ID_DIGITS && name.bytes().all(|digit| digit.is_ascii_hexdigit())
+        };
+        let names = self.source.split('/');
+        let mut pairs = names.clone().zip(names.skip(1));
+        let found = pairs.find(|(folder, name)| folder.ends_with(ending) && is_id(name));
+        found.map(|(_, id)| id)
+    }
+}
+
+/// Docker and Podman mount `/etc/hostname` from a folder that has the container's id as its name.
+fn exec_words_by(mounts: &str) -> String {
+    let mut mounts = mounts.lines().filter_map(Mount::parse);
+    let hostname = mounts.find(|mount| mount.place == "/etc/hostname");
+    let found = hostname.and_then(|mount| {
+        let id = mount.id_below("containers")?.get(..SHORT_ID_DIGITS)?;
+        let is_podman = mount.source.ends_with("/userdata/hostname");
+        Some((if is_podman { "podman" } else { "docker" }, id))
+    });
+    let (engine, id) = found.unwrap_or(("docker", "CONTAINER"));
+    format!("{engine} exec {id}")
+}
+
+/// The reason for which a folder goes with its container. Of several mounts at one place, the last
+/// hides the others.
+fn why_lost(mounts: &str, data: &Path) -> Option<&'static str> {
+    let mounts = mounts.lines().filter_map(Mount::parse);
+    let above = mounts.filter(|mount| data.starts_with(&mount.place));
+    let mount = above.max_by_key(|mount| mount.place.len())?;
+    if mount.place == "/" {
+        Some("is no volume")
+    } else if matches!(mount.filesystem, "tmpfs" | "ramfs") {
+        Some("is only in memory")
+    } else if mount.source.contains("/kubernetes.io~empty-dir/") {
+        Some("is an emptyDir")
+    } else {
+        // The engine makes such a volume by itself, because the image asks for one.
+        let id = mount.id_below("volumes");
+        id.map(|_| "is a volume without a name")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOT: &str = "700 650 0:50 / / ro,relatime master:1 - overlay overlay rw,lowerdir=/a\n";
+
+    fn table(mounts: &[(&str, &str, &str)]) -> String {
+        let id = "0123456789abcdef".repeat(4);
+        let lines = mounts.iter().map(|(source, place, filesystem)| {
+            let source = source.replace("ID", &id);
+            format!("701 700 8:1 {source} {place} rw - {filesystem} /dev/sda1 rw\n")
+        });
+        ROOT.to_owned() + &lines.collect::<String>()
+    }
+
+    #[test]
+    fn only_a_folder_that_outlives_the_container_passes() {
+        let why = |mounts: &[_]| why_lost(&table(mounts), Path::new("/data/gate way"));
+        let named = ("/var/lib/docker/volumes/plant/_data", "/data", "ext4");
+        let memory = ("/", "/data", "tmpfs");
+        assert_eq!(why(&[named]), None);
+        assert_eq!(why(&[("/", r"/data/gate\040way", "ext4")]), None);
+        assert_eq!(why(&[memory, named]), None);
+        assert_eq!(why(&[named, memory]), Some("is only in memory"));
+        assert_eq!(why(&[]), Some("is no volume"));
+        assert_eq!(why(&[("/srv", "/dat", "ext4")]), Some("is no volume"));
+        for source in [
+            "/var/lib/docker/volumes/ID/_data",
+            "/home/pi/.local/share/containers/storage/volumes/ID/_data",
+        ] {
+            let found = why(&[(source, "/data", "ext4")]);
+            assert_eq!(found, Some("is a volume without a name"));
+        }
+        let of_pod = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/data";
+        assert_eq!(why(&[(of_pod, "/data", "xfs")]), Some("is an emptyDir"));
+        assert_eq!(why_lost("", Path::new("/data")), None, "/proc is missing");
+    }
+
+    #[test]
+    fn the_hint_names_the_engine_and_the_container() {
+        let words = |source| exec_words_by(&table(&[(source, "/etc/hostname", "ext4")]));
+        let of_docker = "/var/lib/docker/containers/ID/hostname";
+        let of_podman = "/containers/overlay-containers/ID/userdata/hostname";
+        assert_eq!(words(of_docker), "docker exec 0123456789ab");
+        assert_eq!(words(of_podman), "podman exec 0123456789ab");
+        assert_eq!(words("/sandboxes/ID/hostname"), "docker exec CONTAINER");
+    }
+}
