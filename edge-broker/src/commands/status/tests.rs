@@ -68,7 +68,7 @@ fn in_trouble() -> Report {
             limits: vec![limit("mqtt.packet_bytes_max", 1)],
             ack_us_p50: Some(6_000),
             ack_us_p99: Some(19_000),
-            ack_times: admin::report::AckTimes::default(),
+            ack_times: AckTimes::default(),
         },
         log: Log {
             end: 9_182_340,
@@ -284,7 +284,7 @@ fn while_the_log_is_opened_there_is_only_a_verdict() {
     let text =
         "NOT STORING  Messages are not stored yet: the log is being opened, for 0 s so far.\n";
     assert_eq!(shown(&report), text);
-    assert_eq!(code(report.verdict.degree), 2);
+    assert_eq!(report.verdict.degree.code(), 2);
 }
 
 #[test]
