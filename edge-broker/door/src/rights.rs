@@ -53,6 +53,9 @@ pub enum Resource<'a> {
     KafkaGroup(&'a str),
     /// A transactional id. The right to write it is the right to do everything with it.
     KafkaTransaction(&'a str),
+    /// A level of the dashboard, such as `$admin/view`. Only a user can have it, and only by a rule
+    /// that begins with `$admin/`.
+    Admin(&'a str),
 }
 
 /// Filters that somebody may use, and filters that he may not.
@@ -184,6 +187,7 @@ impl Rights {
             Resource::PartOf(filter) => side.allows_part_of(filter),
             Resource::Records(filter) => !side.denies_part_of(filter),
             Resource::Everything => side.is_all(),
+            Resource::Admin(name) => self.user.is_some() && side.allows_admin(name),
             _ => side.is_all() || self.allows_of_kafka(action, resource),
         }
     }

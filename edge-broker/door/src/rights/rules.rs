@@ -7,6 +7,9 @@ use crate::{filters_overlap, stands_for};
 /// The names of Kafka's resources begin with this.
 pub(super) const KAFKA: &str = "$kafka/";
 
+/// The names of the dashboard's levels begin with this.
+const ADMIN: &str = "$admin/";
+
 /// The average memory that an allocation takes beyond its size.
 pub(super) const ALLOCATION_BYTES: usize = 16;
 
@@ -98,7 +101,7 @@ impl Side {
     /// Whether a rule denies some of the MQTT topics that a filter matches.
     pub(super) fn denies_part_of(&self, filter: &[u8]) -> bool {
         let denied = self.denied.iter();
-        let mut of_topics = denied.filter(|rule| !rule.filter.starts_with(KAFKA));
+        let mut of_topics = denied.filter(|rule| !rule.is_about(KAFKA) && !rule.is_about(ADMIN));
         of_topics.any(|rule| rule.overlaps(filter))
     }
 
@@ -106,6 +109,12 @@ impl Side {
     pub(super) fn allows_name(&self, name: &str) -> bool {
         let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.names(name));
         is_allowed && !self.denies_name(name)
+    }
+
+    /// Whether it allows a name such as `$admin/view`. No wildcard leads into `$admin`.
+    pub(super) fn allows_admin(&self, name: &str) -> bool {
+        let allows = |rule: &Rule| rule.is_about(ADMIN) && rule.names(name);
+        self.allowed.iter().any(allows) && !self.denies_name(name)
     }
 
     /// A client chooses the ids of its groups, so a slash in one must not get it past the denial of
@@ -124,6 +133,10 @@ impl Side {
 }
 
 impl Rule {
+    fn is_about(&self, prefix: &str) -> bool {
+        self.filter.starts_with(prefix)
+    }
+
     fn reaches(&self, topic: &[u8]) -> bool {
         let skips = |prefix: &&str| topic.starts_with(prefix.as_bytes());
         !self.skips.iter().any(skips)

@@ -261,3 +261,26 @@ fn names_of_kafka_resources_are_allowed_by_filters_and_by_patterns() {
     assert!(!rights.may_read_name("$kafka/topic/payments"));
     assert!(rights.hides_some_of(b"#") && !rights.hides_some_of(b"plant/#"));
 }
+
+#[test]
+fn a_level_of_the_dashboard_needs_a_user_and_a_rule_that_names_it() {
+    let views = |user, allowed: &str, denied: &str| {
+        let list = |all: &str| all.split_whitespace().map(str::to_owned).collect();
+        let rules = Rules {
+            subscribe: list(allowed),
+            deny_subscribe: list(denied),
+            ..Rules::default()
+        };
+        let mut rights = Rights::new(user, "$admin", true);
+        rights.add(&rules, Dollar::Included);
+        rights.allows(Action::Read, Resource::Admin("$admin/view"))
+    };
+    for allowed in ["$admin/view", "$admin/#", "$admin/+", "# $admin/view"] {
+        assert!(views(Some("anna"), allowed, "plant/#"), "{allowed}");
+        assert!(!views(Some("anna"), allowed, "$admin/view"), "{allowed}");
+        assert!(!views(None, allowed, ""), "{allowed}");
+    }
+    for allowed in ["", "#", "+/#", "+/view", "$*", "%c/#", "$admin/act"] {
+        assert!(!views(Some("anna"), allowed, ""), "{allowed}");
+    }
+}
