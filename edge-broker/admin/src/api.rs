@@ -15,9 +15,11 @@ pub use clients::{
     AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
     SessionState, Subscription,
 };
+pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
 
 mod clients;
+mod dashboard;
 mod import;
 mod settings;
 
@@ -96,6 +98,16 @@ pub mod path {
     pub const REMOVE_GATEWAY: &str = "/site/remove";
     /// `()` → `()`.
     pub const PROMOTE: &str = "/site/promote";
+    /// `()` → [`super::Ticket`].
+    pub const TICKET: &str = "/dashboard/ticket";
+    /// `()` → the figures of the last hour and the last day, as columns.
+    pub const HISTORY: &str = "/history";
+    /// `()` → the newest lines of the log, each a [`host::logger::LogLine`].
+    pub const LOG: &str = "/log";
+    /// `()` → `Vec<Setting>`, as the gateway runs.
+    pub const SETTINGS: &str = "/settings";
+    /// The question of [`crate::Program::doctor`] → its answer.
+    pub const DOCTOR: &str = "/doctor";
     /// `()` → [`crate::report::Report`].
     pub const STATUS: &str = "/status";
 }

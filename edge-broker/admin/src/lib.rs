@@ -1,8 +1,8 @@
-//! Internal to edge-broker: commands on a Unix socket, and status, health and metrics over HTTP.
+//! Internal to edge-broker: commands on a Unix socket, and the dashboard and metrics over HTTP.
 //!
 //! ```text
 //!  client ─▶ admin.sock (0600) ──┐             ┌─▶ commands, tail
-//!                                ├─▶ server ───┤
+//!  browser ────▶ localhost:9883 ─┼─▶ server ───┼─▶ dashboard
 //!  Prometheus ─▶ localhost:9883 ─┘             └─▶ app ─▶ parts ─▶ status ─▶ report, metrics
 //! ```
 //! `serve` starts the server before everything else, and gives it the [`App`] once the other parts
@@ -13,6 +13,7 @@ mod app;
 pub mod check;
 pub mod client;
 mod commands;
+mod dashboard;
 mod http;
 mod metrics;
 mod parts;
@@ -26,5 +27,6 @@ pub mod uplinks;
 pub mod verify;
 
 pub use app::{App, Handles};
+pub use dashboard::Program;
 pub use parts::{Facts, Part, Parts, Snapshot, Stage};
 pub use server::{Admin, AdminSettings, Prepared, StartupGate};

@@ -26,7 +26,7 @@ use self::state::{Rules, State};
 use crate::http::Peer;
 use crate::report::{Doors, Report};
 use crate::status::alarms;
-use crate::{App, Part, Snapshot, http, socket};
+use crate::{App, Part, Program, Snapshot, http, socket};
 
 /// Counters are sampled this often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub struct Admin {
     pub doors: Doors,
     state: Arc<State>,
     tasks: Mutex<Vec<Task<()>>>,
-    listeners: Mutex<Vec<(SocketAddr, Task<()>)>>,
+    listeners: Mutex<Vec<Task<()>>>,
     socket: Option<socket::Socket>,
 }
 
@@ -97,8 +97,13 @@ impl Admin {
 
     /// The real addresses of `admin.http`, as they are now.
     pub fn http(&self) -> Vec<String> {
-        let listeners = lock(&self.listeners);
-        listeners.iter().map(|(at, _)| at.to_string()).collect()
+        let addresses = lock(&self.state.addresses);
+        addresses.iter().map(SocketAddr::to_string).collect()
+    }
+
+    /// Gives the dashboard the settings and the examination, which only the program has.
+    pub fn set_program(&self, program: Arc<dyn Program>) {
+        self.state.dashboard.set_program(program);
     }
 
     /// Loads the certificate of new settings and opens their port. `admin.socket` is ignored.
@@ -134,8 +139,8 @@ impl Admin {
             return Ok(Some(Vec::new()));
         }
         let is_own = |at: SocketAddr| {
-            let listeners = lock(&self.listeners);
-            listeners.iter().any(|(own, _)| own.port() == at.port())
+            let addresses = lock(&self.state.addresses);
+            addresses.iter().any(|own| own.port() == at.port())
         };
         match door::bind("admin.http", address) {
             Ok(listeners) => Ok(Some(listeners)),
@@ -171,7 +176,7 @@ impl Admin {
 
     async fn close_http(&self) {
         let listeners = std::mem::take(&mut *lock(&self.listeners));
-        for (_, task) in listeners {
+        for task in listeners {
             task.cancel().await;
         }
     }
@@ -210,7 +215,7 @@ fn bind_http(address: &str) -> Result<Listeners, Failure> {
 
 async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1_u64.. {
-        app.sample().await;
+        state.dashboard.handle_sample(app.sample().await);
         let tls = state.rules().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
             smol::unblock(move || tls.look()).await;
@@ -230,14 +235,14 @@ fn answer_commands<Address>(state: Arc<State>) -> impl FnMut(Stream, Address) {
 }
 
 /// Starts a task for each listener.
-fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<(SocketAddr, Task<()>)> {
-    let start = |(address, listener)| {
+fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
+    *lock(&state.addresses) = listeners.iter().map(|(address, _)| *address).collect();
+    let start = |(_, listener)| {
         let (state, permits) = (state.clone(), http::permits());
         let answer = move |stream, from| {
             http::spawn_if_permitted(&permits, answer_http(state.clone(), stream, from));
         };
-        let accept = door::accept(listener, TcpListener::accept, answer);
-        (address, smol::spawn(accept))
+        smol::spawn(door::accept(listener, TcpListener::accept, answer))
     };
     listeners.into_iter().map(start).collect()
 }

@@ -24,6 +24,12 @@ pub fn check(path: &str, host: &str, more: &[String]) -> Result<(), Refused> {
         .fix("use http://localhost:9883 or an IP address, or add the name to admin.hosts"))
 }
 
+/// Whether a `Host` header names the browser's own machine.
+pub fn is_loopback(host: &str) -> bool {
+    let name = name_of(host);
+    name == "localhost" || name.parse().is_ok_and(|at: IpAddr| at.is_loopback())
+}
+
 /// The name in a `Host` header: in lower case, without port, brackets or a final dot.
 fn name_of(host: &str) -> String {
     let without_port = match host.rsplit_once(':') {

@@ -1,6 +1,6 @@
-//! Answers requests: health and status for everybody, commands on the socket only.
+//! Answers requests: health and status everywhere, the dashboard over TCP, commands on the socket.
 //!
-//! Leaves the commands to `dispatch`, and HTTP itself to `http`.
+//! Leaves the commands to `dispatch`, logins to `dashboard`, and HTTP itself to `http`.
 
 use std::sync::Arc;
 
@@ -11,8 +11,9 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::state::State;
 use super::{dispatch, hosts};
 use crate::App;
-use crate::api::path;
-use crate::http::{Body, Peer, Refused, full, json, respond};
+use crate::api::{BODY_BYTES_MAX, Ticket, path};
+use crate::dashboard::{self, Visit};
+use crate::http::{Body, Peer, Refused, body, full, json, ok, parse, respond};
 
 /// Which door a request came through.
 #[derive(Debug, Clone, Copy)]
@@ -28,21 +29,21 @@ const READING: &str = "GET, HEAD";
 
 /// Answers one request.
 pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -> Response<Body> {
-    if let Err(Refused(status, refusal)) = admit(&state, door, &request) {
-        let mut answer = json(status, &refusal);
-        let close = HeaderValue::from_static("close");
-        answer.headers_mut().insert(CONNECTION, close);
-        return answer;
+    let admitted = admit(&state, door, &request);
+    let closes = admitted.is_err();
+    let answer = match admitted {
+        Ok(()) => Box::pin(enter(&state, door, request)).await,
+        Err(refused) => Err(refused),
+    };
+    let mut answer = answer.unwrap_or_else(|Refused(status, refusal)| json(status, &refusal));
+    let is_wrong_method = answer.status() == StatusCode::METHOD_NOT_ALLOWED;
+    let headers = answer.headers_mut();
+    headers.extend(is_wrong_method.then_some((ALLOW, HeaderValue::from_static(READING))));
+    headers.extend(closes.then_some((CONNECTION, HeaderValue::from_static("close"))));
+    if matches!(door, Door::Http(..)) {
+        dashboard::protect(headers);
     }
-    let answer = Box::pin(enter(&state, door, request)).await;
-    answer.unwrap_or_else(|Refused(status, refusal)| {
-        let mut answer = json(status, &refusal);
-        if status == StatusCode::METHOD_NOT_ALLOWED {
-            let allowed = HeaderValue::from_static(READING);
-            answer.headers_mut().insert(ALLOW, allowed);
-        }
-        answer
-    })
+    answer
 }
 
 /// Checks that a request over TCP fits the settings as they are now.
@@ -59,9 +60,16 @@ fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), R
         let refused = Refused::bad_request("this port speaks TLS (admin.cert_file)");
         return Err(refused.fix("use https:// instead of http://"));
     }
+    hosts::check(
+        request.uri().path(),
+        host_of(request),
+        &rules.settings.hosts,
+    )
+}
+
+fn host_of(request: &Request<Incoming>) -> &str {
     let host = request.headers().get(HOST);
-    let host = host.and_then(|host| host.to_str().ok()).unwrap_or_default();
-    hosts::check(request.uri().path(), host, &rules.settings.hosts)
+    host.and_then(|host| host.to_str().ok()).unwrap_or_default()
 }
 
 /// Waits for the gateway to run. Not for `/health`: a watchdog must not end one that takes long to
@@ -71,13 +79,22 @@ async fn enter(
     door: Door,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refused> {
-    let (gate, name) = (&state.gate, request.uri().path());
-    let app = match name {
+    let (gate, name) = (&state.gate, request.uri().path().to_owned());
+    if let Door::Http(peer, _) = door {
+        if let Some(route) = name.strip_prefix("/api/") {
+            let visit = visit(state, peer, &request);
+            return state.dashboard.answer(&visit, route, request).await;
+        }
+        if let Some(file) = dashboard::file(&name, request.headers()).await {
+            return check_reads(request.method(), &name).map(|()| file);
+        }
+    }
+    let app = match name.as_str() {
         "/health" => gate.app(),
         _ => gate.wait().await,
     };
-    match (app, name) {
-        (Some(app), _) => route(app, door, request).await,
+    match (app, name.as_str()) {
+        (Some(app), name) => route(state, app, (door, name), request).await,
         (None, "/health") => Ok(lamp(Ok(()))),
         (None, "/ready") => Ok(lamp(Err(gate.why()))),
         (None, path::STATUS) => Ok(json(StatusCode::OK, &gate.report())),
@@ -85,29 +102,67 @@ async fn enter(
     }
 }
 
+fn visit(state: &State, peer: Peer, request: &Request<Incoming>) -> Visit {
+    let (rules, app) = (state.rules(), state.gate.app().cloned());
+    Visit {
+        app: app.ok_or_else(|| Box::new(state.gate.report())),
+        peer,
+        asks_localhost: hosts::is_loopback(host_of(request)),
+        allows_actions: rules.settings.actions,
+        tls: rules.tls.clone(),
+    }
+}
+
 async fn route(
+    state: &State,
     app: &Arc<App>,
-    door: Door,
+    (door, name): (Door, &str),
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refused> {
-    let (method, name) = (request.method().clone(), request.uri().path().to_owned());
-    match (method, name.as_str()) {
-        (Method::GET | Method::HEAD, "/health") => Ok(lamp(app.health())),
-        (Method::GET | Method::HEAD, "/ready") => Ok(lamp(app.ready().await)),
-        (Method::GET | Method::HEAD, "/metrics") => Ok(metrics(app).await),
-        (Method::GET | Method::HEAD, path::STATUS) => Ok(json(StatusCode::OK, &app.report().await)),
-        (_, "/health" | "/ready" | "/metrics" | path::STATUS) => Err(Refused::new(
-            StatusCode::METHOD_NOT_ALLOWED,
-            format!("this path only reads: {name}"),
-        )
-        .fix(format!("ask with {READING}"))),
-        (method, _) => match door {
-            Door::Socket if method == Method::POST => dispatch::command(app, &name, request).await,
-            Door::Socket => Err(dispatch::unknown(&name)),
-            Door::Http(..) => Err(Refused::not_found(format!("nothing here: {name}"))
-                .fix("this address answers GET /health /ready /metrics /status")),
-        },
+    if matches!(name, "/health" | "/ready" | "/metrics" | path::STATUS) {
+        check_reads(request.method(), name)?;
     }
+    let board = &state.dashboard;
+    match (door, name) {
+        (_, "/health") => Ok(lamp(app.health())),
+        (_, "/ready") => Ok(lamp(app.ready().await)),
+        (_, "/metrics") => Ok(metrics(app).await),
+        (_, path::STATUS) => ok(&app.report().await),
+        (Door::Http(..), _) => Err(Refused::not_found(format!("nothing here: {name}"))
+            .fix("this address answers GET / /health /ready /metrics /status")),
+        _ if request.method() != Method::POST => Err(dispatch::unknown(name)),
+        (_, path::TICKET) => ok(&ticket(state)?),
+        (_, path::HISTORY) => ok(&board.whole_history()),
+        (_, path::LOG) => ok(&host::logger::recent()),
+        (_, path::SETTINGS) => ok(&board.settings()),
+        (_, path::DOCTOR) => {
+            let question = parse(&body(request, BODY_BYTES_MAX).await?)?;
+            ok(&board.doctor(app, question).await)
+        }
+        _ => dispatch::command(app, name, request).await,
+    }
+}
+
+fn check_reads(method: &Method, name: &str) -> Result<(), Refused> {
+    if matches!(*method, Method::GET | Method::HEAD) {
+        return Ok(());
+    }
+    let text = format!("this path only reads: {name}");
+    Err(Refused::new(StatusCode::METHOD_NOT_ALLOWED, text).fix(format!("ask with {READING}")))
+}
+
+fn ticket(state: &State) -> Result<Ticket, Refused> {
+    let (rules, address) = (state.rules(), door::lock(&state.addresses).first().copied());
+    let address = address.ok_or_else(|| {
+        Refused::conflict("the dashboard is off, because admin.http is empty")
+            .fix("set admin.http = \"localhost:9883\", then: edge-broker reload")
+    })?;
+    Ok(Ticket {
+        address: address.to_string(),
+        tls: rules.tls.is_some(),
+        actions: rules.settings.actions,
+        ..state.dashboard.ticket()?
+    })
 }
 
 async fn metrics(app: &App) -> Response<Body> {

@@ -1,10 +1,12 @@
 //! The settings of the admin server, and the state that all its connections share.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use door::{Tls, TlsFiles, lock};
 
 use super::startup_gate::StartupGate;
+use crate::dashboard::Dashboard;
 
 settings::settings! {
     /// `[admin]`
@@ -63,6 +65,9 @@ pub struct Rules {
 /// The state that all connections share.
 pub struct State {
     pub gate: StartupGate,
+    pub dashboard: Arc<Dashboard>,
+    /// The real addresses of the listeners.
+    pub addresses: Mutex<Vec<SocketAddr>>,
     rules: Mutex<Arc<Rules>>,
 }
 
@@ -75,6 +80,8 @@ impl State {
         };
         State {
             gate,
+            dashboard: Arc::new(Dashboard::new()),
+            addresses: Mutex::default(),
             rules: Mutex::new(Arc::new(rules)),
         }
     }

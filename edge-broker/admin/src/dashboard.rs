@@ -1,0 +1,325 @@
+//! The dashboard: its files, its logins, and the answers under `api/`.
+//!
+//! ```text
+//!  GET  /, /app.js …      the files of the page                 everybody
+//!  POST api/…             status, history, login, logout        everybody
+//!  POST api/view/…        lists without payloads                $admin/view
+//!  POST api/messages/…    payloads that the user may read       $admin/messages
+//!  POST api/act/…         the five actions                      $admin/act and admin.actions
+//! ```
+//! The level is part of the path, so no route can lack its check. Questions are JSON, which a page
+//! of another origin cannot send without CORS. The page itself is in the folder `page`.
+
+mod actions;
+mod files;
+mod history;
+mod lists;
+mod login;
+mod messages;
+mod tokens;
+mod tree;
+mod visitor;
+mod walk;
+
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use door::{Tls, lock, within};
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap};
+use hyper::{Method, Request, Response, StatusCode};
+use serde_json::{Value, json};
+use smol::lock::{Mutex as AsyncMutex, Semaphore};
+
+pub use self::files::{file, protect};
+use self::history::{AskHistory, Columns, History};
+use self::login::Logins;
+use self::tree::Tree;
+use self::visitor::{Level, Visitor};
+use crate::App;
+use crate::api::{Setting, Ticket};
+use crate::http::{self, Body, Peer, Refused, parse};
+use crate::report::Report;
+
+/// Rows of one answer.
+const ROWS_MAX: usize = 100;
+
+/// The body of a request without a login, and with one.
+const OPEN_BODY_BYTES_MAX: usize = 8 << 10;
+const BODY_BYTES_MAX: usize = 1 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Searches of the log that run at the same time, and how long another one waits for its turn.
+const SEARCHES_MAX: usize = 2;
+const SEARCH_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Pages share the report of the last sample while it is no older than this.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// An examination dials the uplinks, so pages share it for this long.
+const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The facts that only the program's own package knows. `serve` hands them in.
+pub trait Program: Send + Sync {
+    /// Every key of the running configuration, with the source of its value.
+    fn settings(&self) -> Vec<Setting>;
+
+    /// The answer of `doctor --json`, from within the gateway. It blocks for some seconds.
+    fn doctor(&self, report: Report, question: Value) -> Value;
+}
+
+/// The circumstances of one request.
+pub struct Visit {
+    /// The gateway, or its report while it starts.
+    pub app: Result<Arc<App>, Box<Report>>,
+    pub peer: Peer,
+    /// Whether the browser's address is a loopback one, as with a tunnel or a published port.
+    pub asks_localhost: bool,
+    /// `admin.actions`.
+    pub allows_actions: bool,
+    /// The certificate of this port.
+    pub tls: Option<Arc<Tls>>,
+}
+
+/// The state of the dashboard, all of it in memory.
+pub struct Dashboard {
+    begun: Instant,
+    program: OnceLock<Arc<dyn Program>>,
+    logins: Logins,
+    history: Mutex<History>,
+    report: Mutex<Option<(Instant, Arc<Report>)>>,
+    examination: Arc<AsyncMutex<Option<(Instant, Value)>>>,
+    searches: Arc<Semaphore>,
+    tree: Arc<AsyncMutex<Tree>>,
+}
+
+impl Dashboard {
+    pub fn new() -> Dashboard {
+        Dashboard {
+            begun: Instant::now(),
+            program: OnceLock::new(),
+            logins: Logins::new(),
+            history: Mutex::default(),
+            report: Mutex::default(),
+            examination: Arc::default(),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+            tree: Arc::default(),
+        }
+    }
+
+    /// Takes the program's side. Later calls change nothing.
+    pub fn set_program(&self, program: Arc<dyn Program>) {
+        let _ = self.program.set(program);
+    }
+
+    /// Takes the report of each second, and drops what has expired.
+    pub fn handle_sample(&self, report: Report) {
+        lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report);
+        *lock(&self.report) = Some((Instant::now(), Arc::new(report)));
+        self.logins.sweep();
+        if let Some(mut tree) = self.tree.try_lock() {
+            tree.forget_if_unused();
+        }
+    }
+
+    /// A ticket for `edge-broker dashboard`, without the addresses.
+    pub fn ticket(&self) -> Result<Ticket, Refused> {
+        self.logins.ticket()
+    }
+
+    /// The whole history, for the bundle of `doctor`.
+    pub fn whole_history(&self) -> Value {
+        let of = |day| self.history(&AskHistory { day, after_s: None });
+        json!({ "hour": of(false), "day": of(true) })
+    }
+
+    fn history(&self, ask: &AskHistory) -> Columns {
+        let zero_ms = door::wall_ms() - self.begun.elapsed().as_millis() as i64;
+        lock(&self.history).columns(ask, zero_ms)
+    }
+
+    pub fn settings(&self) -> Vec<Setting> {
+        let program = self.program.get();
+        program.map(|it| it.settings()).unwrap_or_default()
+    }
+
+    /// Lets the gateway examine itself.
+    pub async fn doctor(&self, app: &App, question: Value) -> Value {
+        let (program, report) = (self.program.get().cloned(), app.report().await);
+        let examine = move || program.map(|program| program.doctor(report, question));
+        smol::unblock(examine).await.unwrap_or_default()
+    }
+
+    /// The same for pages. One examination runs at a time, also if its page is closed meanwhile.
+    async fn shared_examination(self: &Arc<Self>, app: &Arc<App>) -> Value {
+        let mut last = self.examination.lock_arc().await;
+        let is_stale = |(at, _): &(Instant, Value)| at.elapsed() > EXAMINATION_AGE_MAX;
+        if last.as_ref().is_none_or(is_stale) {
+            let (own, app) = (self.clone(), app.clone());
+            let examine = async move {
+                let found = own.doctor(&app, Value::Null).await;
+                let answer = json!({ "time_ms": door::wall_ms(), "examination": found });
+                *last = Some((Instant::now(), answer));
+            };
+            smol::spawn(examine).detach();
+            last = self.examination.lock_arc().await;
+        }
+        last.clone().map(|(_, found)| found).unwrap_or_default()
+    }
+
+    async fn report(&self, app: &App) -> Arc<Report> {
+        let sampled = lock(&self.report).clone();
+        match sampled.filter(|(at, _)| at.elapsed() <= REPORT_AGE_MAX) {
+            Some((_, report)) => report,
+            None => Arc::new(app.report().await),
+        }
+    }
+
+    /// Answers a request for `api/{route}`.
+    pub async fn answer(
+        self: &Arc<Self>,
+        visit: &Visit,
+        route: &str,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Refused> {
+        check_form(&request)?;
+        let (level, name) = Level::of(route);
+        let headers = request.headers().clone();
+        self.admit(visit, &headers, level)?;
+        let bytes_max = level.map_or(OPEN_BODY_BYTES_MAX, |_| BODY_BYTES_MAX);
+        let body = within(BODY_TIMEOUT, http::body(request, bytes_max)).await;
+        let late = || Refused::new(StatusCode::REQUEST_TIMEOUT, "the request did not arrive");
+        let body = body.ok_or_else(late)??;
+        // A right may have been taken away while the body arrived.
+        let answer = match level.zip(self.admit(visit, &headers, level)?) {
+            Some((level, visitor)) => {
+                let asked = self.for_visitor(visit, visitor, (level, name), &headers, &body);
+                Box::pin(asked).await?
+            }
+            None => Box::pin(self.for_everybody(visit, name, &headers, &body)).await?,
+        };
+        Ok(files::json(&answer, headers.get(ACCEPT_ENCODING)))
+    }
+
+    /// The visitor who has the level that a route needs; `None` for an open route.
+    fn admit(
+        &self,
+        visit: &Visit,
+        headers: &HeaderMap,
+        level: Option<Level>,
+    ) -> Result<Option<Visitor>, Refused> {
+        let Some(level) = level else {
+            return Ok(None);
+        };
+        let visitor = self.logins.visitor(visit, headers).ok_or_else(|| {
+            Refused::new(StatusCode::UNAUTHORIZED, "this needs a login")
+                .fix("log in, or open the link that this command prints: edge-broker dashboard")
+        })?;
+        visitor.check(level, visit.allows_actions)?;
+        Ok(Some(visitor))
+    }
+
+    async fn for_everybody(
+        &self,
+        visit: &Visit,
+        name: &str,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<Value, Refused> {
+        match name {
+            "status" => {
+                let status = match &visit.app {
+                    Ok(app) => lists::overview(&*self.report(app).await),
+                    Err(starting) => lists::overview(starting),
+                };
+                Ok(json!({ "status": status, "login": self.logins.describe(visit, headers) }))
+            }
+            "history" => Ok(json!(self.history(&parse(body)?))),
+            "login" => {
+                let (app, ask) = (running(visit)?, parse(body)?);
+                self.logins.log_in(app, visit, headers, ask).await
+            }
+            "logout" => Ok(self.logins.log_out(headers)),
+            _ => Err(no_route(name)),
+        }
+    }
+
+    async fn for_visitor(
+        self: &Arc<Self>,
+        visit: &Visit,
+        visitor: Visitor,
+        route: (Level, &str),
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<Value, Refused> {
+        let (app, tls) = (running(visit)?, visit.tls.as_ref());
+        match route {
+            (Level::View, "doctor") => Ok(self.shared_examination(app).await),
+            (Level::View, "doors") => Ok(lists::doors(app, &*self.report(app).await, tls)),
+            (Level::View, "settings") => Ok(lists::settings(self.settings(), &parse(body)?)),
+            (Level::View, "routes") => Ok(lists::routes(self.settings(), &parse(body)?)),
+            (Level::View, "topics") => Ok(lists::topics(&*self.report(app).await, &parse(body)?)),
+            (Level::View, name) => lists::answer(app, name, &parse(body)?).await,
+            (Level::Messages, name) => self.read_log(app, visitor, name, body).await,
+            (Level::Act, name) => {
+                let who = format!("{visitor} at {}", login::address(visit.peer, headers));
+                actions::act(app, (&visitor, &who), name, body).await
+            }
+        }
+    }
+
+    /// Runs a search on a thread for blocking work, so that no client waits for it.
+    async fn read_log(
+        &self,
+        app: &Arc<App>,
+        visitor: Visitor,
+        name: &str,
+        body: &[u8],
+    ) -> Result<Value, Refused> {
+        let turn = within(SEARCH_WAIT_MAX, self.searches.acquire_arc()).await;
+        let turn = turn.ok_or_else(|| {
+            let text = format!("the gateway runs {SEARCHES_MAX} searches already");
+            Refused::new(StatusCode::TOO_MANY_REQUESTS, text).fix("try again in a moment")
+        })?;
+        let (app, tree) = (app.clone(), self.tree.clone());
+        let (name, body) = (name.to_owned(), body.to_vec());
+        let search = Box::pin(async move {
+            let _turn = turn;
+            match name.as_str() {
+                "search" => messages::search(&app, &visitor, &parse(&body)?).await,
+                "series" => messages::series(&app, &visitor, &parse(&body)?).await,
+                "message" => messages::message(&app, &visitor, &parse(&body)?).await,
+                "retained" => messages::retained(&app, &visitor, &parse(&body)?).await,
+                "tree" => {
+                    tree.lock()
+                        .await
+                        .answer(&app, &visitor, &parse(&body)?)
+                        .await
+                }
+                _ => Err(no_route(&name)),
+            }
+        });
+        smol::unblock(move || smol::block_on(search)).await
+    }
+}
+
+/// A form of another site can send a POST, but not with this content type.
+fn check_form(request: &Request<Incoming>) -> Result<(), Refused> {
+    let kind = request.headers().get(CONTENT_TYPE);
+    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    if request.method() == Method::POST && is_json {
+        return Ok(());
+    }
+    Err(Refused::bad_request("the routes under api/ take JSON")
+        .fix("send a POST with content-type: application/json"))
+}
+
+fn running(visit: &Visit) -> Result<&Arc<App>, Refused> {
+    let app = visit.app.as_ref();
+    app.map_err(|report| Refused::unavailable(&report.verdict.text).fix("ask again in a moment"))
+}
+
+fn no_route(name: &str) -> Refused {
+    Refused::not_found(format!("nothing here: {name}"))
+        .fix("load the page again: the gateway may have been updated")
+}

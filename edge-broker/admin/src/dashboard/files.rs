@@ -1,0 +1,129 @@
+//! The files of the page, and the headers and the compression of all that a browser gets.
+
+use std::io::Write;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use flate2::write::GzEncoder;
+use flate2::{Compression, Crc};
+use hyper::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH,
+    VARY,
+};
+use hyper::{Response, StatusCode};
+use serde_json::Value;
+
+use crate::http::{Body, full, respond};
+
+macro_rules! files {
+    ($($name:literal)*) => {
+        &[$(($name, include_bytes!(concat!("../../page/", $name)))),*]
+    };
+}
+
+static FILES: &[(&str, &[u8])] = files!(
+    "uplot/uPlot.iife.min.js" "uplot/uPlot.min.css" "uplot/LICENSE"
+);
+
+/// The files are compressed when the first one is asked for.
+static PACKED: OnceLock<Vec<Packed>> = OnceLock::new();
+
+struct Packed {
+    etag: String,
+    gzip: Option<Bytes>,
+}
+
+/// A shorter answer fits into one packet anyway.
+const COMPRESSED_BYTES_MIN: usize = 1200;
+
+/// The page needs no inline script or style, and never parses text as HTML.
+const POLICY: &str = "default-src 'self'; frame-ancestors 'self'; base-uri 'none'; \
+                      form-action 'none'; object-src 'none'; require-trusted-types-for 'script'";
+
+/// Adds the headers that every answer over TCP has.
+pub fn protect(headers: &mut HeaderMap) {
+    for (name, value) in [
+        ("content-security-policy", POLICY),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", "no-referrer"),
+        ("cross-origin-resource-policy", "same-origin"),
+        ("cache-control", "no-store"),
+    ] {
+        let value = HeaderValue::from_static(value);
+        headers.entry(name).or_insert(value);
+    }
+}
+
+/// The answer for a file of the page; `None` if `path` is no such file.
+pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
+    let name = path.strip_prefix('/')?;
+    let name = if name.is_empty() { "index.html" } else { name };
+    let position = FILES.iter().position(|(known, _)| *known == name)?;
+    let packed = &smol::unblock(|| PACKED.get_or_init(pack)).await[position];
+    let known = asked.get(IF_NONE_MATCH).and_then(|it| it.to_str().ok());
+    let gzip = packed.gzip.clone();
+    let gzip = gzip.filter(|_| takes_gzip(asked.get(ACCEPT_ENCODING)));
+    let mut answer = match known.is_some_and(|known| known.contains(&packed.etag[2..])) {
+        true => respond(StatusCode::NOT_MODIFIED, kind_of(name), full("")),
+        false => encoded(kind_of(name), gzip, Bytes::from_static(FILES[position].1)),
+    };
+    let headers = answer.headers_mut();
+    headers.insert(ETAG, HeaderValue::from_str(&packed.etag).ok()?);
+    // The browser asks each time, so that an updated gateway never meets an old script.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
+    Some(answer)
+}
+
+/// An answer of `api/…`.
+pub fn json(answer: &Value, encodings: Option<&HeaderValue>) -> Response<Body> {
+    let plain = Bytes::from(answer.to_string());
+    let is_worth_it = plain.len() >= COMPRESSED_BYTES_MIN && takes_gzip(encodings);
+    let gzip = is_worth_it.then(|| compress(&plain, Compression::new(2)));
+    encoded("application/json", gzip.flatten(), plain)
+}
+
+fn encoded(kind: &'static str, gzip: Option<Bytes>, plain: Bytes) -> Response<Body> {
+    let encoding = gzip.is_some().then(|| HeaderValue::from_static("gzip"));
+    let mut answer = respond(StatusCode::OK, kind, full(gzip.unwrap_or(plain)));
+    let header = encoding.map(|encoding| (CONTENT_ENCODING, encoding));
+    answer.headers_mut().extend(header);
+    answer
+}
+
+fn pack() -> Vec<Packed> {
+    let pack_one = |(_, bytes): &(&str, &[u8])| {
+        let mut checksum = Crc::new();
+        checksum.update(bytes);
+        Packed {
+            etag: format!("W/\"{:x}-{:x}\"", bytes.len(), checksum.sum()),
+            gzip: compress(bytes, Compression::best()),
+        }
+    };
+    FILES.iter().map(pack_one).collect()
+}
+
+fn compress(bytes: &[u8], level: Compression) -> Option<Bytes> {
+    let mut encoder = GzEncoder::new(Vec::new(), level);
+    encoder.write_all(bytes).ok()?;
+    encoder.finish().ok().map(Bytes::from)
+}
+
+fn takes_gzip(encodings: Option<&HeaderValue>) -> bool {
+    let listed = encodings.and_then(|it| it.to_str().ok());
+    listed.unwrap_or_default().split(',').any(|encoding| {
+        let (name, weight) = encoding.split_once(';').unwrap_or((encoding, ""));
+        let weight = weight.trim().strip_prefix("q=");
+        name.trim() == "gzip" && weight.is_none_or(|weight| weight.parse() != Ok(0.0))
+    })
+}
+
+fn kind_of(name: &str) -> &'static str {
+    match name.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/plain; charset=utf-8",
+    }
+}

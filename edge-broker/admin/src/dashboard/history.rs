@@ -1,0 +1,157 @@
+//! The figures of the last hour and the last day, for the charts. Pure, and in memory only.
+//!
+//! Times count from the start of the process, so a clock that is set later moves all of them.
+
+use std::collections::VecDeque;
+
+use bridge::AckTimes;
+use serde::{Deserialize, Serialize};
+
+use crate::report::Report;
+
+/// An hour by 5 s, or a day by 2 min. Both together take 46 kB.
+const POINTS_MAX: usize = 720;
+const STEPS_S: [u64; 2] = [5, 120];
+
+/// The body of `api/history`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct AskHistory {
+    pub day: bool,
+    /// The page has the points up to this second.
+    pub after_s: Option<u64>,
+}
+
+/// Points in the form that the charts take.
+#[derive(Debug, Default, PartialEq, Serialize)]
+pub struct Columns {
+    /// The wall clock at second 0.
+    zero_ms: i64,
+    step_s: u64,
+    second: Vec<u64>,
+    in_per_s: Vec<f64>,
+    out_per_s: Vec<f64>,
+    /// The most records that waited for all uplinks together.
+    waiting: Vec<f64>,
+    /// The 99th percentile; none if nothing was acknowledged.
+    ack_ms: Vec<Option<f64>>,
+    disk_bytes: Vec<f64>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Point {
+    second: u64,
+    in_per_s: f32,
+    out_per_s: f32,
+    waiting: f32,
+    ack_ms: Option<f32>,
+    disk_bytes: f32,
+}
+
+#[derive(Default)]
+struct Series {
+    points: VecDeque<Point>,
+    /// The sums and the maximum of the current step, and the number of its samples.
+    current: (Point, u16),
+    acks_before: AckTimes,
+}
+
+#[derive(Default)]
+pub struct History([Series; 2]);
+
+impl History {
+    pub fn handle_report(&mut self, second: u64, report: &Report) {
+        for (series, step_s) in self.0.iter_mut().zip(STEPS_S) {
+            series.add(report);
+            let last = series.points.back();
+            if last.is_none_or(|last| second / step_s > last.second / step_s) {
+                series.close_step(second, report);
+            }
+        }
+    }
+
+    pub fn columns(&self, ask: &AskHistory, zero_ms: i64) -> Columns {
+        let which = usize::from(ask.day);
+        let points = self.0[which].points.iter();
+        let points = points.filter(|point| Some(point.second) > ask.after_s);
+        let column = |of: fn(&Point) -> f32| points.clone().map(|it| round(of(it))).collect();
+        Columns {
+            zero_ms,
+            step_s: STEPS_S[which],
+            second: points.clone().map(|point| point.second).collect(),
+            in_per_s: column(|point| point.in_per_s),
+            out_per_s: column(|point| point.out_per_s),
+            waiting: column(|point| point.waiting),
+            ack_ms: points.clone().map(|it| it.ack_ms.map(round)).collect(),
+            disk_bytes: column(|point| point.disk_bytes),
+        }
+    }
+}
+
+impl Series {
+    fn add(&mut self, report: &Report) {
+        let (sums, samples) = &mut self.current;
+        let forwards = report.uplinks.iter().filter_map(|it| it.forward.as_ref());
+        let waiting: u64 = report.uplinks.iter().map(|it| it.waiting).sum();
+        sums.in_per_s += in_per_s(report) as f32;
+        sums.out_per_s += forwards.map(|it| it.out_per_s).sum::<f64>() as f32;
+        sums.waiting = sums.waiting.max(waiting as f32);
+        *samples += 1;
+    }
+
+    fn close_step(&mut self, second: u64, report: &Report) {
+        let (sums, samples) = std::mem::take(&mut self.current);
+        let acks = report.devices.ack_times;
+        let ack_us = acks.percentile_us_since(&self.acks_before, 99);
+        self.acks_before = acks;
+        if self.points.len() == POINTS_MAX {
+            self.points.pop_front();
+        }
+        self.points.push_back(Point {
+            second,
+            in_per_s: sums.in_per_s / f32::from(samples),
+            out_per_s: sums.out_per_s / f32::from(samples),
+            waiting: sums.waiting,
+            ack_ms: ack_us.map(|us| us as f32 / 1000.0),
+            disk_bytes: report.log.bytes_used as f32,
+        });
+    }
+}
+
+/// Messages a second through all doors.
+pub fn in_per_s(report: &Report) -> f64 {
+    let topics = report.topics.iter();
+    let of_clients = topics.filter(|topic| !edge_site::is_internal(&topic.name));
+    of_clients.fold(0.0, |sum, topic| sum + topic.in_per_s)
+}
+
+/// Three digits are enough for a chart, and take half the bytes.
+fn round(value: f32) -> f64 {
+    format!("{value:.2e}").parse().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::{Topic, Uplink};
+
+    #[test]
+    fn two_days_leave_an_hour_and_a_day_with_mean_rates_and_the_peak_of_the_backlog() {
+        let (mut history, mut report) = (History::default(), Report::default());
+        (report.topics, report.uplinks) = (vec![Topic::default()], vec![Uplink::default()]);
+        for second in 0..=2 * 86_400 {
+            report.topics[0].in_per_s = (second % 5 * 10) as f64;
+            report.uplinks[0].waiting = if second % 120 == 7 { 12_345 } else { 0 };
+            history.handle_report(second, &report);
+        }
+        let ask = |day, after_s| history.columns(&AskHistory { day, after_s }, 0);
+        let (hour, day) = (ask(false, None), ask(true, None));
+        assert_eq!((hour.second.len(), hour.second[0]), (720, 172_800 - 3595));
+        assert_eq!((day.second.len(), day.second[0]), (720, 86_400 + 120));
+        assert_eq!((hour.in_per_s[9], day.in_per_s[9]), (20.0, 20.0));
+        assert_eq!((day.waiting[9], day.ack_ms[9]), (12_300.0, None));
+        assert_eq!(ask(false, Some(172_790)).second, [172_795, 172_800]);
+        let held: usize = history.0.iter().map(|it| it.points.capacity()).sum();
+        assert!(held * size_of::<Point>() < 200_000);
+    }
+}

@@ -1,0 +1,220 @@
+//! The answers without payloads: those of `--json`, filtered, sorted and cut to one page of rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use door::Tls;
+use edge_site::state::{GroupState, State};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{ROWS_MAX, history, no_route};
+use crate::App;
+use crate::api::{AskList, List, Named, Setting, SettingSource};
+use crate::commands::{self, clients, devices, users};
+use crate::http::Refused;
+use crate::report::{Report, Topic};
+
+/// The body of a route that answers with a list.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct AskPage {
+    /// A part of the name, or a pattern with `*`. For retained messages it is an MQTT filter.
+    pub filter: String,
+    pub sort: String,
+    /// Rows before the first one of the answer.
+    pub skip: usize,
+}
+
+impl AskPage {
+    fn pattern(&self) -> String {
+        match self.filter.contains('*') {
+            true => self.filter.clone(),
+            false => format!("*{}*", self.filter),
+        }
+    }
+
+    /// The question of the command that has all rows up to the end of this page.
+    fn as_list(&self) -> AskList {
+        AskList {
+            pattern: self.pattern(),
+            count_max: self.skip.saturating_add(ROWS_MAX),
+            order: self.sort.parse().unwrap_or_default(),
+            topic: None,
+        }
+    }
+
+    /// This page of a list that a command has filtered and sorted.
+    pub fn rest_of<T: Serialize>(&self, list: &List<T>) -> Value {
+        let items = list.items.iter().skip(self.skip).take(ROWS_MAX);
+        json!({ "total": list.total, "items": Vec::from_iter(items) })
+    }
+
+    /// This page of the rows whose name fits the filter.
+    fn page_of<T: Serialize>(&self, mut rows: Vec<T>, name: impl Fn(&T) -> &str) -> Value {
+        let pattern = self.pattern().to_lowercase();
+        rows.retain(|row| door::stands_for(&pattern, name(row).to_lowercase().as_bytes()));
+        self.rest_of(&List {
+            total: rows.len() as u64,
+            items: rows,
+        })
+    }
+}
+
+/// Answers the routes that need only the running gateway.
+pub async fn answer(app: &App, name: &str, ask: &AskPage) -> Result<Value, Refused> {
+    Ok(match name {
+        "clients" => ask.rest_of(&clients::clients(app, ask.as_list()).await),
+        "sessions" => ask.rest_of(&clients::sessions(app, ask.as_list()).await),
+        "subscriptions" => ask.rest_of(&clients::subscriptions(app, ask.as_list()).await),
+        "devices" => ask.page_of(devices::list(app).await?, |device| &device.name),
+        "users" => ask.page_of(users::list(app).await?, |user| &user.name),
+        "groups" => ask.page_of(users::groups(app).await?, |group| &group.name),
+        "consumers" => consumers(app, ask).await?,
+        "topic" => topic(app, &ask.filter).await?,
+        "log" => log_lines(ask),
+        _ => return Err(no_route(name)),
+    })
+}
+
+/// The report without the list of topics, and with no other list longer than a page.
+pub fn overview(report: &Report) -> Value {
+    let (in_per_s, topics) = (history::in_per_s(report), report.topics.len());
+    let mut short = Report {
+        topics: Vec::new(),
+        ..report.clone()
+    };
+    let entries = &mut short.ledger.entries;
+    entries.sort_by_key(|entry| std::cmp::Reverse(entry.last_ms));
+    entries.truncate(ROWS_MAX);
+    short.ledger.lost_offsets.clear();
+    short.alarms.truncate(ROWS_MAX);
+    for uplink in &mut short.uplinks {
+        uplink.topics.retain(|topic| topic.state == "parked");
+        uplink.topics.truncate(ROWS_MAX);
+    }
+    let mut short = json!(short);
+    short["totals"] = json!({
+        "in_per_s": in_per_s,
+        "topics": topics,
+        "alarms": report.alarms.len(),
+        "ledger_entries": report.ledger.entries.len(),
+    });
+    short
+}
+
+/// Parked topics come first unless a column is chosen, and the gateway's own topics last.
+pub fn topics(report: &Report, ask: &AskPage) -> Value {
+    // The report describes a topic by its first uplink, but any uplink may have parked it.
+    let taken = report.uplinks.iter().flat_map(|uplink| &uplink.topics);
+    let parked = taken.filter(|topic| topic.state == "parked");
+    let parked: BTreeMap<_, _> = parked.map(|it| (&it.name, &it.reason)).collect();
+    let figure = |topic: &Topic| match ask.sort.as_str() {
+        "size" => topic.stored_bytes as f64,
+        "rate" => topic.in_per_s,
+        "waiting" => topic.waiting.unwrap_or(0) as f64,
+        _ if parked.contains_key(&topic.name) => 1.0,
+        _ => -f64::from(edge_site::is_internal(&topic.name)),
+    };
+    let mut rows: Vec<&Topic> = report.topics.iter().collect();
+    rows.sort_by(|a, b| figure(b).total_cmp(&figure(a)).then(a.name.cmp(&b.name)));
+    let mut page = ask.page_of(rows, |topic| &topic.name);
+    for row in page["items"].as_array_mut().into_iter().flatten() {
+        row["partitions"] = json!(row["partitions"].as_array().map(Vec::len));
+        let name = row["name"].as_str().unwrap_or_default().to_owned();
+        if let Some(reason) = parked.get(&name) {
+            (row["state"], row["reason"]) = (json!("parked"), json!(reason));
+        }
+    }
+    page
+}
+
+async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
+    let topic = name.to_owned();
+    let mut info = commands::describe(app, &Named { topic }).await?;
+    info.partitions.truncate(ROWS_MAX);
+    Ok(json!(info))
+}
+
+/// The consumer groups of Kafka clients, by name. Only those of the page are summed up.
+async fn consumers(app: &App, ask: &AskPage) -> Result<Value, Refused> {
+    let (pattern, skip) = (ask.pattern(), ask.skip);
+    let page = move |state: &State| {
+        let groups = state.coordinated.groups.iter();
+        let groups = groups.filter(|(id, _)| door::stands_for(&pattern, id.as_bytes()));
+        let items = groups.clone().skip(skip).take(ROWS_MAX);
+        let items = Vec::from_iter(items.map(|(id, group)| consumer(state, id, group)));
+        json!({ "total": groups.count(), "items": items })
+    };
+    app.site.ask(page).await.map_err(Refused::unavailable)
+}
+
+fn consumer(state: &State, id: &str, group: &GroupState) -> Value {
+    let mut lags = BTreeMap::<&str, u64>::new();
+    for (tp, committed) in &group.offsets {
+        if let Some((marks, topic)) = state.partition(*tp).zip(state.topics.get(&tp.topic)) {
+            let lag = marks.records_between(committed.offset.max(marks.start), marks.end);
+            *lags.entry(&topic.name).or_default() += lag;
+        }
+    }
+    json!({
+        "group": id,
+        "members": group.generation.members.len() + group.consumers.members.len(),
+        "lag": lags.values().sum::<u64>(),
+        "topics": BTreeMap::from_iter(lags.iter().take(ROWS_MAX)),
+    })
+}
+
+/// Newest first. With the sort `problems`, only warnings and errors.
+fn log_lines(ask: &AskPage) -> Value {
+    let mut lines = host::logger::recent();
+    lines.reverse();
+    lines.retain(|line| ask.sort != "problems" || matches!(&*line.level, "error" | "warn"));
+    ask.page_of(lines, |line| &line.text)
+}
+
+/// With the sort `changed`, only the settings that somebody has set.
+pub fn settings(mut all: Vec<Setting>, ask: &AskPage) -> Value {
+    all.retain(|setting| ask.sort != "changed" || setting.source != SettingSource::Default);
+    ask.page_of(all, |setting| &setting.key)
+}
+
+/// The `[[route]]` sections, in the order of the file.
+pub fn routes(settings: Vec<Setting>, ask: &AskPage) -> Value {
+    let mut routes = BTreeMap::<usize, Value>::new();
+    for Setting { key, value, .. } in settings {
+        let place = key
+            .strip_prefix("route[")
+            .and_then(|it| it.split_once("]."));
+        if let Some((Ok(number), name)) = place.map(|(number, name)| (number.parse(), name)) {
+            routes.entry(number).or_default()[name] = value;
+        }
+    }
+    let routes = routes.into_values().collect();
+    ask.page_of(routes, |it| it["filter"].as_str().unwrap_or_default())
+}
+
+/// Every listener, with the end of its certificate.
+pub fn doors(app: &App, report: &Report, own: Option<&Arc<Tls>>) -> Value {
+    let row = |door: &str, address: &str, tls: Option<&Arc<Tls>>| {
+        json!({
+            "door": door,
+            "address": address,
+            "tls": tls.is_some(),
+            "certificate_end_s": tls.and_then(|tls| tls.not_after()),
+            "fault": tls.and_then(|tls| tls.fault()),
+        })
+    };
+    let mut rows = Vec::new();
+    for door in app.bridge.doors().iter() {
+        rows.push(row("MQTT", &door.url, door.tls()));
+    }
+    for door in app.kafka.listeners.iter() {
+        rows.push(row("Kafka", &door.address.to_string(), door.tls()));
+    }
+    let doors = &report.doors;
+    rows.extend(doors.device.iter().map(|at| row("Devices", at, None)));
+    rows.extend(doors.http.iter().map(|at| row("HTTP", at, own)));
+    rows.extend((!doors.socket.is_empty()).then(|| row("Commands", &doors.socket, None)));
+    json!({ "total": rows.len(), "items": rows })
+}

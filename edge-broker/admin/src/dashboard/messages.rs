@@ -1,0 +1,339 @@
+//! The answers with payloads: a search of the log, a series of numbers, and single messages.
+//!
+//! Rights are asked before a record is compared with anything, so a search tells nothing about the
+//! contents of records that its user may not read.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use door::rights::{Action, Resource};
+use edge_site::{LETTERS, RecordView, Topic, TopicId};
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::ROWS_MAX;
+use super::lists::AskPage;
+use super::visitor::Visitor;
+use super::walk::{self, Places, Progress, Span, Walk};
+use crate::App;
+use crate::api::AskList;
+use crate::commands::{self, clients};
+use crate::http::Refused;
+use crate::record::Blob;
+
+/// The most that one search reads. A page that follows new messages asks often, and gets less.
+const SEARCH_BYTES_MAX: usize = 32_000_000;
+pub const FOLLOW_BYTES_MAX: usize = 4_000_000;
+
+const POINTS_MAX: usize = 2000;
+const TEXT_BYTES_MAX: usize = 256;
+
+/// A payload is cut after so many bytes in a list, and on its own.
+const LISTED_BYTES_MAX: usize = 1000;
+const SHOWN_BYTES_MAX: usize = 1_000_000;
+
+/// The same for a key or a header, and the most headers.
+const LABEL_BYTES_MAX: usize = 256;
+const HEADERS_MAX: usize = 32;
+
+/// The body of `api/messages/search` and `api/messages/series`. Empty texts match everything.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct AskSearch {
+    pub topic: String,
+    pub mqtt: String,
+    pub key: String,
+    /// A part of the payload, in any case of its ASCII letters.
+    pub text: String,
+    pub since_ms: Option<i64>,
+    pub until_ms: Option<i64>,
+    /// The `before` of an earlier answer, for older messages.
+    pub before: Option<Places>,
+    /// The `after` of an earlier answer, for newer ones.
+    pub after: Option<Places>,
+    /// For a series: the JSON pointer to the number, or "" if the payload is one.
+    pub pointer: String,
+}
+
+/// The body of `api/messages/message`.
+#[derive(Deserialize)]
+pub struct AskMessage {
+    topic: String,
+    partition: u32,
+    offset: i64,
+}
+
+/// Decides which records a visitor may read: those that an MQTT or a Kafka client would get.
+struct Reader<'a> {
+    app: &'a App,
+    visitor: &'a Visitor,
+    /// The topics that it may read as a Kafka client.
+    whole: HashSet<TopicId>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(app: &'a App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> Reader<'a> {
+        let reads_whole = |topic: &&Arc<Topic>| {
+            let routed = || {
+                Vec::from_iter(
+                    app.bridge
+                        .filters_of(&topic.name)
+                        .into_iter()
+                        .map(Vec::from),
+                )
+            };
+            let resource = match topic.is_internal() {
+                true => Resource::Everything,
+                false => Resource::KafkaTopic(&topic.name, &routed),
+            };
+            visitor.allows(Action::Read, resource)
+        };
+        let whole = topics.iter().filter(reads_whole).map(|it| it.id).collect();
+        Reader {
+            app,
+            visitor,
+            whole,
+        }
+    }
+
+    /// `None` if the visitor may not read the record, and else its MQTT topic if it has one.
+    fn open<'r>(&self, topic: &Topic, record: &RecordView<'r>) -> Option<Option<Cow<'r, [u8]>>> {
+        let name = mqtt_topic(self.app, topic, record);
+        let subscribes = |name: &[u8]| self.visitor.allows(Action::Read, Resource::Topic(name));
+        let by_mqtt = || !topic.is_internal() && name.as_deref().is_some_and(subscribes);
+        (self.whole.contains(&topic.id) || by_mqtt()).then_some(name)
+    }
+}
+
+/// The MQTT topic under which subscribers get a record.
+pub fn mqtt_topic<'r>(app: &App, topic: &Topic, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+    let named = record.headers().find(|(name, _)| *name == b"mqtt.topic");
+    match named.and_then(|(_, name)| name) {
+        // The routes know no names with `$`, and no route leads to the dead letters.
+        Some(name) if name.starts_with(b"$") || topic.is_internal() => Some(name.into()),
+        _ => {
+            let topics = app.bridge.mqtt_topics(&topic.name);
+            topics.of(record).map(|name| name.into_owned().into())
+        }
+    }
+}
+
+/// One topic by its name, or for "" all topics of clients.
+pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
+    let all = app.site.topics();
+    if name.is_empty() {
+        return Ok(all.iter().filter(|it| !it.is_internal()).cloned().collect());
+    }
+    match all.get(name) {
+        Some(topic) if topic.is_internal() && name != LETTERS => {
+            let text = format!("the gateway's own topics are not shown here: {name}");
+            Err(Refused::new(StatusCode::FORBIDDEN, text))
+        }
+        Some(topic) => Ok(vec![topic.clone()]),
+        None => Err(commands::unknown_topic(app, name)),
+    }
+}
+
+/// The offsets that a question is about, and the places at which newer records will begin.
+pub async fn spans(app: &App, topics: &[Arc<Topic>], ask: &AskSearch) -> (Vec<Span>, Places) {
+    let (mut spans, mut ends) = (Vec::new(), Places::new());
+    for topic in topics {
+        for partition in 0..topic.partitions {
+            if let Some((span, end)) = span(app, topic, partition, ask).await {
+                walk::note(&mut ends, &span, end);
+                spans.push(span);
+            }
+        }
+    }
+    (spans, ends)
+}
+
+async fn span(app: &App, topic: &Arc<Topic>, number: u32, ask: &AskSearch) -> Option<(Span, i64)> {
+    let partition = topic.partition(number);
+    let marks = app.site.marks(partition)?;
+    let (start, end) = (marks.start, marks.stable_end);
+    let place = |places: &Places| {
+        let offset = places
+            .get(&*topic.name)
+            .and_then(|it| it.get(number as usize));
+        offset.copied().unwrap_or(0)
+    };
+    // If the time cannot be looked up, more is read, and each record's time decides.
+    let at_time = async |ms: i64| {
+        let found = app.site.offset_for_timestamp(partition, ms).await.ok()?;
+        Some(found.unwrap_or(end))
+    };
+    let floor = match (&ask.after, ask.since_ms) {
+        (Some(after), _) => Some(place(after)),
+        (None, Some(ms)) => at_time(ms).await,
+        (None, None) => None,
+    };
+    let next = match (&ask.before, ask.until_ms) {
+        (Some(before), _) => Some(place(before)),
+        (None, Some(ms)) => at_time(ms).await,
+        (None, None) => None,
+    };
+    let span = Span {
+        topic: topic.clone(),
+        partition: number,
+        floor: floor.unwrap_or(start).max(start),
+        next: next.unwrap_or(end).min(end),
+    };
+    Some((span, end))
+}
+
+impl AskSearch {
+    fn check(&self) -> Result<(), Refused> {
+        if self.text.len() > TEXT_BYTES_MAX {
+            let text = format!("the text to search for has more than {TEXT_BYTES_MAX} bytes");
+            return Err(Refused::bad_request(text).fix("search for a part of it"));
+        }
+        check_filter(&self.mqtt)
+    }
+
+    fn matches(&self, record: &RecordView<'_>, mqtt: Option<&[u8]>) -> bool {
+        let times = self.since_ms.unwrap_or(i64::MIN)..self.until_ms.unwrap_or(i64::MAX);
+        let fits = |name| door::fits(self.mqtt.as_bytes(), name, |_| ());
+        let (text, value) = (self.text.as_bytes(), record.value.unwrap_or_default());
+        let is_text = |part: &[u8]| part.eq_ignore_ascii_case(text);
+        times.contains(&record.timestamp_ms)
+            && (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
+            && (self.mqtt.is_empty() || mqtt.is_some_and(fits))
+            && (text.is_empty() || value.windows(text.len()).any(is_text))
+    }
+}
+
+/// Checks an MQTT filter that may be empty.
+pub fn check_filter(filter: &str) -> Result<(), Refused> {
+    match filter {
+        "" => Ok(()),
+        filter => door::check_filter(filter).map_err(Refused::bad_request),
+    }
+}
+
+/// The newest matches that `make` turns into an item, with the progress of the search.
+async fn find(
+    app: &App,
+    visitor: &Visitor,
+    (ask, count): (&AskSearch, usize),
+    make: impl Fn(&Span, &RecordView<'_>, Option<&[u8]>) -> Option<Value>,
+) -> Result<Value, Refused> {
+    ask.check()?;
+    let topics = topics(app, &ask.topic)?;
+    let reader = Reader::new(app, visitor, &topics);
+    let (spans, ends) = spans(app, &topics, ask).await;
+    let pick = |span: &Span, record: &RecordView<'_>| {
+        let mqtt = reader.open(&span.topic, record)?;
+        let matches = ask.matches(record, mqtt.as_deref());
+        matches.then(|| make(span, record, mqtt.as_deref()))?
+    };
+    let follows = ask.after.as_ref();
+    let bytes_max = follows.map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
+    let walk = Walk::new(&app.site, bytes_max, pick);
+    let (items, progress): (_, Progress) = walk.run(spans, count).await;
+    let mut answer = json!(progress);
+    (answer["items"], answer["after"]) = (items.into(), json!(ends));
+    Ok(answer)
+}
+
+pub async fn search(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
+    find(app, visitor, (ask, ROWS_MAX), |span, record, mqtt| {
+        Some(line(span, record, mqtt, LISTED_BYTES_MAX))
+    })
+    .await
+}
+
+/// Pairs of a time and a number.
+pub async fn series(app: &App, visitor: &Visitor, ask: &AskSearch) -> Result<Value, Refused> {
+    find(app, visitor, (ask, POINTS_MAX), |_, record, _| {
+        let short = record.value.filter(|it| it.len() <= SHOWN_BYTES_MAX)?;
+        let payload: Value = serde_json::from_slice(short).ok()?;
+        let number = payload.pointer(&ask.pointer)?.as_f64()?;
+        Some(json!([record.timestamp_ms, number]))
+    })
+    .await
+}
+
+/// One message with more of its payload than a list has.
+pub async fn message(app: &App, visitor: &Visitor, ask: &AskMessage) -> Result<Value, Refused> {
+    let topics = topics(app, &ask.topic)?;
+    let reader = Reader::new(app, visitor, &topics);
+    let (mut spans, _) = spans(app, &topics, &AskSearch::default()).await;
+    spans.retain_mut(|span| {
+        let is_there = (span.floor..span.next).contains(&ask.offset);
+        (span.floor, span.next) = (ask.offset, ask.offset.saturating_add(1));
+        is_there && *span.topic.name == *ask.topic && span.partition == ask.partition
+    });
+    let pick = |span: &Span, record: &RecordView<'_>| {
+        let mqtt = reader.open(&span.topic, record)?;
+        Some(line(span, record, mqtt.as_deref(), SHOWN_BYTES_MAX))
+    };
+    let walk = Walk::new(&app.site, SEARCH_BYTES_MAX, pick);
+    let found = walk.run(spans, 1).await.0.pop();
+    found.ok_or_else(|| Refused::not_found("this message is gone, or not for this user"))
+}
+
+/// The retained messages of a filter that the visitor may subscribe to.
+pub async fn retained(app: &App, visitor: &Visitor, ask: &AskPage) -> Result<Value, Refused> {
+    let pattern = Some(ask.filter.as_str()).filter(|filter| !filter.is_empty());
+    let pattern = pattern.unwrap_or("#").to_owned();
+    if !visitor.allows(Action::Read, Resource::Filter(pattern.as_bytes())) {
+        let text = format!("{visitor} may not subscribe to all of {pattern:.256?}");
+        let refused = Refused::new(StatusCode::FORBIDDEN, text);
+        return Err(refused.fix("enter a filter that one of its rules allows"));
+    }
+    let question = AskList {
+        pattern,
+        count_max: ask.skip.saturating_add(ROWS_MAX),
+        ..AskList::default()
+    };
+    let mut list = clients::retained(app, question).await?;
+    list.items.drain(..ask.skip.min(list.items.len()));
+    list.items
+        .retain(|it| visitor.allows(Action::Read, Resource::Topic(it.topic.as_bytes())));
+    Ok(json!(list))
+}
+
+/// A record as `tail --json` has it, with its MQTT topic and the true size of its payload.
+fn line(span: &Span, record: &RecordView<'_>, mqtt: Option<&[u8]>, bytes_max: usize) -> Value {
+    let headers = record.headers().take(HEADERS_MAX);
+    let headers = headers.map(|(name, value)| (label(name), value.map(label)));
+    json!({
+        "topic": &*span.topic.name,
+        "partition": span.partition,
+        "offset": record.offset,
+        "timestamp_ms": record.timestamp_ms,
+        "mqtt_topic": mqtt.map(label),
+        "key": record.key.map(label),
+        "value": record.value.map(|value| beginning(value, bytes_max)),
+        "value_bytes": record.value.map_or(0, <[u8]>::len),
+        "headers": Vec::from_iter(headers),
+        "header_count": record.headers().count(),
+    })
+}
+
+/// A key or a header. One that is cut ends with an ellipsis.
+fn label(bytes: &[u8]) -> Blob {
+    let more = if bytes.len() > LABEL_BYTES_MAX {
+        "…"
+    } else {
+        ""
+    };
+    match beginning(bytes, LABEL_BYTES_MAX) {
+        Blob::Text(text) => Blob::Text(text + more),
+        Blob::Hex { hex } => Blob::Hex { hex: hex + more },
+    }
+}
+
+/// The first bytes of a payload. A text stays one although the cut falls within a letter.
+pub fn beginning(bytes: &[u8], bytes_max: usize) -> Blob {
+    let Some(cut) = bytes.get(..bytes_max).filter(|it| it.len() < bytes.len()) else {
+        return Blob::new(bytes);
+    };
+    match std::str::from_utf8(cut) {
+        Err(error) if error.error_len().is_none() => Blob::new(&cut[..error.valid_up_to()]),
+        _ => Blob::new(cut),
+    }
+}

@@ -1,0 +1,108 @@
+//! A table of secrets that expire, for logins and for tickets. Pure.
+
+use std::collections::VecDeque;
+
+/// A random token.
+pub type Secret = [u8; 24];
+
+/// Values by their secrets, oldest first.
+pub struct Tokens<T> {
+    lifetime_ms: u64,
+    count_max: usize,
+    entries: VecDeque<Entry<T>>,
+}
+
+struct Entry<T> {
+    secret: Secret,
+    end_ms: u64,
+    value: T,
+}
+
+impl<T> Entry<T> {
+    /// Takes the same time wherever the secrets differ.
+    fn opens_with(&self, now_ms: u64, secret: &Secret) -> bool {
+        bool::from(subtle::ConstantTimeEq::ct_eq(&self.secret[..], secret)) && now_ms < self.end_ms
+    }
+}
+
+impl<T> Tokens<T> {
+    pub fn new(lifetime_ms: u64, count_max: usize) -> Tokens<T> {
+        Tokens {
+            lifetime_ms,
+            count_max,
+            entries: VecDeque::new(),
+        }
+    }
+
+    /// Adds an entry. In a full table it replaces the oldest.
+    pub fn insert(&mut self, now_ms: u64, secret: Secret, value: T) {
+        self.make_room(self.count_max, |_| true);
+        let end_ms = now_ms + self.lifetime_ms;
+        self.entries.push_back(Entry {
+            secret,
+            end_ms,
+            value,
+        });
+    }
+
+    /// Removes the oldest entry of a kind, if there are `count_max` of them.
+    pub fn make_room(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
+        let entries = self.entries.iter().enumerate();
+        let mut of_kind = entries.filter(|(_, entry)| is_of_kind(&entry.value));
+        if let Some((oldest, _)) = of_kind.next()
+            && 1 + of_kind.count() >= count_max
+        {
+            self.entries.remove(oldest);
+        }
+    }
+
+    pub fn get(&self, now_ms: u64, secret: &Secret) -> Option<&T> {
+        let mut entries = self.entries.iter();
+        let found = entries.find(|entry| entry.opens_with(now_ms, secret))?;
+        Some(&found.value)
+    }
+
+    pub fn take(&mut self, now_ms: u64, secret: &Secret) -> Option<T> {
+        let mut entries = self.entries.iter();
+        let position = entries.position(|entry| entry.opens_with(now_ms, secret))?;
+        Some(self.entries.remove(position)?.value)
+    }
+
+    /// Removes the entries that have expired, and those that `keep` refuses.
+    pub fn retain(&mut self, now_ms: u64, mut keep: impl FnMut(&mut T) -> bool) {
+        self.entries
+            .retain_mut(|entry| now_ms < entry.end_ms && keep(&mut entry.value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Tokens;
+
+    #[test]
+    fn a_token_holds_until_its_end_and_can_be_taken_once() {
+        let mut tokens = Tokens::new(60_000, 4);
+        tokens.insert(1000, [1; 24], "anna");
+        assert_eq!(tokens.get(60_999, &[1; 24]), Some(&"anna"));
+        assert_eq!(tokens.get(1000, &[2; 24]), None);
+        assert_eq!(tokens.take(61_000, &[1; 24]), None);
+        assert_eq!(tokens.take(2000, &[1; 24]), Some("anna"));
+        assert_eq!(tokens.take(2000, &[1; 24]), None);
+    }
+
+    #[test]
+    fn one_user_replaces_its_own_tokens_and_a_full_table_the_oldest() {
+        let mut tokens = Tokens::new(60_000, 4);
+        let held = |tokens: &Tokens<_>| {
+            Vec::from_iter((0..20).filter(|number| tokens.get(0, &[*number; 24]).is_some()))
+        };
+        tokens.insert(0, [0; 24], "anna");
+        for number in 1..10 {
+            tokens.make_room(2, |user| *user == "ben");
+            tokens.insert(0, [number; 24], "ben");
+        }
+        assert_eq!(held(&tokens), [0, 8, 9]);
+        (10..12).for_each(|number| tokens.insert(0, [number; 24], "carl"));
+        assert_eq!(held(&tokens), [8, 9, 10, 11]);
+    }
+}

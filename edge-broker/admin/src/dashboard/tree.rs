@@ -1,0 +1,268 @@
+//! The tree of MQTT topics with their last values.
+//!
+//! Nothing is kept on the path of a message. The tree is made from the retained messages and the
+//! end of the log when somebody looks at it, all pages share it, and it is dropped when nobody does.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+use door::rights::{Action, Resource};
+use edge_site::RecordView;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::ROWS_MAX;
+use super::messages::{self, AskSearch, FOLLOW_BYTES_MAX, beginning};
+use super::visitor::Visitor;
+use super::walk::{Places, Progress, Span, Walk};
+use crate::App;
+use crate::api::AskList;
+use crate::commands::clients;
+use crate::http::Refused;
+use crate::record::Blob;
+
+/// With these limits the tree takes 2 MB with usual names, and 7 MB at most.
+const TOPICS_MAX: usize = 10_000;
+const NAME_BYTES_MAX: usize = 256;
+const VALUE_BYTES_MAX: usize = 100;
+
+const RETAINED_MAX: usize = 5000;
+const LOOK_BACK_BYTES: usize = 8_000_000;
+const REFRESH_INTERVAL: Duration = Duration::from_millis(1900);
+const UNUSED_MAX: Duration = Duration::from_secs(60);
+
+/// Stands for `/` in the keys, so that a topic's children follow it directly. No topic contains it.
+const SEPARATOR: &str = "\0";
+
+/// The body of `api/messages/tree`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct AskTree {
+    /// An MQTT filter, or "".
+    filter: String,
+    /// The branches whose children are listed.
+    open: HashSet<String>,
+    skip: usize,
+    /// Reads a further part of the log, for topics that have been silent for longer.
+    further: bool,
+}
+
+#[derive(Serialize)]
+struct Last {
+    /// The pass over the log that found it. A later pass wins, whatever the clock did.
+    #[serde(skip)]
+    pass: u64,
+    timestamp_ms: i64,
+    value: Blob,
+    value_bytes: u64,
+}
+
+#[derive(Serialize)]
+struct Row<'t> {
+    path: String,
+    /// The number of topics below it.
+    below: usize,
+    last: Option<&'t Last>,
+}
+
+#[derive(Default)]
+pub struct Tree {
+    topics: BTreeMap<String, Last>,
+    /// Whether a topic was left out for a limit.
+    is_cut: bool,
+    passes: u64,
+    refreshed: Option<Instant>,
+    /// The places at which new records begin.
+    after: Places,
+    /// How far back the log has been read.
+    back: Progress,
+}
+
+impl Tree {
+    pub fn forget_if_unused(&mut self) {
+        if self.refreshed.is_some_and(|at| at.elapsed() > UNUSED_MAX) {
+            *self = Tree::default();
+        }
+    }
+
+    pub async fn answer(
+        &mut self,
+        app: &App,
+        visitor: &Visitor,
+        ask: &AskTree,
+    ) -> Result<Value, Refused> {
+        messages::check_filter(&ask.filter)?;
+        self.refresh(app, ask.further).await?;
+        let rows = self.rows(&ask.open, |name| {
+            let fits = || door::fits(ask.filter.as_bytes(), name, |_| ());
+            (ask.filter.is_empty() || fits()) && visitor.allows(Action::Read, Resource::Topic(name))
+        });
+        Ok(json!({
+            "total": rows.len(),
+            "items": Vec::from_iter(rows.iter().skip(ask.skip).take(ROWS_MAX)),
+            "complete": self.back.complete,
+            "reached_ms": self.back.reached_ms,
+            "cut": self.is_cut,
+        }))
+    }
+
+    async fn refresh(&mut self, app: &App, further: bool) -> Result<(), Refused> {
+        let mut ask = AskSearch::default();
+        if further && self.refreshed.is_some() {
+            ask.before = Some(self.back.before.clone());
+            self.back = self.read(app, &ask, 0).await?.0;
+            return Ok(());
+        }
+        match self.refreshed {
+            Some(at) if at.elapsed() < REFRESH_INTERVAL => return Ok(()),
+            Some(_) => {
+                self.passes += 1;
+                ask.after = Some(self.after.clone());
+                self.after = self.read(app, &ask, self.passes).await?.1;
+            }
+            None => {
+                (self.back, self.after) = self.read(app, &ask, 0).await?;
+                self.add_retained(app).await?;
+            }
+        }
+        self.refreshed = Some(Instant::now());
+        Ok(())
+    }
+
+    /// One pass over the log. It returns how far it came, and the ends of the partitions.
+    async fn read(
+        &mut self,
+        app: &App,
+        ask: &AskSearch,
+        pass: u64,
+    ) -> Result<(Progress, Places), Refused> {
+        let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
+        // Within a millisecond, only the offset says which record is the last.
+        let mut offsets = BTreeMap::new();
+        let pick = |span: &Span, record: &RecordView<'_>| {
+            let name = messages::mqtt_topic(app, &span.topic, record)?;
+            let key = self.key_for(std::str::from_utf8(&name).ok()?)?;
+            let rank = (pass, record.timestamp_ms, record.offset);
+            let offset = offsets.get(&key).copied().unwrap_or(i64::MAX);
+            let known = self.topics.get(&key);
+            if known.is_none_or(|it| rank > (it.pass, it.timestamp_ms, offset)) {
+                offsets.insert(key.clone(), record.offset);
+                self.topics.insert(key, Last::of(record, pass));
+            }
+            None::<()>
+        };
+        let follows = ask.after.as_ref();
+        let bytes_max = follows.map_or(LOOK_BACK_BYTES, |_| FOLLOW_BYTES_MAX);
+        let (_, progress) = Walk::new(&app.site, bytes_max, pick).run(spans, 1).await;
+        Ok((progress, ends))
+    }
+
+    async fn add_retained(&mut self, app: &App) -> Result<(), Refused> {
+        let all = AskList {
+            pattern: "#".to_owned(),
+            count_max: RETAINED_MAX,
+            ..AskList::default()
+        };
+        let list = clients::retained(app, all).await?;
+        self.is_cut |= list.total > list.items.len() as u64;
+        for message in list.items {
+            let bytes = message.payload_begins.as_ref().and_then(Blob::bytes);
+            if let Some((key, bytes)) = self.key_for(&message.topic).zip(bytes) {
+                self.topics.entry(key).or_insert(Last {
+                    pass: 0,
+                    timestamp_ms: message.stored_ms.unwrap_or_default(),
+                    value: beginning(&bytes, VALUE_BYTES_MAX),
+                    value_bytes: message.payload_bytes.unwrap_or_default(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The key of a topic, if the tree has room for it.
+    fn key_for(&mut self, name: &str) -> Option<String> {
+        let key = (name.len() <= NAME_BYTES_MAX).then(|| name.replace('/', SEPARATOR));
+        let key = key.filter(|key| self.topics.len() < TOPICS_MAX || self.topics.contains_key(key));
+        self.is_cut |= key.is_none();
+        key
+    }
+
+    /// The rows from the top down: the first levels, and the children of the open branches.
+    fn rows(&self, open: &HashSet<String>, is_shown: impl Fn(&[u8]) -> bool) -> Vec<Row<'_>> {
+        // The positions in `rows` of the levels of the topic before.
+        let (mut rows, mut trail) = (Vec::<Row<'_>>::new(), Vec::<usize>::new());
+        for (key, last) in &self.topics {
+            let name = key.replace(SEPARATOR, "/");
+            let ends = name
+                .match_indices('/')
+                .map(|(at, _)| at)
+                .chain([name.len()]);
+            let ends = is_shown(name.as_bytes()).then_some(ends).into_iter();
+            for (depth, path) in ends.flatten().map(|end| &name[..end]).enumerate() {
+                if trail.get(depth).is_none_or(|at| rows[*at].path != path) {
+                    trail.truncate(depth);
+                    trail.push(rows.len());
+                    let (path, below, last) = (path.to_owned(), 0, None);
+                    rows.push(Row { path, below, last });
+                }
+                let row = &mut rows[trail[depth]];
+                match path == name {
+                    true => row.last = Some(last),
+                    false => row.below += 1,
+                }
+                if !open.contains(path) {
+                    break;
+                }
+            }
+        }
+        rows
+    }
+}
+
+impl Last {
+    fn of(record: &RecordView<'_>, pass: u64) -> Last {
+        let value = record.value.unwrap_or_default();
+        Last {
+            pass,
+            timestamp_ms: record.timestamp_ms,
+            value: beginning(value, VALUE_BYTES_MAX),
+            value_bytes: value.len() as u64,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn children_follow_their_branch_and_hidden_topics_are_not_counted() {
+        let mut tree = Tree::default();
+        for name in ["a-b", "a/x/1", "a", "a/x/2", "a/secret", "/lead", "a//y"] {
+            let last = Last {
+                pass: 0,
+                timestamp_ms: 0,
+                value: Blob::new(b""),
+                value_bytes: 0,
+            };
+            let key = tree.key_for(name).unwrap();
+            tree.topics.insert(key, last);
+        }
+        let open = HashSet::from(["a".to_owned(), String::new()]);
+        let rows = tree.rows(&open, |name| name != b"a/secret");
+        let rows = Vec::from_iter(
+            rows.iter()
+                .map(|it| (&*it.path, it.below, it.last.is_some())),
+        );
+        let expected = [
+            ("", 1, false),
+            ("/lead", 0, true),
+            ("a", 3, true),
+            ("a/", 1, false),
+            ("a/x", 2, false),
+            ("a-b", 0, true),
+        ];
+        assert_eq!(rows, expected);
+        assert!(tree.key_for(&"x".repeat(257)).is_none() && tree.is_cut);
+    }
+}

@@ -1,0 +1,335 @@
+//! Reads the log backwards, over many partitions and within a budget.
+//!
+//! ```text
+//!  partition 0   floor ─────────────── ◀─window─ next      the partition whose unread records may
+//!  partition 1   floor ─────── ◀──window── next            be the newest is read next
+//! ```
+//! The log can only be read forwards, so each partition is read in windows that end where the last
+//! one began. The walk says where it stopped, and another one can go on from there.
+
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use edge_site::{
+    ReadError, RecordBatch, RecordView, Site, Topic, Unpacked, next_readable, read_up_to_damage,
+};
+use serde::Serialize;
+
+/// The size that a window aims at. One that grows beyond the maximum is given up for a smaller one.
+const WINDOW_BYTES: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 1 << 20;
+const GROWTH: i64 = 8;
+
+const TIME_MAX: Duration = Duration::from_secs(4);
+
+/// While messages come in, the walk rests so many times as long as it has worked.
+const REST_FACTOR: u32 = 3;
+const WORK_MAX: Duration = Duration::from_millis(5);
+
+/// An offset for each partition of each topic.
+pub type Places = BTreeMap<String, Vec<i64>>;
+
+/// The offsets of one partition that are left to read.
+pub struct Span {
+    pub topic: Arc<Topic>,
+    pub partition: u32,
+    pub floor: i64,
+    pub next: i64,
+}
+
+/// How far a walk came.
+#[derive(Default, Serialize)]
+pub struct Progress {
+    pub read_bytes: usize,
+    /// Whether nothing is left to read.
+    pub complete: bool,
+    /// Unless it is complete, the time back to which everything was read, if that is known.
+    pub reached_ms: Option<i64>,
+    /// The offsets before which a further walk goes on.
+    pub before: Places,
+    /// Whether some records could not be read.
+    pub damaged: bool,
+}
+
+/// The number of offsets in the next window. Pure.
+///
+/// Offsets have gaps of billions after a loss. The stride grows across such a gap, overshoots, and
+/// then halves its way to the end of the gap.
+#[derive(Clone, Copy)]
+struct Stride {
+    offsets: i64,
+    has_overshot: bool,
+}
+
+impl Stride {
+    const FIRST: Stride = Stride {
+        offsets: 1,
+        has_overshot: false,
+    };
+
+    /// The last window was read to its end, and had so many bytes.
+    fn handle_window(&mut self, bytes: usize) {
+        let longest = self.offsets.saturating_mul(GROWTH);
+        self.offsets = match self.offsets.saturating_mul(WINDOW_BYTES as i64) {
+            _ if bytes == 0 && self.has_overshot => (self.offsets / 2).max(1),
+            _ if bytes == 0 => longest,
+            scaled => (scaled / bytes as i64).clamp(1, longest),
+        };
+        self.has_overshot &= bytes == 0 && self.offsets > 1;
+    }
+
+    fn handle_overshoot(&mut self) {
+        (self.offsets, self.has_overshot) = ((self.offsets / 2).max(1), true);
+    }
+}
+
+struct Found<T> {
+    timestamp_ms: i64,
+    offset: i64,
+    item: T,
+}
+
+/// The state of one partition.
+struct Lane<T> {
+    span: Span,
+    stride: Stride,
+    /// The size of the last record that was read, or 0.
+    record_bytes: usize,
+    /// The time of the oldest record that was read.
+    reached_ms: Option<i64>,
+    /// Matches that are not handed out yet, oldest first.
+    found: VecDeque<Found<T>>,
+}
+
+impl<T> Lane<T> {
+    /// The newest time that it may still bring; `None` if it is done.
+    fn newest_ms(&self) -> Option<i64> {
+        let unread =
+            (self.span.next > self.span.floor).then(|| self.reached_ms.unwrap_or(i64::MAX));
+        self.found.back().map(|it| it.timestamp_ms).or(unread)
+    }
+}
+
+/// One window while it is read.
+struct Window<T> {
+    start: i64,
+    bytes: usize,
+    oldest_ms: Option<i64>,
+    found: VecDeque<Found<T>>,
+    found_max: usize,
+}
+
+/// A walk that hands each record to `pick`, and collects what that returns.
+pub struct Walk<'s, F> {
+    site: &'s Site,
+    pick: F,
+    bytes_max: usize,
+    progress: Progress,
+    begun: Instant,
+    /// The end of the last rest, and the committed index then.
+    rested: (Instant, u64),
+}
+
+impl<'s, T, F: FnMut(&Span, &RecordView<'_>) -> Option<T>> Walk<'s, F> {
+    pub fn new(site: &'s Site, bytes_max: usize, pick: F) -> Self {
+        Walk {
+            site,
+            pick,
+            bytes_max,
+            progress: Progress::default(),
+            begun: Instant::now(),
+            rested: (Instant::now(), site.committed_index()),
+        }
+    }
+
+    /// The newest `count` items, newest first.
+    ///
+    /// Once the budget is spent, the matches that were found are handed out although an unread
+    /// partition may have newer ones. So each walk makes progress, and none repeats an item.
+    pub async fn run(mut self, spans: Vec<Span>, count: usize) -> (Vec<T>, Progress) {
+        let mut lanes = Vec::from_iter(spans.into_iter().map(|span| Lane {
+            span,
+            stride: Stride::FIRST,
+            record_bytes: 0,
+            reached_ms: None,
+            found: VecDeque::new(),
+        }));
+        let turn = |(position, lane): (usize, &Lane<T>)| Some((lane.newest_ms()?, position));
+        let mut turns = BinaryHeap::from_iter(lanes.iter().enumerate().filter_map(turn));
+        let mut items = Vec::new();
+        while let Some((_, position)) = turns.pop().filter(|_| items.len() < count) {
+            let lane = &mut lanes[position];
+            match lane.found.pop_back() {
+                Some(found) => items.push(found.item),
+                None if self.is_spent() => continue,
+                None => self.read_window(lane, count - items.len()).await,
+            }
+            turns.extend(turn((position, lane)));
+        }
+        (items, self.conclude(&lanes))
+    }
+
+    fn conclude(mut self, lanes: &[Lane<T>]) -> Progress {
+        let newest_ms = lanes.iter().filter_map(Lane::newest_ms).max();
+        self.progress.complete = newest_ms.is_none();
+        self.progress.reached_ms = newest_ms.filter(|ms| *ms < i64::MAX);
+        for lane in lanes {
+            let next = lane.found.back().map_or(lane.span.next, |it| it.offset + 1);
+            note(&mut self.progress.before, &lane.span, next);
+        }
+        self.progress
+    }
+
+    fn is_spent(&self) -> bool {
+        let is_late = self.progress.read_bytes > 0 && self.begun.elapsed() > TIME_MAX;
+        is_late || self.progress.read_bytes + WINDOW_BYTES_MAX > self.bytes_max
+    }
+
+    async fn read_window(&mut self, lane: &mut Lane<T>, wanted: usize) {
+        let from = lane.span.next.saturating_sub(lane.stride.offsets);
+        let mut window = Window {
+            start: from.max(lane.span.floor),
+            bytes: 0,
+            oldest_ms: None,
+            found: VecDeque::new(),
+            // Of a thousand partitions, most have only their first turn.
+            found_max: lane.reached_ms.map_or(1, |_| wanted),
+        };
+        let mut at = window.start;
+        while at < lane.span.next {
+            if window.bytes > WINDOW_BYTES_MAX || self.is_spent() {
+                return lane.stride.handle_overshoot();
+            }
+            at = self.read_some(lane, at, &mut window).await;
+            self.rest().await;
+        }
+        let last_kept = window.found.front();
+        let last_kept = last_kept.filter(|_| window.found.len() == window.found_max);
+        lane.span.next = last_kept.map_or(window.start, |it| it.offset);
+        let reached_ms = last_kept.map(|it| it.timestamp_ms).or(window.oldest_ms);
+        lane.reached_ms = reached_ms.or(lane.reached_ms);
+        lane.stride.handle_window(window.bytes);
+        lane.found = window.found;
+    }
+
+    /// Reads once from `at`, and returns the offset to go on with.
+    async fn read_some(&mut self, lane: &mut Lane<T>, at: i64, window: &mut Window<T>) -> i64 {
+        let (site, end) = (self.site, lane.span.next);
+        let partition = lane.span.topic.partition(lane.span.partition);
+        let read = |at, bytes_max| site.read(partition, at, bytes_max);
+        let left = usize::try_from(end - at).unwrap_or(usize::MAX);
+        let bytes_max = left.saturating_mul(std::mem::take(&mut lane.record_bytes));
+        let committed = site.committed(partition, at);
+        match read_up_to_damage(&read, at, bytes_max.clamp(1, WINDOW_BYTES)).await {
+            Ok(mut batches) => {
+                let bytes = batches.iter().map(|batch| batch.bytes().len());
+                self.progress.read_bytes += bytes.sum::<usize>();
+                let behind = committed.sift(&mut batches).unwrap_or(end);
+                for batch in batches.iter().filter(|batch| batch.base_offset() < end) {
+                    self.take(lane, batch, window);
+                }
+                behind.max(at + 1)
+            }
+            Err(ReadError::Storage(_)) => {
+                self.progress.damaged = true;
+                next_readable(&read, at, end).await
+            }
+            Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => {
+                lane.span.floor = start;
+                start
+            }
+            // The topic is gone, or the gateway stops.
+            Err(_) => {
+                lane.span.floor = end;
+                end
+            }
+        }
+    }
+
+    fn take(&mut self, lane: &mut Lane<T>, batch: &RecordBatch, window: &mut Window<T>) {
+        let (span, stored_bytes) = (&lane.span, batch.bytes().len());
+        window.start = window.start.min(batch.base_offset()).max(span.floor);
+        let (unpacked, mut value_bytes) = (Unpacked::new(batch, span.floor), 0);
+        for (offset, record) in unpacked.records().take_while(|(at, _)| *at < span.next) {
+            self.progress.damaged |= record.is_err();
+            let Ok(record) = record else { break };
+            let timestamp_ms = record.timestamp_ms;
+            value_bytes += record.value.map_or(0, <[u8]>::len);
+            window.oldest_ms.get_or_insert(timestamp_ms);
+            window
+                .found
+                .extend((self.pick)(span, &record).map(|item| Found {
+                    timestamp_ms,
+                    offset,
+                    item,
+                }));
+            if window.found.len() > window.found_max {
+                window.found.pop_front();
+            }
+        }
+        // A compressed batch counts with the work that it makes.
+        self.progress.read_bytes += value_bytes.saturating_sub(stored_bytes);
+        window.bytes += stored_bytes.max(value_bytes);
+        lane.record_bytes = stored_bytes / batch.record_count().max(1) as usize;
+    }
+
+    /// Leaves the processor and the disk to intake, if there is any.
+    async fn rest(&mut self) {
+        let worked = self.rested.0.elapsed();
+        if worked < WORK_MAX {
+            return;
+        }
+        if self.site.committed_index() != self.rested.1 {
+            self.rested.1 = self.site.committed_index();
+            smol::Timer::after((worked * REST_FACTOR).min(TIME_MAX)).await;
+        }
+        self.rested.0 = Instant::now();
+    }
+}
+
+/// Notes an offset for the partition of a span. Partitions without one have 0.
+pub fn note(places: &mut Places, span: &Span, offset: i64) {
+    let offsets = places.entry(span.topic.name.to_string()).or_default();
+    offsets.resize(span.topic.partitions as usize, 0);
+    offsets[span.partition as usize] = offset;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The records have 300 bytes. Those before the gap end at `end`.
+    fn bytes_read_to_cross(gap: i64) -> usize {
+        let end = 10_000_000;
+        let (mut next, mut stride, mut read) = (end + gap, Stride::FIRST, 0);
+        for _ in 0..200 {
+            let from = (next - stride.offsets).max(0);
+            let bytes = (end - from).max(0) as usize * 300;
+            read += bytes.min(WINDOW_BYTES_MAX);
+            if bytes > WINDOW_BYTES_MAX {
+                stride.handle_overshoot();
+            } else if bytes > 0 {
+                return read;
+            } else {
+                stride.handle_window(0);
+                next = from;
+            }
+        }
+        panic!("a gap of {gap} offsets is not crossed");
+    }
+
+    #[test]
+    fn a_gap_in_the_offsets_is_crossed_within_the_budget_of_one_search() {
+        for gap in [0, 1, 5000, 123_456_789, 1 << 32, (1 << 33) + 77] {
+            assert!(bytes_read_to_cross(gap) < 30_000_000, "{gap}");
+        }
+    }
+
+    #[test]
+    fn windows_settle_at_their_size() {
+        let mut stride = Stride::FIRST;
+        (0..8).for_each(|_| stride.handle_window(stride.offsets as usize * 256));
+        assert_eq!(stride.offsets, 1024);
+    }
+}
