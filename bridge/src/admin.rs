@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::departures::Departure;
 use door::{filter_matches, stands_for, within};
 use edge_site::{LossCause, TopicError};
 
@@ -92,6 +93,11 @@ impl Bridge {
     ) -> Listed<ClientInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
         smol::unblock(move || clients(&hub, &pattern, order, count_max)).await
+    }
+
+    /// The clients that left or were refused lately, the newest first.
+    pub fn departures(&self) -> Vec<Departure> {
+        self.hub.monitor.departures.newest()
     }
 
     /// Kept sessions whose clients or groups fit, those with the most messages waiting first.

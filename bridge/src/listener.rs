@@ -13,6 +13,7 @@ mod login;
 mod peer;
 mod session;
 
+use std::fmt::Display;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::panic::AssertUnwindSafe;
@@ -22,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
+use door::departures::Departure;
 use door::rights::{Realm, Rights};
 use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
 use edge_site::Memory;
@@ -122,6 +124,7 @@ pub(crate) fn let_in(
 /// Closes a connection before its CONNECT was read.
 fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
     hub.monitor.counters.connections_refused.add(1);
+    note_refusal(hub, peer, None, violation);
     say(hub, peer, "connection", violation);
 }
 
@@ -129,6 +132,7 @@ fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     hub.monitor.counters.protocol_errors.add(1);
     hub.monitor.counters.connections_refused.add(1);
+    note_refusal(hub, peer, None, refused);
     if may_say(hub, peer, refused.what) {
         log::warn!("connection from {peer} refused: {refused}");
     }
@@ -232,6 +236,7 @@ impl<S: Transport> Guest<S> {
     async fn refuse_connect(&mut self, refusal: &ConnectRefusal) {
         self.hub.monitor.counters.protocol_errors.add(1);
         self.hub.monitor.counters.connections_refused.add(1);
+        note_refusal(&self.hub, &self.peer, None, &refusal.violation);
         self.say("connection", &refusal.violation);
         if let Some(version) = refusal.version {
             refuse(&mut self.stream, version, refusal.violation.reason).await;
@@ -396,6 +401,7 @@ impl<S: Transport> Guest<S> {
     /// Names the client by its id, and by its certificate or the user name that it gave.
     fn say_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
         self.hub.monitor.counters.connections_refused.add(1);
+        note_refusal(&self.hub, &self.peer, Some(connect), violation);
         let certified = self.peer.identity.clone().map(Bytes::from);
         let user = certified.or_else(|| connect.user.clone());
         let user = user.map(|user| format!(" (user {})", name(&user)));
@@ -406,6 +412,15 @@ impl<S: Transport> Guest<S> {
     fn say(&self, who: &str, violation: &Violation) {
         say(&self.hub, &self.peer, who, violation);
     }
+}
+
+/// Puts a client on the list of those that were refused.
+fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn Display) {
+    let client_id = connect.map_or(&[][..], |connect| &connect.client_id);
+    let certified = peer.identity.as_deref().map(str::as_bytes);
+    let user = certified.or_else(|| connect?.user.as_deref());
+    let departure = Departure::new(client_id, user, &peer.address, reason);
+    hub.monitor.departures.note(departure.refused());
 }
 
 /// Once per address and minute; counts the setting that decided.

@@ -1,14 +1,20 @@
 //! Variables, flags that every command takes, and the commands that the others stand on.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use test_support::gateway::{Setup, program};
-use test_support::mqtt::SOON;
-use test_support::{assert_contains, assert_contains_all, reserved_address, scratch};
+use test_support::gateway::{Gateway, Setup, program};
+use test_support::mqtt::{Client, Hello, SOON};
+use test_support::raw_kafka::topics::{batch, fetching};
+use test_support::sensor::{KEY_HEX, Sensor, serial_line};
+use test_support::{
+    assert_contains, assert_contains_all, eventually, reserved_address, scratch, wait_until,
+};
 
 /// Runs a line of arguments with these variables, whose names lack their common beginning.
 fn run(line: &str, variables: &[(&str, &str)]) -> Output {
@@ -139,7 +145,7 @@ fn the_health_check_fails_only_for_a_gateway_that_is_gone() {
     let folder = scratch();
     let full = Setup::on(folder.path()).config("[storage]\nfree_bytes_min = \"1TiB\"");
     let gateway = full.central(&reserved_address().to_string()).start();
-    test_support::wait_until("a full disk", SOON, || {
+    wait_until("a full disk", SOON, || {
         gateway.run(&["publish", "a/b", "1"]);
         gateway.run(&["status"]).status.code() == Some(2)
     });
@@ -180,4 +186,234 @@ fn the_ledger_is_narrowed_by_topic_and_time() {
     let (_, warning) = ended(gateway.run(&["ledger", "--topic", "pres"]), 0);
     assert_contains(&warning, "no such topic: pres; did you mean press?");
     ended(gateway.run(&["ledger", "--since", "lately"]), 64);
+}
+
+/// The entry of `clients --gone` that has these fields, and these words in its reason.
+#[track_caller]
+fn expect_gone(gateway: &Gateway, fields: &Value, words: &str) -> Value {
+    eventually(&format!("{fields} {words}"), SOON, || {
+        let fits = |one: &&Value| {
+            let mut fields = fields.as_object().unwrap().iter();
+            let reason = one["reason"].as_str().unwrap();
+            fields.all(|(name, value)| one[name] == *value) && reason.contains(words)
+        };
+        let gone = gateway.json("clients --gone");
+        gone["items"].as_array().unwrap().iter().find(fits).cloned()
+    })
+}
+
+#[test]
+fn clients_of_all_doors_are_listed_while_they_are_there_and_when_they_are_gone() {
+    let gateway = Setup::fresh().args(&["--device", "127.0.0.1:0"]).start();
+    let password = gateway.add_user("anna", "");
+    gateway.command(&format!("device add press-7 --key {KEY_HEX}"));
+    let mut mqtt = gateway.connect(&Hello::v5("hmi").login("anna", &password));
+    mqtt.publish_acked("a/b", b"1");
+    let mut kafka = gateway.kafka();
+    kafka.create("orders", 1, &[]);
+    kafka.produce("orders", &batch(&["1", "2", "3"])).unwrap();
+    kafka.fetched(&fetching("orders", 0));
+    let mut sensor = Sensor::new("press-7");
+    let topic = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.publish(gateway.device(), topic, "1");
+    sensor.publish(gateway.device(), topic, "2");
+    sensor.drive_until(gateway.device(), |_| gateway.log("mqtt").len() == 3);
+
+    let all = gateway.json("clients --all --sort in");
+    let row = |one: &Value| json!([one["door"], one["messages_in"], one["messages_out"]]);
+    let rows = Value::from_iter(all["items"].as_array().unwrap().iter().map(row));
+    assert_eq!(
+        rows,
+        json!([["kafka", 3, 3], ["device", 2, 0], ["mqtt", 1, 0]])
+    );
+    assert_eq!(gateway.json("clients --all -n 1")["total"], 3);
+    assert_eq!(gateway.json("clients --all press-*")["total"], 1);
+    assert_eq!(gateway.json("clients")["total"], 1);
+    assert_contains_all(&gateway.command("clients --all"), &["hmi (anna)", "Kafka"]);
+
+    let address = format!("127.0.0.1:{}", mqtt.port());
+    let _twin = gateway.connect(&Hello::v5("hmi").login("anna", &password));
+    let hmi = json!({"client": "hmi", "user": "anna", "address": address, "refused": false});
+    expect_gone(&gateway, &hmi, "same client id");
+    drop(kafka);
+    expect_gone(
+        &gateway,
+        &json!({"door": "kafka", "refused": false}),
+        "closed",
+    );
+    gateway.command("device revoke press-7");
+    let left = json!({"door": "device", "client": "press-7", "refused": false});
+    expect_gone(&gateway, &left, "revoked");
+    assert_eq!(gateway.json("clients --all")["total"], 1);
+    sensor.drive_until(gateway.device(), |_| {
+        gateway
+            .command("clients --gone press-7")
+            .contains("no device has this name")
+    });
+}
+
+#[test]
+fn refusals_are_listed_as_text_and_their_flood_hides_no_departure() {
+    let gateway = Gateway::fresh();
+    gateway.add_user("anna", "");
+    let login = [
+        "-Xsecurity.protocol=SASL_PLAINTEXT",
+        "-Xsasl.mechanism=PLAIN",
+    ];
+    let mut kcat = Command::new("kcat");
+    kcat.args(["-L", "-m1", "-b", &gateway.kafka_address().to_string()]);
+    kcat.args(login)
+        .args(["-Xsasl.username=anna", "-Xsasl.password=hunter2"]);
+    let kcat = test_support::process::Process::merged(&mut kcat);
+    let anna = json!({"door": "kafka", "client": "rdkafka", "user": "anna", "refused": true});
+    expect_gone(&gateway, &anna, "login failed");
+    drop(kcat);
+    let user = format!("\u{202e}{}", "x".repeat(9000));
+    Client::connack_code(gateway.mqtt(), &Hello::v5("rogue").login(&user, "hunter2"));
+    let rogue = expect_gone(&gateway, &json!({"client": "rogue", "refused": true}), "");
+    assert!(rogue["user"].as_str().unwrap().len() < 140, "{rogue}");
+    let shown = gateway.command("clients --gone");
+    assert!(
+        !shown.contains('\u{202e}') && !shown.contains("hunter2"),
+        "{shown}"
+    );
+
+    gateway.connect(&Hello::v3("polite")).disconnect();
+    expect_gone(&gateway, &json!({"client": "polite"}), "disconnected");
+    // Each announces another size, so that no two refusals are equal.
+    for size in 0..600_u32 {
+        let mut kafka = gateway.kafka();
+        kafka.send_bytes(&(0x7000_0000 + size).to_be_bytes(), SOON);
+        assert!(kafka.frame(SOON).is_err());
+    }
+    let gone = gateway.json("clients --gone");
+    assert_eq!(
+        (&gone["total"], &gone["items"][499]["client"]),
+        (&json!(500), &json!("polite"))
+    );
+}
+
+/// A gateway with a serial line that is there and one that is missing, and the end of the first.
+fn two_lines() -> (Gateway, fs::File, String) {
+    let (line, port) = serial_line();
+    let section = |path: &str| format!("[[device.serial]]\npath = {path:?}");
+    let setup = Setup::fresh().config(&section(&port));
+    let gateway = setup.config(&section("/nowhere/tty")).start();
+    gateway.wait_for_line("is open", SOON);
+    (gateway, line, port)
+}
+
+fn line_up(path: &str, value: u8) -> String {
+    format!("edge_device_line_up{{path=\"{path}\"}} {value}")
+}
+
+#[test]
+fn each_serial_line_has_a_metric_and_a_line_in_the_status() {
+    let (gateway, line, port) = two_lines();
+    eventually("the missing port", SOON, || gateway.alarm("device.port"));
+    let (_, metrics) = gateway.get("/metrics");
+    assert_contains_all(&metrics, &[&line_up(&port, 1), &line_up("/nowhere/tty", 0)]);
+    let (status, _) = ended(gateway.run(&["status"]), 1);
+    assert_contains(
+        &status,
+        &format!("serial    {port} up   /nowhere/tty DOWN\n"),
+    );
+    assert_eq!(gateway.alarm("device.line"), None);
+    drop(line);
+    wait_until("the unplugged port", SOON, || {
+        gateway.get("/metrics").1.contains(&line_up(&port, 0))
+    });
+}
+
+#[test]
+fn long_a_line_that_is_missing_or_brings_only_damage_raises_its_alarm() {
+    let (gateway, mut line, port) = two_lines();
+    let alarms = || {
+        let status = gateway.status();
+        let all = status["alarms"].as_array().unwrap().iter();
+        all.filter(|one| one["code"] == "device.line").count()
+    };
+    wait_until("both alarms", Duration::from_secs(90), || {
+        line.write_all(b"\xf8\x80\xf8").unwrap();
+        std::thread::sleep(Duration::from_millis(500));
+        alarms() == 2
+    });
+    assert_contains(&gateway.get("/metrics").1, &line_up(&port, 0));
+    gateway.command(&format!("device add press-7 --key {KEY_HEX}"));
+    Sensor::on("press-7", line).drive_until(reserved_address(), |_| {
+        gateway.get("/metrics").1.contains(&line_up(&port, 1)) && alarms() == 1
+    });
+}
+
+/// The output of a shell that runs a script in a folder.
+fn in_shell(shell: &str, folder: &Path, script: &str) -> String {
+    let mut command = Command::new(shell);
+    let out = command.current_dir(folder).args(["-c", script]).output();
+    let (text, complaints) = ended(out.unwrap(), 0);
+    assert_eq!(complaints, "", "{shell}");
+    text
+}
+
+/// Types a line and a tab into an interactive zsh, and prints its screen.
+const ZSH: &str = r#"zmodload zsh/zpty
+zpty shell zsh -f
+zpty -w shell 'fpath=($PWD $fpath); autoload compinit; compinit -u -D; echo RE""ADY'
+zpty -r shell screen '*READY*'
+zpty -w shell $'LINE\t\C-aecho GOT'
+zpty -r shell screen $'*\nGOTedge*\n'
+print -r -- $screen"#;
+
+#[test]
+fn bash_zsh_and_fish_complete_commands_and_their_flags() {
+    let folder = scratch();
+    for (shell, file) in [("bash", "bash"), ("zsh", "_edge-broker"), ("fish", "fish")] {
+        let (script, _) = ended(run(&format!("completions {shell}"), &[]), 0);
+        fs::write(folder.path().join(file), script).unwrap();
+    }
+    for (line, expected) in [
+        ("edge-broker check-config --eff", "--effective"),
+        ("edge-broker --data /a topic del", "delete"),
+        ("edge-broker topic delete --y", "--yes"),
+    ] {
+        let bash = format!(
+            "source ./bash; COMP_WORDS=({line}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+             function=$(complete -p edge-broker | sed 's/.*-F //; s/ .*//')
+             $function edge-broker ${{COMP_WORDS[-1]}} ${{COMP_WORDS[-2]}}; echo ${{COMPREPLY[@]}}"
+        );
+        let fish = format!("source ./fish; complete --do-complete '{line}'");
+        for (shell, script) in [
+            ("bash", bash),
+            ("zsh", ZSH.replace("LINE", line)),
+            ("fish", fish),
+        ] {
+            assert_contains(&in_shell(shell, folder.path(), &script), expected);
+        }
+    }
+}
+
+#[test]
+fn man_shows_a_page_for_each_command_with_its_examples() {
+    let folder = scratch();
+    let pages = folder.path().join("man1");
+    ended(
+        run(&format!("completions --man {}", pages.display()), &[]),
+        0,
+    );
+    let man = |name: &str| {
+        let script = format!("LC_ALL=C.UTF-8 MANWIDTH=120 man --warnings -M $PWD {name}");
+        in_shell("sh", folder.path(), &script)
+    };
+    assert_contains_all(
+        &man("edge-broker"),
+        &["edge-broker-check-config(1)", "--config"],
+    );
+    let example = "  edge-broker clients --sort in -n 10                   # the ten";
+    assert_contains_all(
+        &man("edge-broker-clients"),
+        &["--gone", example, "'press-*'"],
+    );
+    assert_contains(
+        &man("edge-broker-topic-delete"),
+        "edge-broker topic delete [",
+    );
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use door::departures::Departure;
+
 use super::{Connection, Transport};
 use crate::codec::packet::Publish;
 use crate::message::name;
@@ -42,7 +44,20 @@ impl<S: Transport> Connection<S> {
         }
     }
 
+    /// Puts the client on the list of those that left.
+    fn note_departure(&self, close: &Close) {
+        let Some(registered) = &self.registered else {
+            return;
+        };
+        let access = self.protocol.session().access.as_ref();
+        let user = access.and_then(|access| access.user()).map(str::as_bytes);
+        let client_id = self.protocol.client_id();
+        let departure = Departure::new(client_id, user, &registered.peer, &close.why);
+        self.hub.monitor.departures.note(departure);
+    }
+
     pub(super) fn say_close(&self, close: &Close) {
+        self.note_departure(close);
         match close.cause {
             Cause::Client | Cause::ClientWithWill => {
                 return log::debug!("client {} disconnected", self.name());

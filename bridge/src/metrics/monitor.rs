@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
+use door::departures::Departures;
 use door::limits::{Penalties, SaidLately};
 use door::lock;
 
@@ -12,6 +13,7 @@ use crate::config::BridgeConfig;
 /// Counters, log throttling and penalties, with the monotonic clock that they use.
 pub(crate) struct Monitor {
     pub(crate) counters: Counters,
+    pub(crate) departures: Departures,
     penalties: Mutex<Penalties>,
     said: Mutex<SaidLately>,
     started: Instant,
@@ -21,6 +23,7 @@ impl Monitor {
     pub(crate) fn new(config: &BridgeConfig) -> Monitor {
         Monitor {
             counters: Counters::default(),
+            departures: Departures::default(),
             penalties: Mutex::new(Penalties::new(config.mqtt.hold_s_max * 1000)),
             said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
             started: Instant::now(),

@@ -141,6 +141,7 @@ pub(crate) struct Registered {
     clients: Arc<Clients>,
     client_id: Bytes,
     number: u64,
+    pub(crate) peer: SocketAddr,
     pub(crate) signal_slot: Arc<SignalSlot>,
     ended: Arc<door::Signal>,
     /// As in its [`Footprint`].
@@ -256,6 +257,7 @@ impl Clients {
             clients: self.clone(),
             client_id: client_id.clone(),
             number,
+            peer,
             signal_slot,
             ended,
             layers: footprint.layers,

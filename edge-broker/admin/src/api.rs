@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 pub use self::settings::{Setting, SettingSource};
 use super::record::Blob;
 pub use clients::{
-    AskList, ClearRetained, Cleared, Client, Kick, Kicked, List, RetainedMessage, Session,
-    SessionState, Subscription,
+    AskList, ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Kick, Kicked, List,
+    RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
@@ -78,6 +78,10 @@ pub mod path {
     pub const REMOVE_GROUP: &str = "/groups/remove";
     /// [`super::AskList`] → [`super::List`] of [`super::Client`].
     pub const CLIENTS: &str = "/clients/list";
+    /// [`super::AskList`] → [`super::List`] of [`super::Connected`].
+    pub const ALL_CLIENTS: &str = "/clients/all";
+    /// [`super::AskList`] → [`super::List`] of [`super::Gone`].
+    pub const GONE: &str = "/clients/gone";
     /// [`super::AskList`] → [`super::List`] of [`super::Session`].
     pub const SESSIONS: &str = "/clients/sessions";
     /// [`super::AskList`] → [`super::List`] of [`super::Subscription`].

@@ -3,6 +3,7 @@
 //! Each does one thing at the site and answers with plain data or a refusal with a remedy.
 
 pub mod clients;
+mod connections;
 pub mod devices;
 pub mod import;
 pub mod uplinks;

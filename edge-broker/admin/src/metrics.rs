@@ -109,6 +109,7 @@ fn text(report: &Report) -> String {
     let mut page = Page(all.sub_registry_with_prefix("edge"));
     page.gateway_gauges(report);
     page.door_gauges(report);
+    page.line_gauges(report);
     page.log_gauges(report);
     page.central_gauges(report);
     page.local_counters(report);
@@ -163,6 +164,13 @@ impl Page<'_> {
         let help = "Time from PUBLISH to PUBACK";
         self.0
             .register("ack_seconds", help, Histogram(mqtt.ack_times));
+    }
+
+    fn line_gauges(&mut self, report: &Report) {
+        let help = "0 while a serial port cannot be used, or has brought only damage for a minute";
+        let lines = report.serial_lines.iter();
+        let lines = lines.map(|line| (label("path", &line.path), f64::from(u8::from(line.up))));
+        self.table("device_line_up", help, lines);
     }
 
     fn log_gauges(&mut self, report: &Report) {

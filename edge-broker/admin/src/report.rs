@@ -41,6 +41,9 @@ pub struct Report {
     /// Devices with `firmware-client`.
     #[serde(default)]
     pub device_door: DeviceStats,
+    /// Their serial lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub serial_lines: Vec<device_door::SerialLine>,
     /// The site's log.
     pub log: Log,
     /// Forwarding; none where nothing is forwarded.

@@ -121,6 +121,12 @@ alarms! {
         "The devices at that port keep their messages until their outboxes are full.",
         "Remove [the cause](devices.md) that the alarm names. A serial port is tried \
          again each second, and the socket at the next start.";
+    DeviceLine = "device.line",
+        "For a minute, a serial port has been missing or unusable, or has brought bytes and no \
+         whole frame.",
+        "The devices on that line keep their messages until their outboxes are full.",
+        "Check the adapter, the wiring and `device.serial.baud`. `edge-broker device list` says \
+         when each device was last heard.";
     MemoryPressure = "memory.pressure",
         "Something was refused or dropped for lack of memory within the last five minutes, the \
          budget is used up, or the process uses more than `memory.bytes_max`.",

@@ -10,11 +10,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bridge::{Ends, Numbered, Numbers, UnderWay};
+use door::departures::Departure;
 use door::rights::{Action, Resource, Rights};
 use door::within;
 use edge_site::{AckLevel, Held, LossCause, Pressure, Refused, TopicError};
 use firmware_client::Level;
-use firmware_client::gateway::{CommandError, Message, Output, Session};
+use firmware_client::gateway::{CommandError, Message, Output, Reason, Session};
 use firmware_client::wire::down::{Denial, Refusal};
 use host::machine;
 use smol::future::or;
@@ -36,6 +37,8 @@ const ENTER_MAX: Duration = Duration::from_secs(5);
 
 /// After so many challenges without a proof, the key is probably another one.
 const CHALLENGES_MAX: u32 = 3;
+
+const WRONG_KEY: &str = "it does not prove its key, which is probably another one";
 
 /// Why a device has to begin anew.
 #[derive(Debug)]
@@ -76,6 +79,8 @@ pub struct Client {
     looked_ms: u64,
     /// Frames of the session at the last look.
     frames: u64,
+    /// Wrong proofs of the session at the last look.
+    wrong_proofs: u64,
     /// Until then nobody is let in.
     closed_to_ms: u64,
 }
@@ -110,6 +115,7 @@ impl Open {
         let now = door.registry.get(name).await;
         if now.is_ok_and(|now| now.is_none_or(|now| now != self.device)) {
             log::info!("device {name} was revoked or changed: it is sent away");
+            self.lease.note_end("it was revoked, or added anew");
             return Err(End::SentAway);
         }
         Ok(())
@@ -170,6 +176,7 @@ impl Client {
             under_way: None,
             looked_ms: 0,
             frames: 0,
+            wrong_proofs: 0,
             closed_to_ms: 0,
         }
     }
@@ -198,6 +205,17 @@ impl Client {
             (None, Some((name, _))) => name,
             (None, None) => "?",
         }
+    }
+
+    /// Gives the reason for which the session of its device is about to end.
+    pub fn note_end(&self, reason: &str) {
+        self.open.iter().for_each(|it| it.lease.note_end(reason));
+    }
+
+    /// Puts a device on the list of those that were refused.
+    fn note_refusal(&self, name: &str, reason: &str) {
+        let departure = Departure::new(name.as_bytes(), None, &self.line, &reason);
+        self.door.presence.departures.note(departure.refused());
     }
 
     /// When to look again.
@@ -259,14 +277,20 @@ impl Client {
             }
             Output::Message(message) => self.take(session, message),
             Output::Done { id } => self.handle_done(id).await?,
-            Output::Closed(reason) => {
-                log::debug!("device {}: {reason:?}", self.name());
-                self.open = None;
-            }
+            Output::Closed(reason) => self.handle_closed(reason),
             Output::Heard(text) => self.tell(&format!("▶ {text}")),
             Output::Said(text) => self.tell(&format!("◀ {text}")),
         }
         Ok(())
+    }
+
+    fn handle_closed(&mut self, reason: Reason) {
+        log::debug!("device {}: {reason:?}", self.name());
+        self.note_end(match reason {
+            Reason::Bye => "the device hung up",
+            Reason::Silent => "it was silent for three times its keep-alive",
+        });
+        self.open = None;
     }
 
     fn tell(&self, text: &str) {
@@ -292,6 +316,9 @@ impl Client {
     }
 
     fn warn_of_key(&self, name: &str, is_known: bool) {
+        if !is_known {
+            self.note_refusal(name, "no device has this name: see edge-broker device add");
+        }
         if !is_known && self.door.may_say(name, "unknown") {
             log::warn!(
                 "a device on {} is not known, or was revoked: {name:?}; to let it in: \
@@ -300,6 +327,9 @@ impl Client {
             );
         }
         let is_wrong = is_known && self.challenges > CHALLENGES_MAX;
+        if is_wrong {
+            self.note_refusal(name, WRONG_KEY);
+        }
         if is_wrong && self.door.may_say(name, "no proof") {
             log::warn!(
                 "device {name} on {} does not prove its key, which is probably another one: \
@@ -329,10 +359,14 @@ impl Client {
         // Messages of an earlier session on this line come again.
         self.waiting.clear();
         self.held.set(0);
+        self.note_end("it began a new session on the same line");
         (self.under_way, self.open) = (None, None);
         self.challenges = 0;
         let presence = &self.door.presence;
         let is_full = presence.count() >= self.door.settings.connections_max && !presence.has(name);
+        if is_full {
+            self.note_refusal(name, "too many are connected: see device.connections_max");
+        }
         if is_full && self.door.may_say(name, "full") {
             log::warn!("device {name} has to wait: device.connections_max devices are connected");
         }
@@ -383,6 +417,7 @@ impl Client {
     fn take(&mut self, session: &mut Session, message: Message) {
         let Some(open) = &self.open else { return };
         self.door.counters.received();
+        open.lease.count_in();
         let topic = Resource::Topic(message.topic.as_bytes());
         if open.rights.allows(Action::Write, topic) {
             self.held.set(self.held.bytes() + bytes_of(&message));
@@ -515,6 +550,7 @@ impl Client {
         if let Some(open) = &mut self.open
             && let Some(command) = open.command.take_if(|command| command.id == id)
         {
+            open.lease.count_out();
             let name = &open.numbers.device;
             let noted = self.door.commands.done(name, &command).await;
             noted.map_err(End::Refused)?;
@@ -528,6 +564,10 @@ impl Client {
         let before = std::mem::replace(&mut self.frames, session.counters().frames);
         if let Some(open) = self.open.as_ref().filter(|_| before != self.frames) {
             open.lease.note_heard(now_ms);
+        }
+        let wrong_proofs = session.counters().wrong_proofs;
+        if std::mem::replace(&mut self.wrong_proofs, wrong_proofs) < wrong_proofs {
+            self.note_refusal(self.name(), WRONG_KEY);
         }
         let is_due = self.deadline_ms().is_some_and(|at_ms| now_ms >= at_ms);
         let Some(open) = self.open.as_mut().filter(|_| is_due) else {

@@ -9,17 +9,18 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use door::within;
+use door::{lock, within};
 use firmware_client::gateway::{Output, Session};
 use smol::Timer;
 use smol::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::client::{Client, ClientEvent, End};
 use super::metrics::Errors;
+use super::serial::Health;
 use super::sessions::Sessions;
 use super::{Door, PAUSE};
 
@@ -51,6 +52,8 @@ pub struct Connection<S> {
     guest_to_ms: u64,
     /// Whether it ends when its device is sent away. A serial line stays.
     is_connection: bool,
+    /// Of a serial line: it is told of all bytes.
+    health: Option<Arc<Mutex<Health>>>,
     /// Rings at this moment or earlier: it is set anew only for an earlier one.
     timer: Timer,
     timer_at_ms: u64,
@@ -83,9 +86,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             is_connection: guest.is_some(),
             guest,
             guest_to_ms,
+            health: None,
             timer: Timer::never(),
             timer_at_ms: u64::MAX,
         }
+    }
+
+    /// Makes a serial line report whether its bytes are frames.
+    pub fn reporting_to(mut self, health: Arc<Mutex<Health>>) -> Self {
+        self.health = Some(health);
+        self
     }
 
     /// Talks until the line ends, or its device has to go.
@@ -188,6 +198,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         session.watch(self.door.watchers.is_any());
         let done = work(client, session).await;
+        if let Err(End::Refused(why)) = &done {
+            client.note_end(&format!("its messages cannot be stored now: {why}"));
+        }
         if client.is_open() {
             self.guest = None;
         } else if self.is_connection && self.guest.is_none() {
@@ -268,10 +281,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let mut bytes = [0; READ_BYTES];
         let count = ready!(Pin::new(&mut self.line).poll_read(cx, &mut bytes)).unwrap_or(0);
-        let now_ms = self.door.now_ms();
-        let bytes = bytes.get(..count).unwrap_or_default();
-        self.sessions.handle_bytes(now_ms, bytes);
+        self.handle_bytes(bytes.get(..count).unwrap_or_default());
         Poll::Ready(Event::Read(count))
+    }
+
+    fn handle_bytes(&mut self, bytes: &[u8]) {
+        let (now_ms, frames) = (self.door.now_ms(), self.sessions.frames());
+        self.sessions.handle_bytes(now_ms, bytes);
+        if let Some(health) = self.health.as_ref().filter(|_| !bytes.is_empty()) {
+            lock(health).handle_bytes(now_ms, self.sessions.frames() > frames);
+        }
     }
 
     async fn write(&mut self) -> Result<(), End> {

@@ -23,10 +23,11 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bridge::Bridge;
+use door::departures::Departure;
 use door::limits::SaidLately;
 use door::{BindError, Guests, Stream, lock};
 use edge_site::{Site, TopicError};
@@ -40,8 +41,10 @@ use self::connection::Connection;
 use self::metrics::Counters;
 pub use self::metrics::DeviceStats;
 use self::presence::Presence;
-pub use self::presence::Seen;
+pub use self::presence::{ConnectedDevice, Seen};
 use self::registry::Registry;
+use self::serial::Health;
+pub use self::serial::SerialLine;
 use self::sessions::Sessions;
 use self::settings::Seal;
 pub use self::settings::{DeviceSettings, SerialSettings};
@@ -64,6 +67,8 @@ struct Door {
     counters: Counters,
     /// By the key of the configuration that names the port.
     faults: Mutex<BTreeMap<String, PortFault>>,
+    /// The serial lines. Each belongs to its task, and ends with it.
+    lines: Mutex<Vec<Weak<Mutex<Health>>>>,
     said: Mutex<SaidLately>,
     begun: Instant,
 }
@@ -169,6 +174,7 @@ impl Door {
             guests: Guests::default(),
             counters: Counters::default(),
             faults: Mutex::default(),
+            lines: Mutex::default(),
             said: Mutex::new(SaidLately::new(60_000)),
             begun: Instant::now(),
         }
@@ -250,6 +256,27 @@ impl Devices {
     /// The ports through which no device gets now.
     pub fn faults(&self) -> Vec<PortFault> {
         lock(&self.door.faults).values().cloned().collect()
+    }
+
+    /// The serial lines, each with its alarm if it has been down for a minute.
+    pub fn lines(&self) -> Vec<(SerialLine, Option<PortFault>)> {
+        let (mut lines, now_ms) = (lock(&self.door.lines), self.door.now_ms());
+        lines.retain(|line| line.strong_count() > 0);
+        let state = |health: Arc<Mutex<Health>>| {
+            let health = lock(&health);
+            (health.line(now_ms), health.alarm(now_ms))
+        };
+        lines.iter().filter_map(Weak::upgrade).map(state).collect()
+    }
+
+    /// The connected devices, in no order.
+    pub fn connected(&self) -> Vec<ConnectedDevice> {
+        self.door.presence.list(self.door.now_ms())
+    }
+
+    /// The devices that left or were refused lately, the newest first.
+    pub fn departures(&self) -> Vec<Departure> {
+        self.door.presence.departures.newest()
     }
 
     /// The last contact with a device, if there was one at this gateway since its start.

@@ -4,9 +4,10 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 
+use door::departures::{Departure, Departures};
 use door::{Signal, lock};
 
 /// A connection that was heard within this time is probably not a dead one.
@@ -18,6 +19,8 @@ pub struct Presence {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// The line and the last frame of each registered device that has left.
     left: Mutex<HashMap<String, (Arc<str>, u64)>>,
+    /// The sessions that ended and the devices that were refused, with the reasons.
+    pub departures: Departures,
 }
 
 /// A connection on which a device has just proved its key.
@@ -50,12 +53,34 @@ pub struct Seen {
     pub silent_ms: u64,
 }
 
+/// A device that is connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConnectedDevice {
+    /// Its name.
+    pub name: String,
+    /// Its network address, or the path of its serial port or socket.
+    pub line: String,
+    /// The time since it proved its key.
+    pub connected_ms: u64,
+    /// Messages that it has sent since then.
+    pub messages_in: u64,
+    /// Commands that it has confirmed since then.
+    pub messages_out: u64,
+}
+
+#[derive(Default)]
 struct Slot {
     line: Arc<str>,
     boot: u64,
     /// The boot value of the connection that this one has closed.
     displaced: Option<u64>,
+    since_ms: u64,
     heard_ms: AtomicU64,
+    messages_in: AtomicU64,
+    messages_out: AtomicU64,
+    /// The first reason that was given for its end.
+    reason: OnceLock<String>,
     /// The connection has to end.
     end: Signal,
     /// It is over.
@@ -78,6 +103,18 @@ impl Presence {
     /// How many there are.
     pub fn count(&self) -> usize {
         lock(&self.slots).len()
+    }
+
+    /// All of them, in no order.
+    pub fn list(&self, now_ms: u64) -> Vec<ConnectedDevice> {
+        let device = |(name, slot): (&String, &Arc<Slot>)| ConnectedDevice {
+            name: name.clone(),
+            line: slot.line.to_string(),
+            connected_ms: now_ms.saturating_sub(slot.since_ms),
+            messages_in: slot.messages_in.load(Relaxed),
+            messages_out: slot.messages_out.load(Relaxed),
+        };
+        lock(&self.slots).iter().map(device).collect()
     }
 
     /// The last contact with a device, if there was one.
@@ -109,8 +146,8 @@ impl Presence {
             boot: arrival.boot,
             displaced: lock(&self.slots).get(name).map(|before| before.boot),
             heard_ms: arrival.now_ms.into(),
-            end: Signal::default(),
-            gone: Signal::default(),
+            since_ms: arrival.now_ms,
+            ..Slot::default()
         });
         let before = lock(&self.slots).insert(name.to_owned(), slot.clone());
         let lease = Lease {
@@ -119,6 +156,10 @@ impl Presence {
             slot,
         };
         if let Some(before) = before {
+            before.note_end(match lease.slot.is_real() {
+                true => "another connection came with the same name",
+                false => "it was revoked",
+            });
             before.end.give();
             poll_fn(|cx| before.gone.poll(cx)).await;
         }
@@ -138,6 +179,15 @@ impl Presence {
 }
 
 impl Slot {
+    /// The slot that a revocation takes has no line.
+    fn is_real(&self) -> bool {
+        !self.line.is_empty()
+    }
+
+    fn note_end(&self, reason: &str) {
+        self.reason.get_or_init(|| reason.to_owned());
+    }
+
     fn contact(&self) -> (Arc<str>, u64) {
         (self.line.clone(), self.heard_ms.load(Relaxed))
     }
@@ -149,6 +199,21 @@ impl Lease {
         self.slot.heard_ms.store(now_ms, Relaxed);
     }
 
+    /// Counts a message of the device.
+    pub fn count_in(&self) {
+        self.slot.messages_in.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a command that the device has confirmed.
+    pub fn count_out(&self) {
+        self.slot.messages_out.fetch_add(1, Relaxed);
+    }
+
+    /// Gives the reason for which the session is about to end.
+    pub fn note_end(&self, reason: &str) {
+        self.slot.note_end(reason);
+    }
+
     /// Ready once the connection has to end.
     pub fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
         self.slot.end.poll(cx)
@@ -157,6 +222,12 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        if self.slot.is_real() {
+            let reason = self.slot.reason.get();
+            let reason = reason.map_or("the connection was lost", String::as_str);
+            let departure = Departure::new(self.name.as_bytes(), None, &self.slot.line, &reason);
+            self.presence.departures.note(departure);
+        }
         let mut slots = lock(&self.presence.slots);
         let slot = slots.get(&self.name);
         // Another connection may have it by now.

@@ -1,13 +1,16 @@
 //! Serial lines: opened when they are there, again when they were unplugged.
 
+mod health;
 mod port;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use door::lock;
 use smol::Timer;
 use smol::future::or;
 
+pub use self::health::{Health, SerialLine};
 use self::port::{Fault, Port};
 use super::connection::Connection;
 use super::sessions::Sessions;
@@ -22,15 +25,19 @@ struct Line {
     settings: SerialSettings,
     /// The key of its path, which tells two sections with one path apart.
     key: String,
+    health: Arc<Mutex<Health>>,
 }
 
 /// Serves the devices at the end of a line, for good. `index` is the place of its section.
 pub(super) async fn serve(door: Arc<Door>, index: usize, settings: SerialSettings) {
     let key = format!("device.serial[{index}].path");
+    let health = Arc::new(Mutex::new(Health::new(&settings.path, settings.baud)));
+    lock(&door.lines).push(Arc::downgrade(&health));
     let line = Line {
         door,
         settings,
         key,
+        health,
     };
     loop {
         let fault = match Port::open(&line.settings) {
@@ -57,7 +64,7 @@ impl Line {
             Ok(sessions) => Connection::new(door.clone(), port.stream(), path, sessions, None),
             Err(error) => return error.into(),
         };
-        connection.run().await;
+        connection.reporting_to(self.health.clone()).run().await;
         Fault::Gone
     }
 
@@ -79,6 +86,7 @@ impl Line {
 
     fn report(&self, fault: Option<Fault>) {
         let fault = fault.map(|fault| fault.describe(&self.settings));
+        lock(&self.health).handle_port(self.door.now_ms(), fault.clone());
         self.door.set_fault(&self.key, fault);
     }
 }

@@ -105,6 +105,14 @@ impl Sessions {
         }
     }
 
+    /// The whole frames of all sessions.
+    pub fn frames(&self) -> u64 {
+        match self {
+            Sessions::One(session, _) => session.counters().frames,
+            Sessions::Many(line, _) => line.counters().map(|one| one.frames).sum(),
+        }
+    }
+
     /// Bytes for the line. A zero in front ends whatever else the device has heard, such as the
     /// text of a console on the same port.
     pub fn take_bytes(&mut self) -> Vec<u8> {

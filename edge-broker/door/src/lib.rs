@@ -14,6 +14,7 @@ pub mod accounts;
 mod address;
 mod admission;
 mod certificate;
+pub mod departures;
 mod escape;
 mod files;
 mod guests;

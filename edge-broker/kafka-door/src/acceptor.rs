@@ -78,7 +78,7 @@ async fn accept(door: Arc<Door>, listener: Arc<Listener>, socket: Async<TcpListe
         let count_max = door.settings.connections_max;
         if door.connections.load(Ordering::Relaxed) > count_max {
             let what = "too many connections are open; raise kafka.connections_max";
-            return client.say(what, count_max);
+            return refuse(&client, what, &count_max.to_string());
         }
         smol::spawn(serve(client, stream)).detach();
     };
@@ -104,12 +104,25 @@ async fn serve(mut client: Client, stream: Stream) {
     let serving = async {
         let served = AssertUnwindSafe(log_in_and_run(&mut client, stream)).catch_unwind();
         match served.await {
-            Ok(Ok(()) | Err(Closed::Gone)) => {}
-            Ok(Err(Closed::For(what, detail))) => client.say(what, detail),
-            Err(_) => log::error!("the connection of {client} ended by an error of the gateway"),
+            // A probe of the port, or a client that only asked for the versions.
+            Ok(Ok(()) | Err(Closed::Gone | Closed::Idle)) if client.access.is_none() => {}
+            Ok(Ok(()) | Err(Closed::Gone)) => client.note_end(&"the connection was closed or lost"),
+            Ok(Err(Closed::Idle)) => client.note_end(&"it was idle: see kafka.idle_s_max"),
+            Ok(Err(Closed::For(what, detail))) => refuse(&client, what, &detail),
+            Err(_) => {
+                client.note_end(&"an error of the gateway ended the connection");
+                log::error!("the connection of {client} ended by an error of the gateway");
+            }
         }
     };
     or(serving, stopped(&door)).await;
+}
+
+/// Tells the log and the list of departures why the gateway closes a connection.
+fn refuse(client: &Client, what: &'static str, detail: &str) {
+    let colon = if detail.is_empty() { "" } else { ": " };
+    client.note_end(&format_args!("{what}{colon}{detail}"));
+    client.say(what, detail);
 }
 
 /// Clients that have to log in are guests until then: they have a deadline, and the oldest makes

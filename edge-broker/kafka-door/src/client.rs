@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::BytesMut;
 use door::accounts::Access;
+use door::departures::Departure;
 use door::parse_address;
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
@@ -23,6 +24,7 @@ pub use self::consumer::{Consumer, Key};
 pub use self::login::Sasl;
 use self::rights::Resource;
 use super::budget::{Need, Permit};
+use super::presence::Listed;
 use super::{Door, Listener};
 
 /// A client id is cut after so many letters.
@@ -52,6 +54,10 @@ pub(super) struct Client {
     pub sasl: Sasl,
     /// Its rights, once it is logged in.
     pub access: Option<Access>,
+    /// Its place among the connected clients, from then on.
+    pub listed: Option<Listed>,
+    /// The user name of a login that failed.
+    pub denied_user: Option<String>,
     /// Memory of the request that is being answered, and of the answer.
     pub request: Permit,
     pub answer: Permit,
@@ -82,6 +88,8 @@ impl Client {
             certificate: None,
             sasl: Sasl::Unasked,
             access: None,
+            listed: None,
+            denied_user: None,
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
             consumer: Consumer::new(door.kept.nothing()),
@@ -94,6 +102,7 @@ impl Client {
 
     /// The client is logged in with these rights. Its fetch session is charged to its user.
     pub fn let_in(&mut self, access: Access) {
+        self.listed = Some(self.door.presence.enter(&self.id, access.user(), self.peer));
         self.access = Some(access);
         self.consumer = Consumer::new(self.door.kept.share_of(self.owner()));
     }
@@ -210,6 +219,20 @@ impl Client {
             drop(request);
             Ok((frame, held))
         }))
+    }
+
+    /// Puts the client on the list of those that left, or that were refused before their login.
+    pub fn note_end(&self, reason: &dyn fmt::Display) {
+        let user = match &self.access {
+            Some(access) => access.user(),
+            None => self.denied_user.as_deref().or(self.certificate.as_deref()),
+        };
+        let (id, user) = (self.id.as_bytes(), user.map(str::as_bytes));
+        let departure = Departure::new(id, user, &self.peer, reason);
+        self.door.departures.note(match self.access {
+            Some(_) => departure,
+            None => departure.refused(),
+        });
     }
 
     /// Logs that something is refused: once for each address and minute.

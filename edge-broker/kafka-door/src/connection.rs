@@ -75,7 +75,7 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
         }
         let begun = within(idle, socket.fill_buf())
             .await
-            .ok_or(Closed::Gone)??;
+            .ok_or(Closed::Idle)??;
         let next = begun.get(4..).unwrap_or_default();
         let may_pass = is_produce(next) || is(ApiKey::OffsetCommit, next);
         while line.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {

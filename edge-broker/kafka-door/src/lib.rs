@@ -19,6 +19,7 @@ mod forward_rules;
 mod listener;
 mod metrics;
 mod pattern;
+mod presence;
 mod requests;
 mod reserved;
 mod settings;
@@ -29,6 +30,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use door::accounts::Accounts;
+use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
 use door::{Guests, lock};
 use edge_site::coordinator::Call;
@@ -43,6 +45,8 @@ use self::budget::Budget;
 pub use self::forward_rules::ForwardRules;
 pub use self::listener::Listener;
 pub use self::metrics::Metrics;
+pub use self::presence::KafkaClient;
+use self::presence::Presence;
 use self::settings::ListGateways;
 pub use self::settings::{KafkaListener, KafkaSettings};
 
@@ -73,6 +77,8 @@ struct Door {
     guests: Guests,
     brokers: Brokers,
     connections: AtomicUsize,
+    presence: Arc<Presence>,
+    departures: Departures,
     /// Closed when the door stops.
     stopped: Receiver<()>,
     said: Mutex<SaidLately>,
@@ -126,6 +132,8 @@ pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
         guests: Guests::default(),
         brokers: Brokers::default(),
         connections: AtomicUsize::new(0),
+        presence: Arc::default(),
+        departures: Departures::default(),
         stopped,
         said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
         begun: Instant::now(),
@@ -160,6 +168,16 @@ impl Kafka {
             smol::future::or(run, acceptor::stopped(&door)).await;
         };
         smol::spawn(announce).detach();
+    }
+
+    /// The connections whose clients are logged in, in no order.
+    pub fn clients(&self) -> Vec<KafkaClient> {
+        self.door.presence.list()
+    }
+
+    /// The connections that ended or were refused lately, the newest first.
+    pub fn departures(&self) -> Vec<Departure> {
+        self.door.departures.newest()
     }
 
     /// The metrics of the door.

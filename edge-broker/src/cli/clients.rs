@@ -29,6 +29,12 @@ pub struct ClientsArgs {
     /// Sort by id, newest (connection), in or out (most messages), or held (most bytes)
     #[arg(long, value_name = "COLUMN", default_value_t)]
     pub sort: ClientOrder,
+    /// Also list Kafka clients, and devices with firmware-client
+    #[arg(long)]
+    pub all: bool,
+    /// List the last 500 clients of any kind that left or were refused, with the reason
+    #[arg(long, conflicts_with_all = ["all", "sort"])]
+    pub gone: bool,
     #[command(flatten)]
     pub length: Length,
 }

@@ -212,7 +212,9 @@ How to read it:
 
 Examples:
   edge-broker clients 'press-*'
-  edge-broker clients --sort in -n 10                   # the ten that send the most messages";
+  edge-broker clients --sort in -n 10                   # the ten that send the most messages
+  edge-broker clients --all                             # with Kafka clients and devices
+  edge-broker clients --gone '10.0.0.7:*'               # by client id, user or address";
 
 /// `edge-broker sessions --help`.
 pub const SESSIONS: &str = "\

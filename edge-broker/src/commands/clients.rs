@@ -2,11 +2,13 @@
 
 use std::process::ExitCode;
 
-use admin::api::{AskList, Client, Kick, Kicked, List, Session, SessionState, Subscription, path};
+use admin::api::{
+    AskList, Client, Connected, Gone, Kick, Kicked, List, Session, SessionState, Subscription, path,
+};
 use admin::client::Gateway;
 use host::failure::Failure;
 use host::table::{Table, cell, counted};
-use host::units::{show_age, show_bytes, show_count};
+use host::units::{show_age, show_bytes, show_count, show_time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -14,7 +16,7 @@ use super::confirm::{confirm, has_terminal};
 use super::{print, print_json};
 use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs};
 
-/// Shows who is connected.
+/// Shows who is connected, or who is gone.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
     let asked = AskList {
         pattern: args.pattern.clone(),
@@ -22,8 +24,15 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
         order: args.sort,
         ..AskList::default()
     };
-    let none = "no client is connected";
-    show(&args.common, path::CLIENTS, &asked, none, shown_clients)
+    let (common, none) = (&args.common, "no client is connected");
+    if args.gone {
+        let none = "no client has left or was refused since the start";
+        return show(common, path::GONE, &asked, none, shown_gone);
+    }
+    match args.all {
+        true => show(common, path::ALL_CLIENTS, &asked, none, shown_all),
+        false => show(common, path::CLIENTS, &asked, none, shown_clients),
+    }
 }
 
 /// Shows what is kept for clients.
@@ -78,10 +87,7 @@ pub fn show<T: Serialize + DeserializeOwned>(
 
 fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
     Table::of(clients)
-        .left("CLIENT", |one| match &one.user {
-            Some(user) => format!("{} ({})", cell(&one.client), cell(user)),
-            None => cell(&one.client),
-        })
+        .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
         .left("ADDRESS", |one| &one.address)
         .left("MQTT", |one| &one.mqtt_version)
         .right("CONNECTED", |one| show_age(one.connected_ms))
@@ -94,6 +100,42 @@ fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
         .right("OUT", |one| show_count(one.messages_out))
         .right("UNDER WAY", |one| show_count(one.under_way))
         .right("HELD", |one| show_bytes(one.held_bytes))
+}
+
+fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
+    Table::of(clients)
+        .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
+        .left("ADDRESS", |one| cell(&one.address))
+        .left("PROTOCOL", |one| &one.protocol)
+        .right("CONNECTED", |one| show_age(one.connected_ms))
+        .right("IN", |one| show_count(one.messages_in))
+        .right("OUT", |one| show_count(one.messages_out))
+        .right("HELD", |one| one.held_bytes.map_or("-".into(), show_bytes))
+}
+
+fn shown_gone(clients: &[Gone]) -> Table<'_, Gone> {
+    Table::of(clients)
+        .left("TIME", |one| show_time(one.time_ms))
+        .left("KIND", |one| one.door)
+        .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
+        .left("ADDRESS", |one| cell(&one.address))
+        .left("REASON", |one| {
+            let event = match (one.refused, one.count) {
+                (false, _) => "left".to_owned(),
+                (true, 1) => "refused".to_owned(),
+                (true, count) => format!("refused {} times", show_count(count)),
+            };
+            format!("{event}: {}", door::escape(&one.reason))
+        })
+}
+
+/// `press-7 (anna)`
+fn who(client: &str, user: Option<&str>) -> String {
+    let client = cell(if client.is_empty() { "-" } else { client });
+    match user {
+        Some(user) => format!("{client} ({})", cell(user)),
+        None => client,
+    }
 }
 
 fn shown_sessions(sessions: &[Session]) -> Table<'_, Session> {

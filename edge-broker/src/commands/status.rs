@@ -163,6 +163,7 @@ fn lines(report: &Report) -> Vec<(&'static str, String)> {
     let mut lines = vec![("devices", devices(report))];
     lines.extend(device_door(report).map(|line| ("", line)));
     lines.extend(refusals::lines(&report.devices));
+    lines.extend(serial(report).map(|line| ("serial", line)));
     lines.extend(site(report).map(|line| ("site", line)));
     lines.push(("log", log(report)));
     match report.has_named_uplinks() {
@@ -208,6 +209,15 @@ fn device_door(report: &Report) -> Option<String> {
             counted(door.damaged, "frame")
         )
     })
+}
+
+/// The serial lines, where there are any.
+fn serial(report: &Report) -> Option<String> {
+    let lines = report.serial_lines.iter().map(|line| {
+        let state = if line.up { "up" } else { "DOWN" };
+        format!("{} {state}", door::escape(&line.path))
+    });
+    lines.reduce(|all, next| format!("{all}   {next}"))
 }
 
 fn log(report: &Report) -> String {

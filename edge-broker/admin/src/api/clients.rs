@@ -57,6 +57,73 @@ pub struct Client {
     pub held_bytes: u64,
 }
 
+/// The door that a client comes through.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ClientKind {
+    /// An MQTT client.
+    Mqtt,
+    /// A Kafka client.
+    Kafka,
+    /// A device with `firmware-client`.
+    Device,
+}
+
+settings::names!(ClientKind {
+    Mqtt = "mqtt",
+    Kafka = "kafka",
+    Device = "device",
+});
+
+/// A client of any door that is connected. A Kafka client is listed once for each connection.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Connected {
+    /// Its door.
+    pub door: ClientKind,
+    /// Its id, or the name of the device.
+    pub client: String,
+    /// The name that it logged in with.
+    pub user: Option<String>,
+    /// The address that it comes from, or the path of its line.
+    pub address: String,
+    /// For people, such as `MQTT 5`.
+    pub protocol: String,
+    /// For how long it has been connected.
+    pub connected_ms: u64,
+    /// Messages that it sent since it connected.
+    pub messages_in: u64,
+    /// Messages that it got.
+    pub messages_out: u64,
+    /// Of an MQTT client: bytes that the gateway holds for it.
+    pub held_bytes: Option<u64>,
+    /// Of an MQTT client: filters that it subscribed to.
+    pub subscriptions: Option<u64>,
+}
+
+/// A client that left or was refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Gone {
+    /// The wall clock at that moment; of equal refusals, at the last.
+    pub time_ms: i64,
+    /// Its door.
+    pub door: ClientKind,
+    /// Its id; "" if it did not get as far as to give one.
+    pub client: String,
+    /// Its user. After a refusal this is only the name that it gave.
+    pub user: Option<String>,
+    /// The address that it came from, or the path of its line.
+    pub address: String,
+    /// Whether it was never let in.
+    pub refused: bool,
+    /// The number of equal refusals of one host that it stands for; otherwise 1.
+    pub count: u64,
+    /// The reason in words.
+    pub reason: String,
+}
+
 /// A session that outlives its connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {

@@ -2,6 +2,7 @@
 
 use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 
+pub use super::connections::{all, gone};
 use super::refuse_topic;
 use crate::App;
 use crate::api::{
@@ -12,7 +13,7 @@ use crate::http::Refused;
 use crate::record::Blob;
 
 /// Most items of one list. A client id has up to a kilobyte, a filter up to 64.
-const ITEMS_MAX: usize = 10_000;
+pub(super) const ITEMS_MAX: usize = 10_000;
 
 /// Clients that are connected.
 pub async fn clients(app: &App, asked: AskList) -> List<Client> {

@@ -60,6 +60,21 @@ impl Part for Devices {
             let alarm = report::Alarm::new(code, report.time_ms, fault.message, fault.fix);
             report.alarms.push(alarm.about(&fault.path));
         }
+        for (line, fault) in self.lines() {
+            let (code, time_ms) = (AlarmCode::DeviceLine, report.time_ms);
+            let alarm = fault.map(|it| report::Alarm::new(code, time_ms, it.message, it.fix));
+            report.alarms.extend(alarm.map(|it| it.about(&line.path)));
+            // Of two sections with one path, only one has the port.
+            match report
+                .serial_lines
+                .iter_mut()
+                .find(|it| it.path == line.path)
+            {
+                Some(twin) if twin.up => *twin = line,
+                Some(_) => {}
+                None => report.serial_lines.push(line),
+            }
+        }
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {

@@ -39,6 +39,8 @@ pub async fn command(
         path::SET_GROUP => ok(&users::set_group(app, parse(&body)?).await?),
         path::REMOVE_GROUP => ok(&users::remove_group(app, parse(&body)?).await?),
         path::CLIENTS => ok(&clients::clients(app, parse(&body)?).await),
+        path::ALL_CLIENTS => ok(&clients::all(app, parse(&body)?).await),
+        path::GONE => ok(&clients::gone(app, &parse(&body)?)),
         path::SESSIONS => ok(&clients::sessions(app, parse(&body)?).await),
         path::SUBSCRIPTIONS => ok(&clients::subscriptions(app, parse(&body)?).await),
         path::RETAINED => ok(&clients::retained(app, parse(&body)?).await?),

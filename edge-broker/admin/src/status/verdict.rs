@@ -70,6 +70,8 @@ fn devices(report: &Report) -> &'static str {
         "Devices are served, except for what the alarm site.spooling lists"
     } else if is_raised(AlarmCode::DevicePort) {
         "Devices are served, except at the port that the alarm device.port names"
+    } else if is_raised(AlarmCode::DeviceLine) {
+        "Devices are served, except on the line that the alarm device.line names"
     } else {
         "Devices are served"
     }

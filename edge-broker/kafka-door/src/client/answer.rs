@@ -20,8 +20,10 @@ pub enum Answer {
 /// The reason why a connection ends.
 #[derive(Debug)]
 pub enum Closed {
-    /// The client left, or had nothing to say for long.
+    /// The client left.
     Gone,
+    /// It had nothing to say for long.
+    Idle,
     /// The mistake and its remedy, always in the same words, and more about this one.
     For(&'static str, String),
 }

@@ -115,6 +115,7 @@ impl Client {
         };
         outcome.map(Bytes::from).map_err(|denied| {
             self.sasl = Sasl::Failed(denied.to_string());
+            self.denied_user = denied.user;
             ErrorCode::SASL_AUTHENTICATION_FAILED
         })
     }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use door::within;
 use edge_site::{FetchSession, TopicPartition, Wanted};
+use kafka_wire::BatchHeader;
 use kafka_wire::protocol::{
     ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse, KafkaString, KafkaUuid,
     PartitionData,
@@ -113,6 +114,8 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
     if let Some(access) = &client.access {
         denied::leave_out(access, &mut found).await;
     }
+    let records = found.iter().map(count_records).sum();
+    client.listed.iter().for_each(|it| it.count_out(records));
     let responses = told(&mut client.consumer.session, found);
     let session_id = client.consumer.session.id();
     if session_id == 0 {
@@ -123,6 +126,20 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
         responses,
         ..FetchResponse::default()
     }
+}
+
+/// The records in the batches of one partition, by their headers.
+fn count_records(partition: &PartitionData) -> u64 {
+    /// The base offset and the length of the rest stand at the beginning of a batch.
+    const LENGTH: std::ops::Range<usize> = 8..12;
+    let mut rest = partition.records.as_deref().unwrap_or_default();
+    let counts = std::iter::from_fn(|| {
+        let count = BatchHeader::read(rest).ok()?.record_count;
+        let length = u32::from_be_bytes(rest.get(LENGTH)?.try_into().ok()?);
+        rest = rest.get(LENGTH.end..)?.get(length as usize..)?;
+        Some(u64::from(count.cast_unsigned()))
+    });
+    counts.sum()
 }
 
 fn read_options(version: i16, request: &FetchRequest) -> ReadOptions {

@@ -203,6 +203,8 @@ async fn send(
         NO_ACKS => AckLevel::Memory,
         _ => AckLevel::Disk,
     };
+    let records = u64::from(batch.record_count());
+    client.listed.iter().for_each(|it| it.count_in(records));
     let append = AppendRequest::batches(vec![(tp, batch)], level);
     Ok(Sent {
         tp,

@@ -1,0 +1,131 @@
+//! The clients of all three doors in one list: those that are connected, and those that are gone.
+
+use std::cmp::Reverse;
+
+use bridge::{ClientInfo, ClientOrder};
+use device_door::ConnectedDevice;
+use door::departures::{Departure, keep_newest};
+use door::stands_for;
+use kafka_door::KafkaClient;
+
+use super::clients::ITEMS_MAX;
+use crate::App;
+use crate::api::{AskList, ClientKind, Connected, Gone, List};
+
+/// The connected clients whose ids fit.
+pub async fn all(app: &App, asked: AskList) -> List<Connected> {
+    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
+    let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
+    let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
+    smol::unblock(move || {
+        let kafka = kafka.into_iter().map(Connected::from);
+        let others = kafka.chain(devices.into_iter().map(Connected::from));
+        let fits = |one: &Connected| stands_for(&asked.pattern, one.client.as_bytes());
+        let mut items = Vec::from_iter(others.filter(fits));
+        let total = items.len() as u64 + mqtt.total;
+        items.extend(mqtt.rows.into_iter().map(Connected::from));
+        items.sort_by(|one, other| rank(asked.order, one).cmp(&rank(asked.order, other)));
+        items.truncate(count_max);
+        List { total, items }
+    })
+    .await
+}
+
+/// The clients that left or were refused, the newest first. Some have no id, so the pattern may
+/// also fit the user or the address.
+pub fn gone(app: &App, asked: &AskList) -> List<Gone> {
+    let doors = [
+        (ClientKind::Mqtt, app.bridge.departures()),
+        (ClientKind::Kafka, app.kafka.departures()),
+        (ClientKind::Device, app.devices.departures()),
+    ];
+    let fits = |one: &Departure| {
+        let mut texts = [&one.client, &one.address].into_iter().chain(&one.user);
+        texts.any(|text| stands_for(&asked.pattern, text.as_bytes()))
+    };
+    let mut items = Vec::new();
+    for (door, departures) in doors {
+        items.extend(departures.into_iter().filter(fits).map(|it| of(door, it)));
+    }
+    items.sort_by_key(|one| Reverse(one.time_ms));
+    keep_newest(&mut items, |one| one.refused);
+    let total = items.len() as u64;
+    items.truncate(asked.count_max);
+    List { total, items }
+}
+
+/// The place of a client in a list, as in that of MQTT clients alone.
+fn rank(order: ClientOrder, one: &Connected) -> (Reverse<u64>, &str, &str) {
+    let figure = match order {
+        ClientOrder::Id => 0,
+        ClientOrder::Newest => u64::MAX - one.connected_ms,
+        ClientOrder::In => one.messages_in,
+        ClientOrder::Out => one.messages_out,
+        ClientOrder::Held => one.held_bytes.unwrap_or(0),
+    };
+    (Reverse(figure), &one.client, &one.address)
+}
+
+fn of(door: ClientKind, departure: Departure) -> Gone {
+    Gone {
+        time_ms: departure.time_ms,
+        door,
+        client: departure.client,
+        user: departure.user,
+        address: departure.address,
+        refused: departure.is_refusal,
+        count: departure.count,
+        reason: departure.reason,
+    }
+}
+
+impl From<ClientInfo> for Connected {
+    fn from(info: ClientInfo) -> Connected {
+        Connected {
+            door: ClientKind::Mqtt,
+            client: info.client_id,
+            user: info.user,
+            address: info.address.to_string(),
+            protocol: format!("MQTT {}", info.mqtt_version),
+            connected_ms: info.connected_ms,
+            messages_in: info.messages_in,
+            messages_out: info.messages_out,
+            held_bytes: Some(info.held_bytes),
+            subscriptions: Some(info.subscriptions),
+        }
+    }
+}
+
+impl From<KafkaClient> for Connected {
+    fn from(client: KafkaClient) -> Connected {
+        Connected {
+            door: ClientKind::Kafka,
+            client: client.id,
+            user: client.user,
+            address: client.address.to_string(),
+            protocol: "Kafka".to_owned(),
+            connected_ms: client.connected_ms,
+            messages_in: client.records_in,
+            messages_out: client.records_out,
+            held_bytes: None,
+            subscriptions: None,
+        }
+    }
+}
+
+impl From<ConnectedDevice> for Connected {
+    fn from(device: ConnectedDevice) -> Connected {
+        Connected {
+            door: ClientKind::Device,
+            client: device.name,
+            user: None,
+            address: device.line,
+            protocol: "device".to_owned(),
+            connected_ms: device.connected_ms,
+            messages_in: device.messages_in,
+            messages_out: device.messages_out,
+            held_bytes: None,
+            subscriptions: None,
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Decides whether a serial line is down: its port cannot be used, or it brings only damage.
+//!
+//! Pure. A silent line is up, because its devices may sleep for days.
+
+use serde::{Deserialize, Serialize};
+
+use crate::PortFault;
+
+/// A line has to be in trouble for so long before the alarm is raised. Damage that pauses for as
+/// long has ended: a device that gets no answer tries again twice in that time.
+const PATIENCE_MS: u64 = 60_000;
+
+/// A serial line, for status and metrics.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SerialLine {
+    /// The path of its port.
+    pub path: String,
+    /// Whether devices can get through.
+    pub up: bool,
+    /// The reason why they cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+/// The recent history of one line.
+#[derive(Debug)]
+pub struct Health {
+    path: String,
+    baud: u32,
+    /// The newest fault of the port, and since when it has had one or another.
+    fault: Option<(PortFault, u64)>,
+    /// The times of the first and the last bytes since the last whole frame.
+    damage_ms: Option<(u64, u64)>,
+}
+
+impl Health {
+    pub fn new(path: &str, baud: u32) -> Health {
+        Health {
+            path: path.to_owned(),
+            baud,
+            fault: None,
+            damage_ms: None,
+        }
+    }
+
+    /// The port was looked at.
+    pub fn handle_port(&mut self, now_ms: u64, fault: Option<PortFault>) {
+        let since_ms = self.fault.as_ref().map_or(now_ms, |(_, since)| *since);
+        self.fault = fault.map(|fault| (fault, since_ms));
+    }
+
+    /// Bytes came, which may have completed a frame.
+    pub fn handle_bytes(&mut self, now_ms: u64, has_frame: bool) {
+        let first_ms = self.damage(now_ms).map_or(now_ms, |(first, _)| first);
+        self.damage_ms = (!has_frame).then_some((first_ms, now_ms));
+    }
+
+    /// The line at this moment. It is down as soon as its port has a fault.
+    pub fn line(&self, now_ms: u64) -> SerialLine {
+        let of_port = self.fault.as_ref().map(|(fault, _)| fault.clone());
+        let problem = of_port.or_else(|| self.only_damage(now_ms));
+        SerialLine {
+            path: self.path.clone(),
+            up: problem.is_none(),
+            problem: problem.map(|fault| fault.message),
+        }
+    }
+
+    /// The alarm, once the line has been in trouble for a minute.
+    pub fn alarm(&self, now_ms: u64) -> Option<PortFault> {
+        let Some((fault, since_ms)) = &self.fault else {
+            return self.only_damage(now_ms);
+        };
+        (now_ms >= since_ms + PATIENCE_MS).then(|| PortFault {
+            message: format!("a line has been down for over a minute: {}", fault.message),
+            ..fault.clone()
+        })
+    }
+
+    fn damage(&self, now_ms: u64) -> Option<(u64, u64)> {
+        self.damage_ms
+            .filter(|(_, last_ms)| now_ms < last_ms + PATIENCE_MS)
+    }
+
+    fn only_damage(&self, now_ms: u64) -> Option<PortFault> {
+        let (first_ms, last_ms) = self.damage(now_ms)?;
+        let (path, baud) = (&self.path, self.baud);
+        (last_ms >= first_ms + PATIENCE_MS).then(|| PortFault {
+            path: path.clone(),
+            message: format!("the serial line {path} has brought only damage for over a minute"),
+            fix: format!(
+                "check the wiring, and that the device sends at {baud} baud (device.serial.baud); \
+                 this shows its frames: edge-broker device watch {path}"
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(health: &Health, now_s: u64) -> (bool, bool) {
+        let now_ms = now_s * 1000;
+        (health.line(now_ms).up, health.alarm(now_ms).is_some())
+    }
+
+    #[test]
+    fn a_missing_port_is_down_at_once_and_an_alarm_after_a_minute() {
+        let fault = |message: &str| PortFault {
+            path: "/dev/a".into(),
+            message: message.into(),
+            fix: String::new(),
+        };
+        let mut health = Health::new("/dev/a", 9600);
+        health.handle_port(1000, Some(fault("was unplugged")));
+        health.handle_port(2000, Some(fault("does not exist")));
+        assert_eq!(state(&health, 60), (false, false));
+        assert_eq!(state(&health, 61), (false, true));
+        health.handle_port(62_000, None);
+        assert_eq!(state(&health, 62), (true, false));
+    }
+
+    #[test]
+    fn a_minute_of_damage_is_an_alarm_until_a_frame_comes_or_the_damage_ends() {
+        let mut health = Health::new("/dev/a", 9600);
+        for now_s in [0, 30, 59] {
+            health.handle_bytes(now_s * 1000, false);
+        }
+        assert_eq!(state(&health, 70), (true, false));
+        health.handle_bytes(80_000, false);
+        assert_eq!(state(&health, 139), (false, true));
+        assert_eq!(state(&health, 140), (true, false));
+        health.handle_bytes(90_000, true);
+        assert_eq!(state(&health, 90), (true, false));
+    }
+
+    #[test]
+    fn the_boot_text_of_a_device_that_sleeps_is_no_alarm() {
+        let mut health = Health::new("/dev/a", 9600);
+        for now_s in [0, 600, 1200] {
+            health.handle_bytes(now_s * 1000, false);
+            assert_eq!(state(&health, now_s), (true, false));
+            assert_eq!(state(&health, now_s + 61), (true, false));
+        }
+    }
+}

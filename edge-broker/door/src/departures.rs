@@ -1,0 +1,202 @@
+//! The clients that left a door or were refused at it lately, each with the reason.
+//!
+//! The list is in memory only. Refusals and departures are each sure of half of it, so that a flood
+//! of one kind leaves the other to be read.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::sync::Mutex;
+
+use crate::{lock, wall_ms};
+
+/// The length of the list.
+pub const DEPARTURES_MAX: usize = 500;
+
+/// A longer client id, user name or address is cut, and so is a longer reason.
+const NAME_BYTES_MAX: usize = 128;
+const REASON_BYTES_MAX: usize = 320;
+
+/// A refusal is counted with an equal one among so many of the newest.
+const COMPARED_MAX: usize = 32;
+
+/// A client that left or was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Departure {
+    /// The wall clock at that moment; of equal refusals, at the last.
+    pub time_ms: i64,
+    /// Its id; "" if it came no further than to connect.
+    pub client: String,
+    /// Its user. After a refusal this is only the name that it gave.
+    pub user: Option<String>,
+    /// Its network address, or the path of its line.
+    pub address: String,
+    /// The reason in words.
+    pub reason: String,
+    /// Whether it was never let in.
+    pub is_refusal: bool,
+    /// The number of equal refusals of one host that it stands for; otherwise 1.
+    pub count: u64,
+}
+
+impl Departure {
+    /// A client that leaves now. Texts that are too long are cut, and end with `…`.
+    pub fn new(
+        client: &[u8],
+        user: Option<&[u8]>,
+        address: &dyn Display,
+        reason: &dyn Display,
+    ) -> Departure {
+        Departure {
+            time_ms: wall_ms(),
+            client: cut(client, NAME_BYTES_MAX),
+            user: user.map(|user| cut(user, NAME_BYTES_MAX)),
+            address: cut(address.to_string().as_bytes(), NAME_BYTES_MAX),
+            reason: cut(reason.to_string().as_bytes(), REASON_BYTES_MAX),
+            is_refusal: false,
+            count: 1,
+        }
+    }
+
+    /// The same for a client that was not let in.
+    pub fn refused(mut self) -> Departure {
+        self.is_refusal = true;
+        self
+    }
+
+    /// Each attempt comes from another port.
+    fn repeats(&self, other: &Departure) -> bool {
+        self.client == other.client
+            && self.user == other.user
+            && host(&self.address) == host(&other.address)
+            && self.reason == other.reason
+    }
+}
+
+fn host(address: &str) -> &str {
+    match address.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => address,
+    }
+}
+
+fn cut(text: &[u8], bytes_max: usize) -> String {
+    let Some(begin) = text.get(..bytes_max).filter(|_| text.len() > bytes_max) else {
+        return String::from_utf8_lossy(text).into_owned();
+    };
+    let begin = String::from_utf8_lossy(begin);
+    format!("{}…", begin.trim_end_matches(char::REPLACEMENT_CHARACTER))
+}
+
+/// The newest departures of one door.
+#[derive(Debug, Default)]
+pub struct Departures(Mutex<Lists>);
+
+/// Both have their oldest entry first, and each entry has its number in the order of arrival.
+#[derive(Debug, Default)]
+struct Lists {
+    left: VecDeque<(u64, Departure)>,
+    refused: VecDeque<(u64, Departure)>,
+    noted: u64,
+}
+
+impl Departures {
+    /// Adds one. If the list is full, the oldest of the more frequent kind goes.
+    pub fn note(&self, mut departure: Departure) {
+        let lists = &mut *lock(&self.0);
+        if departure.is_refusal {
+            let mut newest = lists.refused.iter().enumerate().rev().take(COMPARED_MAX);
+            let equal = newest.find(|(_, (_, earlier))| departure.repeats(earlier));
+            let earlier = equal.map(|(at, _)| at);
+            let earlier = earlier.and_then(|at| lists.refused.remove(at));
+            departure.count += earlier.map_or(0, |(_, earlier)| earlier.count);
+        }
+        lists.push(departure);
+    }
+
+    /// All of them, the newest first.
+    pub fn newest(&self) -> Vec<Departure> {
+        let lists = lock(&self.0);
+        let mut all = Vec::from_iter(lists.left.iter().chain(&lists.refused).cloned());
+        drop(lists);
+        all.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
+        all.into_iter().map(|(_, departure)| departure).collect()
+    }
+}
+
+impl Lists {
+    fn push(&mut self, departure: Departure) {
+        self.noted += 1;
+        match departure.is_refusal {
+            true => self.refused.push_back((self.noted, departure)),
+            false => self.left.push_back((self.noted, departure)),
+        }
+        if self.left.len() + self.refused.len() > DEPARTURES_MAX {
+            match self.refused.len() > self.left.len() {
+                true => self.refused.pop_front(),
+                false => self.left.pop_front(),
+            };
+        }
+    }
+}
+
+/// Cuts a list that has its newest entry first to [`DEPARTURES_MAX`], by the rule of one door.
+pub fn keep_newest<T>(list: &mut Vec<T>, is_refusal: impl Fn(&T) -> bool) {
+    let refusals = list.iter().filter(|one| is_refusal(one)).count();
+    let room = |others: usize| DEPARTURES_MAX - others.min(DEPARTURES_MAX / 2);
+    let mut room = [room(refusals), room(list.len() - refusals)];
+    list.retain(|one| {
+        let room = &mut room[usize::from(is_refusal(one))];
+        room.checked_sub(1).map(|less| *room = less).is_some()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(number: usize, address: &str) -> Departure {
+        Departure::new(number.to_string().as_bytes(), None, &address, &"a reason")
+    }
+
+    #[test]
+    fn a_flood_of_one_kind_leaves_the_other_half_of_the_list() {
+        for (early, floods_with_refusals) in [(3, true), (900, true), (3, false), (900, false)] {
+            let (departures, mut all) = (Departures::default(), Vec::new());
+            for number in 0..early + 2000 {
+                let mut one = client(number, "10.0.0.1:1");
+                one.is_refusal = (number >= early) == floods_with_refusals;
+                all.insert(0, one.clone());
+                departures.note(one);
+            }
+            let kept = departures.newest();
+            assert_eq!((kept.len(), &kept[0]), (DEPARTURES_MAX, &all[0]));
+            let others = kept
+                .iter()
+                .filter(|it| it.is_refusal != floods_with_refusals);
+            assert_eq!(others.count(), early.min(250));
+            keep_newest(&mut all, |it| it.is_refusal);
+            assert_eq!(all, kept);
+        }
+    }
+
+    #[test]
+    fn equal_refusals_of_one_host_are_one_entry() {
+        let departures = Departures::default();
+        for address in ["[::1]:1", "[::2]:1", "[::1]:2", "[::1]:3"] {
+            departures.note(client(7, address).refused());
+        }
+        let kept = departures.newest();
+        let counts = Vec::from_iter(kept.iter().map(|it| (&*it.address, it.count)));
+        assert_eq!(counts, [("[::1]:3", 3), ("[::2]:1", 1)]);
+    }
+
+    #[test]
+    fn long_texts_are_cut_between_letters() {
+        let long = "€".repeat(20_000);
+        let one = Departure::new(long.as_bytes(), Some(long.as_bytes()), &"a", &long);
+        assert_eq!(one.client, "€".repeat(42) + "…");
+        assert_eq!(one.user, Some(one.client));
+        assert_eq!(one.reason, "€".repeat(106) + "…");
+    }
+}

@@ -1,0 +1,103 @@
+//! The connections whose clients are logged in, for people who ask who is connected.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use door::lock;
+
+/// One connection of a Kafka client, which usually has two or three.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KafkaClient {
+    /// Its `client.id`.
+    pub id: String,
+    /// The user that it logged in as.
+    pub user: Option<String>,
+    /// The address that it comes from.
+    pub address: SocketAddr,
+    /// The time since its login.
+    pub connected_ms: u64,
+    /// Records that it produced.
+    pub records_in: u64,
+    /// Records in the batches that it fetched.
+    pub records_out: u64,
+}
+
+/// The connections by their numbers.
+#[derive(Default)]
+pub(crate) struct Presence {
+    entries: Mutex<HashMap<u64, Arc<Entry>>>,
+    next: AtomicU64,
+}
+
+struct Entry {
+    id: String,
+    user: Option<String>,
+    address: SocketAddr,
+    since: Instant,
+    records_in: AtomicU64,
+    records_out: AtomicU64,
+}
+
+/// A connection's place in the list, until it is dropped.
+pub(crate) struct Listed {
+    presence: Arc<Presence>,
+    number: u64,
+    entry: Arc<Entry>,
+}
+
+impl Presence {
+    /// Adds a connection whose client has just logged in.
+    pub fn enter(self: &Arc<Self>, id: &str, user: Option<&str>, address: SocketAddr) -> Listed {
+        let entry = Arc::new(Entry {
+            id: id.to_owned(),
+            user: user.map(str::to_owned),
+            address,
+            since: Instant::now(),
+            records_in: AtomicU64::new(0),
+            records_out: AtomicU64::new(0),
+        });
+        let number = self.next.fetch_add(1, Relaxed);
+        lock(&self.entries).insert(number, entry.clone());
+        Listed {
+            presence: self.clone(),
+            number,
+            entry,
+        }
+    }
+
+    /// All connections, in no order.
+    pub fn list(&self) -> Vec<KafkaClient> {
+        let entries = Vec::from_iter(lock(&self.entries).values().cloned());
+        let client = |entry: &Arc<Entry>| KafkaClient {
+            id: entry.id.clone(),
+            user: entry.user.clone(),
+            address: entry.address,
+            connected_ms: entry.since.elapsed().as_millis() as u64,
+            records_in: entry.records_in.load(Relaxed),
+            records_out: entry.records_out.load(Relaxed),
+        };
+        entries.iter().map(client).collect()
+    }
+}
+
+impl Listed {
+    /// Counts records that the client produced.
+    pub fn count_in(&self, records: u64) {
+        self.entry.records_in.fetch_add(records, Relaxed);
+    }
+
+    /// Counts records that it fetched.
+    pub fn count_out(&self, records: u64) {
+        self.entry.records_out.fetch_add(records, Relaxed);
+    }
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        lock(&self.presence.entries).remove(&self.number);
+    }
+}
