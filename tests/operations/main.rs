@@ -11,4 +11,5 @@ mod dashboard;
 mod doctor;
 mod export;
 mod monitoring;
+mod release;
 mod reload;
