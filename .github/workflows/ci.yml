@@ -11,16 +11,17 @@ jobs:
     # The tests install Debian's packages, mount file systems and create network namespaces.
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0 } # Some checks compare with the last release.
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
-      - uses: actions/setup-go@v6 # The Go of Debian 12 is too old for the Kafka client.
+      # The Go of Debian 12 is too old for the Kafka client.
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with: { go-version: stable, cache: false }
       - run: .ci/run
   deny:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v5
-      - uses: EmbarkStudios/cargo-deny-action@v2
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: EmbarkStudios/cargo-deny-action@91bf2b620e09e18d6eb78b92e7861937469acedb # v2.0.17
         with: { command: check licenses advisories }
