@@ -56,6 +56,7 @@ fn in_trouble() -> Report {
         },
         certificates: Vec::new(),
         device_door: DeviceStats::default(),
+        serial_lines: Vec::new(),
         devices: Devices {
             connected: 48,
             sessions: 30,
