@@ -130,14 +130,13 @@ async fn answer(client: &mut Client, version: i16, request: FetchRequest) -> Fet
 
 /// The records in the batches of one partition, by their headers.
 fn count_records(partition: &PartitionData) -> u64 {
-    /// The base offset and the length of the rest stand at the beginning of a batch.
-    const LENGTH: std::ops::Range<usize> = 8..12;
+    /// The length of a batch does not count its base offset and itself.
+    const UNCOUNTED_BYTES: usize = 12;
     let mut rest = partition.records.as_deref().unwrap_or_default();
     let counts = std::iter::from_fn(|| {
-        let count = BatchHeader::read(rest).ok()?.record_count;
-        let length = u32::from_be_bytes(rest.get(LENGTH)?.try_into().ok()?);
-        rest = rest.get(LENGTH.end..)?.get(length as usize..)?;
-        Some(u64::from(count.cast_unsigned()))
+        let header = BatchHeader::read(rest).ok()?;
+        rest = rest.get(UNCOUNTED_BYTES + usize::try_from(header.batch_length).ok()?..)?;
+        Some(u64::from(header.record_count.cast_unsigned()))
     });
     counts.sum()
 }
