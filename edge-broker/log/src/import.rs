@@ -86,6 +86,19 @@ impl<D: Disk> Store<D> {
         }
     }
 
+    /// Gives an empty store the id of the store whose log it is about to import, and the raft term
+    /// that it goes on from. The next start knows them.
+    ///
+    /// # Panics
+    /// If the store has a log.
+    pub fn assume_identity(&mut self, store_id: u64, term: u64) -> Result<(), DiskError> {
+        assert_eq!(self.shared.last_index(), 0, "the store is empty");
+        let mut identity = self.identity.current();
+        (identity.store_id, identity.hard_state.term) = (store_id, term);
+        self.identity.write(&self.shared.disk, identity);
+        self.sync_identity()
+    }
+
     /// Names that an earlier process gave last may only be in the cache. A slice whose index went
     /// with the power would count as never finished, so they are synced before the import goes on.
     fn trust_earlier_import(&mut self) {

@@ -22,6 +22,7 @@ mod durations;
 mod entry;
 mod error;
 mod frame;
+mod hold;
 mod identity;
 mod import;
 mod jobs;
@@ -57,7 +58,7 @@ pub use frame::{
     FrameHeader, Item,
 };
 pub use import::Import;
-pub use reader::{FramesLeft, Reader};
+pub use reader::{FramesLeft, Reader, Snapshot, SnapshotError};
 pub use report::{
     Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, SliceInfo, Usage,
 };

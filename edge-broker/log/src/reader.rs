@@ -3,6 +3,8 @@
 //! A read looks places up under the catalog's lock, lets go of it, and reads the disk. A slice
 //! that retention took meanwhile makes it look again.
 
+mod snapshot;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordBatch};
 
+pub use self::snapshot::{Snapshot, SnapshotError};
 use crate::catalog::{Lookup, Part, SliceEntry};
 use crate::frame::FrameBuilder;
 use crate::reduce::{is_dead, reduced};

@@ -11,10 +11,11 @@
 //! read: neither the writer nor a reader waits for one that another reader needs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use crate::catalog::{Catalog, SliceEntry};
+use crate::hold::{Holds, lock};
 use crate::opened::{Closed, Opened};
 use crate::pool::Pool;
 use crate::scan;
@@ -30,6 +31,8 @@ pub struct Shared<D: Disk> {
     pub disk: D,
     /// Tells our values from what clients sent.
     pub secret: Secret,
+    /// The frames that snapshots have yet to read.
+    pub holds: Holds,
     catalog: RwLock<Catalog>,
     /// Open with their engine; closed by the store only.
     held: Mutex<Vec<(u64, Arc<D::Slice>)>>,
@@ -39,10 +42,6 @@ pub struct Shared<D: Disk> {
     next_number: AtomicU64,
     /// The end of the log while recovery could not write it again; nearly always empty.
     tail: Mutex<Vec<Entry>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A read takes this long at most before a slice is closed some other time.
@@ -59,6 +58,7 @@ impl<D: Disk> Shared<D> {
         Shared {
             disk,
             secret,
+            holds: Holds::default(),
             catalog: RwLock::new(catalog),
             held: Mutex::default(),
             closed: Pool::new(slices_open_max),

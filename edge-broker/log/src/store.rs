@@ -275,7 +275,7 @@ impl<D: Disk> Store<D> {
         let disk = &self.shared.disk;
         let compacting = self.is_compacting();
         let catalog = self.shared.catalog();
-        let kept = self.kept_numbers(&catalog);
+        let (kept, held) = (self.kept_numbers(&catalog), &self.upkeep.held);
         Usage {
             bytes_used: self.room.bytes_used(),
             bytes_max: self.config.bytes_max,
@@ -284,7 +284,7 @@ impl<D: Disk> Store<D> {
             free_bytes: disk.free_bytes(),
             filesystem_full: self.room.filesystem_full(),
             ballast: self.room.has_ballast(),
-            slices: catalog.infos(|entry| !kept.contains(&entry.number)),
+            slices: catalog.infos(|entry| !kept.contains(&entry.number) && !held.hides(entry)),
             device_bytes_written: disk.device_bytes(),
             entry_bytes_written: self.stats.entry_bytes_written,
             syncs: self.stats.syncs,

@@ -13,6 +13,7 @@
 mod choice;
 mod compaction;
 mod gone;
+mod held;
 mod neighbours;
 mod outcome;
 mod retention;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use compaction::Compacting;
 use gone::Gone;
+use held::Held;
 pub use sweep::Sweep;
 use sweep::Sweeping;
 use worker::Worker;
@@ -49,6 +51,7 @@ pub struct Upkeep<D: Disk> {
     stale: bool,
     pub(crate) compacting: Compacting,
     sweeping: Sweeping,
+    pub(crate) held: Held,
     /// Compaction's turn comes before retention's rewriting.
     compaction_first: bool,
     /// Work done since the last call.
@@ -72,6 +75,7 @@ impl<D: Disk> Upkeep<D> {
             stale: true,
             compacting: Compacting::default(),
             sweeping: Sweeping::default(),
+            held: Held::default(),
             compaction_first: false,
             report: Maintained::default(),
         }

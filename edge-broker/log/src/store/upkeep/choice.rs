@@ -14,6 +14,7 @@ const PREPARE_AT_PERCENT: u64 = 25;
 impl<D: Disk> Store<D> {
     /// The most urgent job of those that may be tried now.
     pub(super) fn choose(&mut self, now_ms: u64) -> Option<Job> {
+        self.follow_holds(now_ms);
         if let Some(checkpoint) = self.upkeep.checkpoint.take() {
             return Some(Job::Checkpoint(checkpoint));
         }

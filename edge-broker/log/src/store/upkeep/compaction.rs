@@ -263,12 +263,13 @@ impl<D: Disk> Store<D> {
     }
 
     /// The slices, oldest first, up to the first one that raft, a checkpoint or salvage is not
-    /// done with: none is left out between them.
+    /// done with. None is left out between them but those that a snapshot holds.
     fn settled_numbers(&self, catalog: &Catalog) -> Vec<u64> {
-        let free = self.free_numbers(catalog);
+        let free = self.unneeded_numbers(catalog);
         let settled = catalog
             .slices()
-            .take_while(|entry| free.contains(&entry.number) && entry.trusted());
+            .take_while(|entry| free.contains(&entry.number) && entry.trusted())
+            .filter(|entry| !self.upkeep.held.has(entry));
         settled.map(|entry| entry.number).collect()
     }
 
@@ -281,7 +282,8 @@ impl<D: Disk> Store<D> {
             to: Arc::clone(&self.upkeep.compacting.to),
             map: OffsetMap::new(share, self.config.compaction_keys_max, salt),
             markers: Markers::default(),
-            tombstones_stay: false,
+            // The round does not read held slices, which may have what a tombstone hides.
+            tombstones_stay: !self.upkeep.held.is_empty(),
         };
         let pass = Pass::new(filter, starts, extent.slices);
         if let Some(run) = self.upkeep.compacting.run.as_mut() {

@@ -3,10 +3,11 @@
 //! Called on the storage thread, wherever the job was done.
 
 use super::gone::take_out;
+use super::held::partitions_in;
 use super::retention::raise_first_index;
 use crate::jobs::{Job, Outcome};
 use crate::slice_index::Summary;
-use crate::{Disk, DiskError, LostRange, Store};
+use crate::{Disk, DiskError, LostRange, Store, TopicPartition};
 
 /// The number of a copy, and what is in it.
 type Copied = Option<(u64, Box<Summary>)>;
@@ -60,7 +61,8 @@ impl<D: Disk> Store<D> {
                 compacted,
             } => {
                 self.shared.catalog_mut().note_taken(taken.clone());
-                self.note_rewritten(&old, copied);
+                let partitions = || taken.keys().chain(compacted.keys()).copied().collect();
+                self.note_rewritten(&old, copied, partitions);
                 // Second, so that a reader who hears of a removal no longer finds its records.
                 let mut catalog = self.shared.catalog_mut();
                 for (partition, index) in taken.iter().chain(&compacted) {
@@ -90,6 +92,9 @@ impl<D: Disk> Store<D> {
         let void_from = catalog
             .get(old)
             .map_or(u64::MAX, |entry| entry.summary.void_from);
+        if lost.is_some() {
+            self.note_held_removal(&catalog, old, || partitions_in(&catalog, old));
+        }
         let gone = take_out(&mut catalog, old, damaged || lost.is_some());
         if let Some((number, mut summary, file_bytes)) = copied {
             summary.void_from = summary.void_from.min(void_from);
@@ -101,11 +106,18 @@ impl<D: Disk> Store<D> {
         self.upkeep.compacting.disturb();
     }
 
-    fn note_rewritten(&mut self, old: &[u64], copied: Copied) {
+    /// `reduced` gives the partitions that have lost records by it.
+    fn note_rewritten(
+        &mut self,
+        old: &[u64],
+        copied: Copied,
+        reduced: impl Fn() -> Vec<TopicPartition>,
+    ) {
         let copied = self.measured(copied);
         let mut catalog = self.shared.catalog_mut();
         catalog.copies += 1;
         for number in old {
+            self.note_held_removal(&catalog, *number, &reduced);
             raise_first_index(&mut catalog, *number);
             let gone = take_out(&mut catalog, *number, false);
             self.upkeep.gone.extend(gone);

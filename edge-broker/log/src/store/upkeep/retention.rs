@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::gone::take_out;
+use super::held::partitions_in;
 use super::neighbours::worth_joining;
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
@@ -40,6 +41,7 @@ impl<D: Disk> Store<D> {
         // From the end, so that each one knows what it voided in those before it.
         let mut gone = Vec::with_capacity(dead.len());
         for number in dead.into_iter().rev() {
+            self.note_held_removal(&catalog, number, || partitions_in(&catalog, number));
             raise_first_index(&mut catalog, number);
             catalog.note_dropped(number);
             gone.extend(take_out(&mut catalog, number, false));
@@ -50,6 +52,15 @@ impl<D: Disk> Store<D> {
 
     /// Slices that may be removed or rewritten.
     pub(crate) fn free_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
+        let mut free = self.unneeded_numbers(catalog);
+        for entry in catalog.slices().filter(|it| self.upkeep.held.has(it)) {
+            free.remove(&entry.number);
+        }
+        free
+    }
+
+    /// The same, and those that only a snapshot holds.
+    pub(super) fn unneeded_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         let kept = self.kept_numbers(catalog);
         let mut free = self.spare_numbers(catalog);
         free.retain(|number| !kept.contains(number));

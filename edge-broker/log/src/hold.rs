@@ -1,0 +1,78 @@
+//! Holds: the frames that a snapshot has yet to read, as the snapshot and the store share them.
+//!
+//! The snapshot shortens its hold as it reads, and ends it by dropping it. The store leaves held
+//! slices alone while it has room, and notes here what it has removed from them all the same.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use crate::TopicPartition;
+use crate::catalog::SliceEntry;
+
+/// Ranges of raft indexes, in ascending order.
+pub type Frames = VecDeque<RangeInclusive<u64>>;
+
+/// Whether a slice has any of these frames.
+pub fn has_any(slice: &SliceEntry, frames: &Frames) -> bool {
+    let next = frames.partition_point(|range| *range.end() < slice.summary.first_index);
+    let next = frames.get(next);
+    next.is_some_and(|range| *range.start() <= slice.last_index())
+}
+
+/// The hold of one snapshot.
+pub struct Hold {
+    pub frames: Frames,
+    /// The store knows of the hold, and has finished the rewriting that it began before.
+    pub is_in_force: bool,
+    /// Partitions that lost records in held slices.
+    pub removed: BTreeSet<TopicPartition>,
+}
+
+/// The holds of a store.
+#[derive(Default)]
+pub struct Holds(Mutex<Vec<Weak<Mutex<Hold>>>>);
+
+/// Locks a mutex, also if a thread has panicked with it.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Holds {
+    /// Adds a hold on all frames.
+    pub fn add(&self) -> Arc<Mutex<Hold>> {
+        let hold = Arc::new(Mutex::new(Hold {
+            frames: [0..=u64::MAX].into(),
+            is_in_force: false,
+            removed: BTreeSet::new(),
+        }));
+        lock(&self.0).push(Arc::downgrade(&hold));
+        hold
+    }
+
+    fn each(&self, mut visit: impl FnMut(&mut Hold)) {
+        let mut all = lock(&self.0);
+        all.retain(|hold| hold.upgrade().map(|it| visit(&mut lock(&it))).is_some());
+    }
+
+    /// Puts new holds in force, and returns the frames of each hold. No job may be under way.
+    pub fn enforce(&self) -> Vec<Frames> {
+        let mut all = Vec::new();
+        self.each(|hold| {
+            if !std::mem::replace(&mut hold.is_in_force, true) {
+                hold.removed.clear();
+            }
+            all.push(hold.frames.clone());
+        });
+        all
+    }
+
+    /// Notes that a slice is about to lose records. The partitions are asked for only if it is held.
+    pub fn note_removal(&self, slice: &SliceEntry, partitions: impl Fn() -> Vec<TopicPartition>) {
+        self.each(|hold| {
+            if has_any(slice, &hold.frames) {
+                hold.removed.extend(partitions());
+            }
+        });
+    }
+}

@@ -1,0 +1,90 @@
+//! The slices that upkeep leaves alone, because a snapshot has yet to read them.
+//!
+//! ```text
+//! slices   read already │ held │ held │ … │ written since the snapshot began
+//!          free           not removed,      free
+//!                         not rewritten
+//! ```
+//! Appends come first. A full store asks the site to make room among the slices that were read, and
+//! it gives the held ones up before it would have to refuse anything.
+
+use crate::catalog::{Catalog, SliceEntry};
+use crate::hold::{Frames, has_any};
+use crate::{Disk, Store, TopicPartition};
+
+/// The site has so long to make room among the slices that were read.
+const SHORT_MS_MAX: u64 = 3000;
+
+/// The holds as they were when the last job was chosen, so that one choice sees one state of them.
+#[derive(Default)]
+pub struct Held {
+    frames: Vec<Frames>,
+    /// The site is told that no slice from this frame on makes room.
+    hidden_from: Option<u64>,
+    short_since_ms: Option<u64>,
+}
+
+impl Held {
+    /// Whether no slice is held.
+    pub fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
+    /// Whether a slice has to stay as it is.
+    pub fn has(&self, slice: &SliceEntry) -> bool {
+        self.frames.iter().any(|frames| has_any(slice, frames))
+    }
+
+    /// Whether the site must not count on a slice when it makes room.
+    pub fn hides(&self, slice: &SliceEntry) -> bool {
+        self.hidden_from
+            .is_some_and(|from| slice.last_index() >= from)
+    }
+}
+
+impl<D: Disk> Store<D> {
+    /// Takes over what the snapshots hold now, as far as there is room for it.
+    pub(super) fn follow_holds(&mut self, now_ms: u64) {
+        let (left, wanted) = (self.append_bytes_left(), self.config.wanted_bytes());
+        let mut frames = self.shared.holds.enforce();
+        if left < wanted / 2 || self.room.filesystem_full() {
+            frames.clear();
+        }
+        let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);
+        let short_since_ms = (left < wanted).then_some(since_ms);
+        let has_time = short_since_ms.is_none_or(|since| now_ms < since + SHORT_MS_MAX);
+        let firsts = frames.iter().filter_map(|frames| frames.front());
+        let first = firsts.map(|range| *range.start()).min();
+        let hidden_from = first.filter(|at| has_time && self.live_bytes_before(*at) >= wanted);
+        self.upkeep.stale |= frames != self.upkeep.held.frames;
+        self.upkeep.held = Held {
+            frames,
+            hidden_from,
+            short_since_ms,
+        };
+    }
+
+    /// Tells the snapshots that hold a slice that it is about to lose records of some partitions.
+    pub(super) fn note_held_removal(
+        &self,
+        catalog: &Catalog,
+        number: u64,
+        partitions: impl Fn() -> Vec<TopicPartition>,
+    ) {
+        if let Some(slice) = catalog.get(number) {
+            self.shared.holds.note_removal(slice, partitions);
+        }
+    }
+
+    fn live_bytes_before(&self, index: u64) -> u64 {
+        let catalog = self.shared.catalog();
+        let before = catalog.slices().filter(|slice| slice.last_index() < index);
+        before.map(|slice| slice.bytes.live).sum()
+    }
+}
+
+/// The partitions that have records in a slice.
+pub fn partitions_in(catalog: &Catalog, number: u64) -> Vec<TopicPartition> {
+    let spans = catalog.parts_of(number).into_iter();
+    spans.map(|span| span.partition).collect()
+}
