@@ -40,6 +40,9 @@ pub struct Sessions {
     /// The gateway that has each session; none = all have.
     #[serde(skip)]
     gateways: BTreeMap<String, u64>,
+    /// See [`Sessions::jumped_at`]; kept from level 8 on.
+    #[serde(skip)]
+    pub(crate) jumps: BTreeMap<String, u64>,
 }
 
 impl Sessions {
@@ -68,6 +71,19 @@ impl Sessions {
         self.gateways.get(client).copied().unwrap_or(0)
     }
 
+    /// The last frame before the log lost its end, if the session has not been stored since. Its
+    /// client may have carried out messages that are in no frame, but none of a later frame.
+    pub fn jumped_at(&self, client: &str) -> Option<u64> {
+        self.jumps.get(client).copied()
+    }
+
+    /// The log goes on behind this frame without what once followed it.
+    pub(crate) fn note_jump(&mut self, index: u64) {
+        for client in self.by_client.keys() {
+            self.jumps.entry(client.clone()).or_insert(index);
+        }
+    }
+
     fn mark_of(&self, gateway: u64) -> u64 {
         let mark = self.marks.get(&gateway).copied();
         mark.unwrap_or(self.looked_to)
@@ -76,6 +92,7 @@ impl Sessions {
     /// A session begins, moves on, or ends; a gateway says so, which has it from here on.
     pub fn set(&mut self, gateway: u64, client: String, session: Option<Session>) {
         self.gateways.remove(&client);
+        self.jumps.remove(&client);
         match session {
             Some(session) => {
                 if gateway != 0 {

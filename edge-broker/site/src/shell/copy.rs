@@ -15,6 +15,7 @@
 mod export;
 mod import;
 mod repair;
+mod snapshot;
 
 pub use self::import::{copy_into, new_store};
 pub use super::log_reader::frames;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, TopicPartition};
+use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, Snapshot, TopicPartition};
 use kafka_wire::RecordBatch;
 
 use crate::core::copy::CopyAnswer;
@@ -37,11 +37,16 @@ pub(crate) trait LogReader: Send + Sync {
     ) -> Result<Option<i64>, ReadError>;
     /// For another gateway's copy: the first of the frames `from..=to`.
     fn copy(&self, from: u64, to: u64, starts: &BTreeMap<TopicPartition, i64>) -> CopyAnswer;
+    fn snapshot(&self) -> Snapshot;
 }
 
 impl<D: Disk> LogReader for Reader<D> {
     fn copy(&self, from: u64, to: u64, starts: &BTreeMap<TopicPartition, i64>) -> CopyAnswer {
         frames(self, (from, to), starts)
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Reader::snapshot(self)
     }
 
     fn read(

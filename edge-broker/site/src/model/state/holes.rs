@@ -75,6 +75,11 @@ impl Holes {
         self.lost.drain(..beyond);
     }
 
+    /// Forgets the lost records, which were another gateway's.
+    pub(super) fn forget_lost(&mut self) {
+        self.lost.clear();
+    }
+
     /// A topic is compacted from now on.
     pub fn note_compacted(&mut self, topic: TopicId) {
         self.compacted.insert(topic);

@@ -112,17 +112,20 @@ impl State {
         self.lose(lost, applied);
         // The very first incarnation has given nothing away before.
         if self.incarnation != 0 || self.topics.values().any(|t| !t.partitions.is_empty()) {
-            self.jump_offsets(applied);
+            self.jump_offsets(INCARNATION_JUMP, applied);
         }
         self.incarnation = store_id;
         self.rename_only_voter(store_id);
     }
 
     /// All next offsets are far behind those that anybody may have given.
-    pub(super) fn jump_offsets(&mut self, applied: &mut Applied) {
+    pub(super) fn jump_offsets(&mut self, by: i64, applied: &mut Applied) {
+        if self.level >= Level::EIGHTH {
+            self.sessions.note_jump(self.applied_index);
+        }
         for (&topic, state) in &mut self.topics {
             for (partition, marks) in (0..).zip(&mut state.partitions) {
-                marks.jump_to(marks.end + INCARNATION_JUMP);
+                marks.jump_to(marks.end + by);
                 applied.touched.push(TopicPartition { topic, partition });
             }
         }

@@ -1,6 +1,6 @@
 //! Applies changes of the membership, and of the line of a pair, to the state.
 
-use super::{Applied, Member, Role, State};
+use super::{Applied, INCARNATION_JUMP, Member, Role, State};
 use crate::model::referee::Line;
 
 impl State {
@@ -35,7 +35,7 @@ impl State {
     /// offsets that are not known here: its own begin far behind them.
     pub(super) fn set_line(&mut self, line: Line, held: bool, out: &mut Applied) {
         if line.reign() > self.members.line.reign() {
-            self.jump_offsets(out);
+            self.jump_offsets(INCARNATION_JUMP, out);
         }
         (self.members.line, self.members.held) = (line, held);
         self.members.changed_index = self.applied_index;

@@ -67,7 +67,7 @@ impl Serialize for Parts<'_> {
             out.serialize_element(&(clients.owners(), &clients.epochs))?;
         }
         if state.level >= Level::EIGHTH {
-            out.serialize_element(state.cursors())?;
+            out.serialize_element(&(state.cursors(), &state.sessions.jumps))?;
         }
         out.end()
     }
@@ -115,6 +115,7 @@ impl State {
         state.clients.set_owners(take_later(&mut rest)?);
         state.clients.epochs = take_later(&mut rest)?;
         state.ledger.cursors = take_later(&mut rest)?;
+        state.sessions.jumps = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }

@@ -183,6 +183,14 @@ impl Writers {
         })
     }
 
+    /// Forgets the producers whose ids are not kept. Devices stay.
+    pub(super) fn retain_producers(&mut self, is_kept: impl Fn(i64) -> bool) {
+        self.0.retain(|writer, _| match writer {
+            Writer::Producer(id, _) => is_kept(*id),
+            Writer::Device(..) => true,
+        });
+    }
+
     /// The row of a writer that has records in the frame at this index.
     pub fn writes(&mut self, writer: Writer, index: u64) -> &mut Written {
         if !self.0.contains_key(&writer) {
