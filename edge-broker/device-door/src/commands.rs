@@ -203,8 +203,8 @@ impl Commands {
         received: u32,
         cause: LossCause,
     ) -> Result<(), Refused> {
-        self.follow_device(name).await;
-        lock(&self.mailboxes).resume(name, received);
+        let jumped_at = self.follow_device(name).await;
+        lock(&self.mailboxes).resume(name, received, jumped_at);
         let (known, first) = lock(&self.mailboxes).known(name).unzip();
         if known.as_ref().map_or(&[][..], |known| &known.filters) == filters {
             return Ok(());
@@ -229,20 +229,20 @@ impl Commands {
         Ok(())
     }
 
-    /// A device that was at another gateway has carried out commands there.
-    async fn follow_device(&self, name: &str) {
+    /// A device that was at another gateway has carried out commands there. Returns the frame at
+    /// which the log lost its end, if that was since the session was stored.
+    async fn follow_device(&self, name: &str) -> Option<u64> {
         let client = client(name);
         let found = self.site.ask(move |state| {
             let gateway = state.sessions.gateway_of(&client);
             let mut all = state.sessions.iter();
             let found = all.find(|(known, ..)| *known == client);
-            found.map(|(_, session, place)| (gateway, session.clone(), place))
+            let jumped_at = state.sessions.jumped_at(&client);
+            found.map(|(_, session, place)| (gateway, session.clone(), place, jumped_at))
         });
-        let Ok(Some((gateway, session, place))) = found.await else {
-            return;
-        };
+        let (gateway, session, place, jumped_at) = found.await.ok()??;
         if gateway == 0 || gateway == self.site.store_id() {
-            return;
+            return jumped_at;
         }
         let session = Session {
             place: Some(place),
@@ -252,6 +252,7 @@ impl Commands {
         if self.store(name, Some(session.clone())).await.is_ok() {
             self.open_mailbox(name, session, place);
         }
+        jumped_at
     }
 
     fn open_mailbox(&self, name: &str, session: Session, from: LogPosition) {

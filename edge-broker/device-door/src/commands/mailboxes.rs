@@ -77,6 +77,8 @@ pub struct Mailbox {
     is_ahead: bool,
     /// So many of them are still to come from the log.
     skips: u32,
+    /// None of them is in a later frame.
+    skips_to: u64,
     pub bell: (Sender<()>, Receiver<()>),
 }
 
@@ -129,6 +131,7 @@ impl Mailboxes {
             counted: Vec::new(),
             too_large_at: before.as_ref().and_then(|before| before.too_large_at),
             is_ahead: before.as_ref().is_some_and(|before| before.is_ahead),
+            skips_to: before.as_ref().map_or(0, |before| before.skips_to),
             skips: before.map_or(0, |before| before.skips),
             bell: bounded(1),
         };
@@ -219,16 +222,25 @@ impl Mailboxes {
 
     /// Takes note of the last command that a device carried out. After a crash of the gateway that
     /// may be more than the state knows of: those are not given to it again.
-    pub fn resume(&mut self, name: &str, received: u32) {
+    ///
+    /// After a restore or a loss it may also have carried out commands that the log no longer has.
+    /// `jumped_at` then names the last frame from before, and no later command is left out.
+    pub fn resume(&mut self, name: &str, received: u32, jumped_at: Option<u64>) {
         let Some(one) = self.of(name).filter(|one| received > one.session.done) else {
             return;
         };
         let ahead = received - std::mem::replace(&mut one.session.done, received);
-        if one.has_gap || ahead > AHEAD_MAX {
+        if one.has_gap || ahead > AHEAD_MAX && jumped_at.is_none() {
             return;
         }
-        (one.is_ahead, one.skips) = (true, one.skips + ahead);
-        let done = one.waiting.len().min(one.skips as usize);
+        (one.is_ahead, one.skips) = (true, one.skips.saturating_add(ahead));
+        one.skips_to = jumped_at.unwrap_or(u64::MAX);
+        let is_earlier = |command: &Command| command.place.frame <= one.skips_to;
+        let earlier = one.waiting.partition_point(is_earlier);
+        if earlier < one.waiting.len() {
+            one.skips = one.skips.min(earlier as u32);
+        }
+        let done = earlier.min(one.skips as usize);
         let done: Vec<Command> = one.waiting.drain(..done).collect();
         one.skips -= done.len() as u32;
         if let Some(last) = done.last() {
@@ -295,6 +307,9 @@ impl Mailbox {
 
     /// Leaves a message out that the device carried out before the state learned of it.
     fn skip(&mut self, place: LogPosition) -> bool {
+        if place.frame > self.skips_to {
+            self.skips = 0;
+        }
         let is_done = self.skips > 0;
         if is_done {
             self.skips -= 1;

@@ -71,15 +71,30 @@ fn a_message_comes_once_and_never_from_the_device_itself() {
 fn commands_that_the_state_forgot_are_not_given_again() {
     let mut late = boxes(5);
     put(&mut late, 1, &messages(SET, "b", 6..7));
-    late.resume("a", 7);
+    late.resume("a", 7, None);
     put(&mut late, 2, &messages(SET, "b", 7..9));
     assert_eq!(waiting(&mut late), ["8"]);
     assert!(late.of("a").unwrap().is_waiting());
 
     let mut foreign = boxes(5);
     put(&mut foreign, 1, &messages(SET, "b", 6..8));
-    foreign.resume("a", 700);
+    foreign.resume("a", 700, None);
     assert_eq!(waiting(&mut foreign), ["6", "7"]);
+}
+
+/// The device had one command that waits in the backup, and more that came after the backup.
+#[test]
+fn after_a_restore_no_new_command_is_taken_for_one_that_was_carried_out() {
+    for (received, is_new_one_read) in [(8, true), (8, false), (700, true)] {
+        let mut boxes = boxes(5);
+        put(&mut boxes, 1, &messages(SET, "b", 6..7));
+        if is_new_one_read {
+            put(&mut boxes, 2, &messages(SET, "b", 20..21));
+        }
+        boxes.resume("a", received, Some(1));
+        put(&mut boxes, 2, &messages(SET, "b", 20..22));
+        assert_eq!(waiting(&mut boxes), ["20", "21"]);
+    }
 }
 
 #[test]
@@ -96,7 +111,7 @@ fn what_finds_no_room_is_read_again() {
 #[test]
 fn a_command_that_was_carried_out_is_not_given_to_a_device_with_other_filters() {
     let mut boxes = boxes(5);
-    boxes.resume("a", 6);
+    boxes.resume("a", 6, None);
     boxes.open("a", session(&[SET, "all"], 6), LogPosition::start_of(1));
     put(&mut boxes, 1, &messages(SET, "b", 6..8));
     assert_eq!(waiting(&mut boxes), ["7"]);
