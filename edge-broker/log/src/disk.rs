@@ -77,6 +77,11 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn random(&self) -> u64;
     /// Whether slow work goes to a thread of its own.
     fn background(&self) -> bool;
+    /// Whether it was opened only to be read. Nothing is built on its log then, so the newest
+    /// frames count without proof that they are durable.
+    fn is_view(&self) -> bool {
+        false
+    }
 }
 
 /// One slice: values by (write sequence, part), insert-only.

@@ -4,7 +4,8 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
-use edge_site::Site;
+use edge_log::SledDisk;
+use edge_site::{OpenError, Site, SiteConfig};
 use host::failure::{Exit, Failure};
 use membership::swap::STORE_NAMES;
 
@@ -17,13 +18,8 @@ pub fn with_log<T>(
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let dir = &config.storage.dir;
-    let outcome = lock(config)?.open().and_then(|(site, _)| {
-        smol::block_on(async {
-            let outcome = work(&site).await;
-            site.stop().await;
-            outcome
-        })
-    });
+    let opened = lock(config)?.open();
+    let outcome = opened.and_then(|(site, _)| work_and_stop(&site, work));
     hand_back(dir).map_err(|error| {
         let dir = dir.display();
         Failure::io(format!(
@@ -34,9 +30,38 @@ pub fn with_log<T>(
     outcome
 }
 
-/// Locks a folder that has a log. Opening an empty one would create a log.
-fn lock(config: &Config) -> Result<Folder, Failure> {
-    let dir = &config.storage.dir;
+/// Reads the log without changing a byte of the folder, which may be read-only.
+///
+/// No configuration is needed. That of another machine could not make retention delete anything.
+pub fn read_log<T>(
+    dir: &Path,
+    work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    check_has_log(dir)?;
+    let disk = SledDisk::view(dir).map_err(|error| edge_log::OpenError::from(error).into());
+    let opened = disk.and_then(|disk| Site::open_folder(disk, SiteConfig::default()));
+    let (site, _) = opened.map_err(|error| match error {
+        OpenError::Locked(_) => {
+            let text = format!("another process holds {}", dir.display());
+            Failure::new(Exit::LOCKED, text)
+                .fix("if it is the gateway, run this as its user or root, once it has started")
+        }
+        OpenError::Denied { what, .. } => Failure::io(what).fix("run this as that user or root"),
+        other => Failure::io(other),
+    })?;
+    work_and_stop(&site, work)
+}
+
+fn work_and_stop<T>(site: &Site, work: impl AsyncFnOnce(&Site) -> T) -> T {
+    smol::block_on(async {
+        let outcome = work(site).await;
+        site.stop().await;
+        outcome
+    })
+}
+
+/// Opening an empty folder would create a log.
+fn check_has_log(dir: &Path) -> Result<(), Failure> {
     if let Err(error) = fs::metadata(dir.join("identity")) {
         return Err(Failure::io(format!(
             "no log can be opened in {}: {error}",
@@ -44,6 +69,13 @@ fn lock(config: &Config) -> Result<Folder, Failure> {
         ))
         .fix("name the gateway's data folder with --data DIR, and run this as its user or root"));
     }
+    Ok(())
+}
+
+/// Locks a folder that has a log.
+fn lock(config: &Config) -> Result<Folder, Failure> {
+    let dir = &config.storage.dir;
+    check_has_log(dir)?;
     Folder::lock(config).map_err(|failure| match failure.code {
         Exit::LOCKED => Failure::new(
             Exit::LOCKED,

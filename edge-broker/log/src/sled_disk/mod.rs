@@ -34,8 +34,10 @@ pub struct SledDisk {
     dir: PathBuf,
     cache_bytes: u64,
     started: Instant,
-    /// Holds the lock.
-    _lock: File,
+    /// Holds the lock. A view of a copy without that file has none.
+    _lock: Option<File>,
+    /// Every write is refused.
+    is_view: bool,
     identity: files::InPlace,
     io: files::DeviceCounter,
 }
@@ -63,20 +65,49 @@ impl SledDisk {
             // The folder above may belong to somebody else; then its owner created ours.
             let _ = files::sync_folder(parent);
         }
-        let disk = SledDisk {
-            dir: dir.to_path_buf(),
-            cache_bytes,
-            started: Instant::now(),
-            _lock: lock,
-            identity: files::InPlace::default(),
-            io: files::DeviceCounter::new(),
-        };
+        let disk = SledDisk::new(dir, cache_bytes, Some(lock));
         match patience::ask(&disk, || files::sync_folder(dir)) {
             // The slices can be served. Nothing is written that needs durable names.
             Err(DiskError::ReadOnly) => {}
             synced => synced?,
         }
         Ok(disk)
+    }
+
+    /// Opens a folder as if its filesystem were read-only, so that no byte in it changes. Several
+    /// views can be open at once, and they keep a writer out.
+    pub fn view(dir: &Path) -> Result<SledDisk, DiskError> {
+        let path = dir.join("lock");
+        let lock = match File::open(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            opened => Some(opened.map_err(io_error("open", &path))?),
+        };
+        if let Some(file) = &lock {
+            take_lock(file, &path, FlockOperation::NonBlockingLockShared)?;
+        }
+        Ok(SledDisk {
+            is_view: true,
+            ..SledDisk::new(dir, 0, lock)
+        })
+    }
+
+    fn new(dir: &Path, cache_bytes: u64, lock: Option<File>) -> SledDisk {
+        SledDisk {
+            dir: dir.to_path_buf(),
+            cache_bytes,
+            started: Instant::now(),
+            _lock: lock,
+            is_view: false,
+            identity: files::InPlace::default(),
+            io: files::DeviceCounter::new(),
+        }
+    }
+
+    fn check_writable(&self) -> Result<(), DiskError> {
+        match self.is_view {
+            true => Err(DiskError::ReadOnly),
+            false => Ok(()),
+        }
     }
 
     /// The data folder.
@@ -90,6 +121,7 @@ impl SledDisk {
 
     /// Moves a file or folder to quarantine; returns its name there.
     fn move_aside(&self, from: &Path, what: &str) -> Result<String, DiskError> {
+        self.check_writable()?;
         self.make_quarantine()?;
         let mut name = quarantine_name(what, 0);
         let mut already = name.clone();
@@ -171,21 +203,26 @@ fn lock(dir: &Path) -> Result<File, DiskError> {
         Err(DiskError::ReadOnly) => File::open(&path).map_err(|_| DiskError::ReadOnly)?,
         opened => opened?,
     };
-    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => {
-            // For people who look; the lock itself is the kernel's.
-            let _ = file.set_len(0);
-            let _ = std::io::Write::write_all(
-                &mut &file,
-                format!("{}\n", std::process::id()).as_bytes(),
-            );
-            Ok(file)
-        }
+    take_lock(&file, &path, FlockOperation::NonBlockingLockExclusive)?;
+    // For people who look; the lock itself is the kernel's.
+    let _ = file.set_len(0);
+    let _ = std::io::Write::write_all(&mut &file, format!("{}\n", std::process::id()).as_bytes());
+    Ok(file)
+}
+
+fn take_lock(file: &File, path: &Path, kind: FlockOperation) -> Result<(), DiskError> {
+    match rustix::fs::flock(file, kind) {
+        Ok(()) => Ok(()),
+        // A view does not write its pid, and only views let another view in.
         Err(rustix::io::Errno::WOULDBLOCK) => {
-            let pid = fs::read_to_string(&path).unwrap_or_default();
-            Err(DiskError::Locked(format!("pid {}", pid.trim())))
+            let shared = rustix::fs::flock(file, FlockOperation::NonBlockingLockShared);
+            let pid = fs::read_to_string(path).unwrap_or_default();
+            Err(DiskError::Locked(match shared {
+                Ok(()) => "a command that reads it, such as export".to_owned(),
+                Err(_) => format!("pid {}", pid.trim()),
+            }))
         }
-        Err(error) => Err(disk_error("lock", &path, &error.into())),
+        Err(error) => Err(disk_error("lock", path, &error.into())),
     }
 }
 
@@ -202,6 +239,7 @@ impl Disk for SledDisk {
     }
 
     fn create_slice(&self, number: u64, secret_file: &[u8]) -> Result<SledSlice, DiskError> {
+        self.check_writable()?;
         let path = self.slice_dir(number);
         SledSlice::create(&path, self.cache_bytes, secret_file).inspect_err(|_| {
             // On a full disk each new try would take more of it.
@@ -211,6 +249,7 @@ impl Disk for SledDisk {
     }
 
     fn open_slice(&self, number: u64) -> Result<SledSlice, DiskError> {
+        self.check_writable()?;
         SledSlice::open(&self.slice_dir(number), self.cache_bytes)
     }
 
@@ -219,6 +258,7 @@ impl Disk for SledDisk {
     }
 
     fn seal_slice(&self, number: u64) -> Result<(), DiskError> {
+        self.check_writable()?;
         slice::seal(&self.slice_dir(number))
     }
 
@@ -227,6 +267,7 @@ impl Disk for SledDisk {
     }
 
     fn remove_slice(&self, number: u64) -> Result<(), DiskError> {
+        self.check_writable()?;
         let from = self.slice_dir(number);
         let dead = from.with_extension("dead");
         match rename_over(&from, &dead) {
@@ -260,11 +301,13 @@ impl Disk for SledDisk {
     }
 
     fn replace_file_with(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
+        self.check_writable()?;
         self.identity.forget(name);
         files::replace(&self.dir.join(name), parts)
     }
 
     fn remove_file(&self, name: &str) -> Result<(), DiskError> {
+        self.check_writable()?;
         let path = self.dir.join(name);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -286,18 +329,24 @@ impl Disk for SledDisk {
     }
 
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.check_writable()?;
         self.identity.write_at(&self.dir, name, offset, bytes)
     }
 
     fn sync_file(&self, name: &str) -> Result<(), DiskError> {
+        self.check_writable()?;
         self.identity.sync(&self.dir, name)
     }
 
     fn allocate_file(&self, name: &str, bytes: u64) -> Result<(), DiskError> {
+        self.check_writable()?;
         files::allocate(&self.dir.join(name), bytes)
     }
 
     fn sync_names(&self, slices: &[u64]) -> Result<(), DiskError> {
+        if self.is_view {
+            return Ok(());
+        }
         for folder in ["checkpoint", "slices", ""] {
             files::sync_folder(&self.dir.join(folder))?;
         }
@@ -317,7 +366,11 @@ impl Disk for SledDisk {
         if !create && !path.exists() {
             return Ok(None);
         }
-        SledDisk::open_with(&path, INNER_CACHE_BYTES).map(Some)
+        match self.is_view {
+            true if create => Err(DiskError::ReadOnly),
+            true => SledDisk::view(&path).map(Some),
+            false => SledDisk::open_with(&path, INNER_CACHE_BYTES).map(Some),
+        }
     }
 
     fn bytes_used(&self) -> u64 {
@@ -349,6 +402,10 @@ impl Disk for SledDisk {
 
     fn background(&self) -> bool {
         true
+    }
+
+    fn is_view(&self) -> bool {
+        self.is_view
     }
 }
 
