@@ -56,7 +56,7 @@ impl Blob {
 
 /// One record of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct Line<Name = String> {
     /// Name of the topic.
     pub topic: String,
     /// Partition.
@@ -70,7 +70,7 @@ pub struct Line {
     /// Payload; null = deleted key.
     pub value: Option<Blob>,
     /// Headers in their order, duplicates kept.
-    pub headers: Vec<(String, Option<Blob>)>,
+    pub headers: Vec<(Name, Option<Blob>)>,
 }
 
 impl Line {

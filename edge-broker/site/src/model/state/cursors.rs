@@ -281,6 +281,11 @@ impl State {
         }
     }
 
+    /// The first offset that one of the log's uplinks lacks; none if no uplink takes the topic.
+    pub fn first_waiting(&self, tp: TopicPartition) -> Option<i64> {
+        self.delivery(tp, self.cursors().has_central()).least
+    }
+
     /// The first offset whose timestamp an uplink may still have to correct.
     pub(super) fn first_unsent(&self, tp: TopicPartition) -> i64 {
         let least = self.delivery(tp, self.cursors().has_central()).least;
