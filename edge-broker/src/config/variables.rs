@@ -8,6 +8,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::sync::LazyLock;
 
 use admin::api::SettingSource;
 use host::nearest::nearest;
@@ -50,19 +51,19 @@ pub fn name_of(section: &str, key: &str) -> String {
 }
 
 /// The section and the key of each variable.
-fn names() -> BTreeMap<String, (&'static str, &'static str)> {
+static NAMES: LazyLock<BTreeMap<String, (&str, &str)>> = LazyLock::new(|| {
     let of_uplinks = UPLINKS.iter().flat_map(|(_, schema)| schema.iter());
     let rows = |section: &'static Section| section.keys().map(|key| (section.name, key.name));
     let rows = SECTIONS.iter().chain(of_uplinks).flat_map(rows);
     rows.map(|row| (name_of(row.0, row.1), row)).collect()
-}
+});
 
 impl<'a> Variables<'a> {
     /// Sorts the variables that a command was started with.
     pub fn of(args: &'a ServeArgs) -> Variables<'a> {
-        let (names, mut sorted) = (names(), Variables::default());
+        let mut sorted = Variables::default();
         for (name, value) in &args.variables {
-            match names.get(name) {
+            match NAMES.get(name) {
                 Some(&(section, key)) => sorted.known.push(Variable {
                     name,
                     section,
@@ -70,8 +71,8 @@ impl<'a> Variables<'a> {
                     value,
                 }),
                 None if is_of_a_link(name, value) => {}
-                None if name.contains(DOT) => sorted.problems.push(unknown(name, &names)),
-                None => sorted.warnings.extend(lacks_dots(name, &names)),
+                None if name.contains(DOT) => sorted.problems.push(unknown(name)),
+                None => sorted.warnings.extend(lacks_dots(name)),
             }
         }
         let mut servers = UPLINKS.iter().map(|(server, _)| *server);
@@ -280,13 +281,13 @@ fn is_of_a_link(name: &str, value: &OsStr) -> bool {
 }
 
 /// The value is never repeated, because it may be a secret.
-fn unknown(name: &str, names: &BTreeMap<String, (&str, &str)>) -> Problem {
+fn unknown(name: &str) -> Problem {
     let short = |name| str::trim_start_matches(name, VARIABLE_PREFIX);
     let key = short(name).replace(DOT, ".").to_lowercase();
     let file = format!("{name}_FILE");
-    let near = nearest(short(name), names.keys().map(|name| short(name)));
+    let near = nearest(short(name), NAMES.keys().map(|name| short(name)));
     let (near, remedy) = match near {
-        _ if names.contains_key(&file) => (Some(file), "secrets stay in files: name the file"),
+        _ if NAMES.contains_key(&file) => (Some(file), "secrets stay in files: name the file"),
         Some(near) => (Some(format!("{VARIABLE_PREFIX}{near}")), UNKNOWN),
         None => (None, UNKNOWN),
     };
@@ -306,7 +307,7 @@ const UNKNOWN: &str = "rename or unset it; without it, this lists the keys: edge
                        check-config --effective";
 
 /// The warning about a name such as `EDGE_BROKER_STORAGE_DIR`.
-fn lacks_dots(name: &str, names: &BTreeMap<String, (&str, &str)>) -> Option<String> {
-    let meant = names.keys().find(|it| it.replace(DOT, "_") == name)?;
+fn lacks_dots(name: &str) -> Option<String> {
+    let meant = NAMES.keys().find(|it| it.replace(DOT, "_") == name)?;
     Some(format!("{name} is ignored; did you mean {meant}?"))
 }

@@ -94,6 +94,8 @@ fn try_row(schema: Schema, server: Option<&str>, row: (&str, &str), text: &str, 
     assert_eq!(checked.problems, [], "{name}={text}");
     let (table, path) = first_table(&mut expected, schema, row.0).unwrap();
     table.insert(row.1.to_owned(), value.clone());
+    let top = row.0.split('.').next().unwrap();
+    expected.retain(|name, _| name == top);
     let expected = check::check(&expected.to_string(), "file");
     assert_eq!(checked.values, expected.values, "{name}={text}");
     let path = format!("{path}.{}", row.1);
