@@ -20,6 +20,9 @@ const NAME: &str = "edge-broker";
 /// has a hyphen. So it is made for this name, and then registered for the real one.
 const NAME_IN_BASH: &str = "edge_broker";
 
+/// Tells groff to hyphenate nothing, because the text is full of paths and flags.
+const UNBROKEN: &str = ".nr HY 0\n";
+
 /// Prints the script for a shell, or writes the manual pages.
 pub fn run(args: &CompletionsArgs) -> Result<ExitCode, Failure> {
     if let Some(folder) = &args.man {
@@ -49,11 +52,14 @@ fn script(shell: Shell) -> String {
 
 /// Writes the page of a command, and those of all below it.
 fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
-    let plain = command.clone().after_help(None).version(None);
+    // The library's own synopsis shows flags without their values.
+    let mut plain = command.clone().after_help(None).version(None);
+    let usage = plain.render_usage().to_string().replace("Usage:", "");
+    let plain = plain.override_usage(Vec::from_iter(usage.lines().map(str::trim)).join("\n"));
     let source = concat!("edge-broker ", env!("CARGO_PKG_VERSION"));
     // The library would leave an empty date out, and the other fields would move up.
     let man = Man::new(plain).source(source).date("\\&");
-    let mut page = Vec::new();
+    let mut page = Vec::from(UNBROKEN);
     man.render(&mut page)?;
     page.extend(notes(command).to_roff().bytes());
     fs::write(folder.join(man.get_filename()), page)?;
