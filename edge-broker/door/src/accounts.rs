@@ -19,7 +19,7 @@ mod tables;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
@@ -38,7 +38,7 @@ const CLAIMED_BYTES_MAX: usize = 1024;
 pub struct Accounts {
     tables: Mutex<Tables>,
     version: AtomicU64,
-    are_silent: bool,
+    are_silent: AtomicBool,
     slow: Slow,
     hasher: RandomState,
 }
@@ -144,9 +144,18 @@ impl Accounts {
     /// No accounts yet. `are_silent`: see [`Rights::new`].
     pub fn new(are_silent: bool) -> Accounts {
         Accounts {
-            are_silent,
+            are_silent: are_silent.into(),
             ..Accounts::default()
         }
+    }
+
+    /// Changes whether clients are told what they may not do. See [`Rights::new`].
+    pub fn set_silent(&self, are_silent: bool) {
+        self.update(|_| self.are_silent.store(are_silent, Ordering::Relaxed));
+    }
+
+    fn are_silent(&self) -> bool {
+        self.are_silent.load(Ordering::Relaxed)
     }
 
     /// Changes the tables; connections ask for their rights again.
@@ -200,7 +209,12 @@ impl Accounts {
     /// The rights of a client as they are now. `None` = its account is gone, locked or has another
     /// password: its connection has to end.
     pub fn renew(&self, rights: &Rights) -> Option<Arc<Rights>> {
-        let tables = self.tables().at(rights.origin.realm)?;
+        self.renew_at(rights.origin.realm, rights)
+    }
+
+    /// The same by the files of a realm, which need not be the one in which the client logged in.
+    fn renew_at(&self, realm: Realm, rights: &Rights) -> Option<Arc<Rights>> {
+        let tables = self.tables().at(realm)?;
         let is_same = match (rights.user(), rights.proof) {
             (Some(user), Proof::Password(mark)) => {
                 let stored = tables.password_of(user);
@@ -209,7 +223,12 @@ impl Accounts {
             _ => true,
         };
         let is_admitted = is_same && tables.admits(&Identity::of(rights));
-        let (user, client_id, origin) = (rights.user(), rights.client_id(), rights.origin.clone());
+        let origin = Origin {
+            realm,
+            claimed: rights.origin.claimed.clone().filter(|_| realm.trusts_names),
+            is_of_own_file: false,
+        };
+        let (user, client_id) = (rights.user(), rights.client_id());
         is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
     }
 
@@ -235,7 +254,7 @@ impl Accounts {
         let admits = |who| self.tables_for(who).is_some_and(|it| it.admits(who));
         let rights = match who {
             Some(who) if admits(who) => self.rights_by(who, client_id),
-            None if !(self.are_silent && self.tables().restricts()) => {
+            None if !(self.are_silent() && self.tables().restricts()) => {
                 let mut rights = Rights::default();
                 rights.add(&Rules::everything(), Dollar::Included);
                 rights
@@ -287,7 +306,7 @@ impl Accounts {
             return Rights::default();
         };
         // Without its access file, a silent gateway would acknowledge and drop every message.
-        let mut rights = Rights::new(user, client_id, self.are_silent && !tables.lacks_access);
+        let mut rights = Rights::new(user, client_id, self.are_silent() && !tables.lacks_access);
         let is_added = user.is_some_and(|name| tables.users.contains_key(name));
         rights.origin = Origin {
             is_of_own_file: origin.realm.passwords != 0 && !is_added,

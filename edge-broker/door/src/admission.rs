@@ -152,4 +152,10 @@ impl TlsFiles {
     pub fn open(self) -> Option<Arc<Tls>> {
         (!self.cert_file.is_empty()).then(|| Tls::open(self))
     }
+
+    /// The same at a reload. A listener whose keys are unchanged keeps the certificate that it has.
+    pub fn reopen(self, before: Option<&Arc<Tls>>) -> Option<Arc<Tls>> {
+        let kept = before.filter(|tls| tls.is_of(&self));
+        kept.cloned().or_else(|| self.open())
+    }
 }

@@ -107,6 +107,11 @@ impl Penalties {
         }
     }
 
+    /// Changes the longest time for which a client is held.
+    pub fn set_hold_ms_max(&mut self, hold_ms_max: u64) {
+        self.hold_ms_max = hold_ms_max;
+    }
+
     /// One more refusal: how long to hold the client for it.
     pub fn hold_ms(&mut self, now_ms: u64, client: &[u8]) -> u64 {
         let client = self.hasher.hash_one(client);
@@ -195,6 +200,11 @@ impl SaidLately {
             forget_due_ms: 0,
             hasher: RandomState::new(),
         }
+    }
+
+    /// Says each refusal once in another time from now on.
+    pub fn set_repeat_ms(&mut self, repeat_ms: u64) {
+        self.repeat_ms = repeat_ms;
     }
 
     /// Whether to say it now.

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use smol::Async;
 
 use crate::{Stream, parse_address, resolve};
@@ -47,11 +48,25 @@ type Listening = (SocketAddr, Async<TcpListener>);
 ///
 /// Port 0 is one free port on all of them. A machine without IPv6 is served by IPv4 alone.
 pub fn bind(key: &'static str, address: &str) -> Result<Vec<Listening>, BindError> {
+    bind_beside(key, address, &[])
+}
+
+/// The same, but the sockets in `leaving`, which are about to be closed, are not in the way.
+pub(crate) fn bind_beside(
+    key: &'static str,
+    address: &str,
+    leaving: &[&TcpListener],
+) -> Result<Vec<Listening>, BindError> {
     let bound = bind_by(address, |at| {
-        let listener = Async::<TcpListener>::bind(at)?;
+        let listener = match Async::<TcpListener>::bind(at) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && !leaving.is_empty() => {
+                share_port(at, leaving)
+            }
+            bound => bound,
+        }?;
         // After a power cut all devices come at once. Those that find the queue full try again
         // after one second, then two, then four.
-        rustix::net::listen(&listener, BACKLOG)?;
+        net::listen(&listener, BACKLOG)?;
         Ok((listener.get_ref().local_addr()?, listener))
     });
     bound.map_err(|(resolved, error)| BindError {
@@ -60,6 +75,29 @@ pub fn bind(key: &'static str, address: &str) -> Result<Vec<Listening>, BindErro
         resolved,
         error,
     })
+}
+
+/// Listens at an address that overlaps one of `others`, as `:1883` does `localhost:1883`.
+///
+/// Linux allows that among sockets with `SO_REUSEPORT`. They have it only for this moment, so the
+/// socket of another program is in the way as always, and none can join them later.
+fn share_port(at: SocketAddr, others: &[&TcpListener]) -> io::Result<Async<TcpListener>> {
+    let family = match at {
+        SocketAddr::V4(_) => AddressFamily::INET,
+        SocketAddr::V6(_) => AddressFamily::INET6,
+    };
+    let socket = net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    let socket = TcpListener::from(socket);
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    let share = |shares: bool| {
+        let mut all = others.iter().copied().chain([&socket]);
+        all.try_for_each(|one| sockopt::set_socket_reuseport(one, shares))
+    };
+    let bound = share(true)
+        .and_then(|()| net::bind(&socket, &at))
+        .and_then(|()| net::listen(&socket, BACKLOG));
+    share(false).and(bound)?;
+    Async::new(socket)
 }
 
 /// The address that failed, if one is known, and why.

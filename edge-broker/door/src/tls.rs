@@ -104,6 +104,13 @@ impl Tls {
         }
     }
 
+    /// Whether it was opened with these files and choices, under whatever name of a section.
+    pub(crate) fn is_of(&self, files: &TlsFiles) -> bool {
+        let mut files = files.clone();
+        files.section.clone_from(&self.files.section);
+        files == self.files
+    }
+
     /// The reason why the files cannot be used; none = all is well.
     pub fn fault(&self) -> Option<String> {
         self.newest().fault.clone()

@@ -15,7 +15,7 @@ mod template;
 mod units;
 
 pub use said::{number, size, some_text, text};
-pub use table::{Key, Kind, Outside, Settings};
+pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};
 

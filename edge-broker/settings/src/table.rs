@@ -49,10 +49,22 @@ pub enum Kind {
     Levels,
 }
 
+/// The moment from which a new value of a setting counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Applies {
+    /// The next reload.
+    Now,
+    /// The next start.
+    Restart,
+}
+
 /// Settings made by [`settings!`](crate::settings!).
 pub trait Settings: Default + serde::Serialize {
     /// Its rows, in the order of the file.
     const KEYS: &'static [Key];
+    /// The column of those rows that says when a new value counts.
+    const APPLIES: &'static [Applies] = &[];
 }
 
 /// A number outside of its range.
@@ -115,7 +127,8 @@ impl<T: Whole> Whole for Option<T> {
 ///
 /// A row is `name: Type = default, Kind, "sentence";`. Attributes for serde stand before it. A name
 /// in the file that is no identifier stands behind the field's name. `unset` and a value stand
-/// behind the sentence of a key that may be left out. Sections inside follow behind `..`.
+/// behind the sentence of a key that may be left out. A row ends with `needs restart` if a reload
+/// cannot apply it. Sections inside follow behind `..`.
 ///
 /// ```
 /// settings::settings! {
@@ -140,7 +153,8 @@ macro_rules! settings {
             $(
                 $(#[$of_row:meta])*
                 $name:ident $($alias:literal)?: $type:ty = $default:expr,
-                $kind:ident $(($($range:expr),+))?, $about:literal $(, unset $unset:literal)?;
+                $kind:ident $(($($range:expr),+))?, $about:literal $(, unset $unset:literal)?
+                $(, needs $needs:ident)?;
             )*
             $(
                 ..
@@ -183,6 +197,7 @@ macro_rules! settings {
                     unset: $crate::unset!($($unset)?),
                 },
             )*];
+            const APPLIES: &'static [$crate::Applies] = &[$($crate::applies!($($needs)?),)*];
         }
 
         impl $struct {
@@ -218,6 +233,18 @@ macro_rules! unset {
     };
     ($value:literal) => {
         Some($value)
+    };
+}
+
+/// The moment from which a row counts, by its last words.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! applies {
+    () => {
+        $crate::Applies::Now
+    };
+    (restart) => {
+        $crate::Applies::Restart
     };
 }
 

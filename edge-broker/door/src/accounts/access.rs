@@ -79,6 +79,19 @@ impl Access {
         renewed.is_some()
     }
 
+    /// The client's access once its listener has the files of another realm; `None` if its login is
+    /// no good there.
+    pub fn moved_to(&self, realm: Realm) -> Option<Access> {
+        let version = self.accounts.version();
+        let rights = self.accounts.renew_at(realm, &self.rights)?;
+        Some(Access::new(&self.accounts, rights, version))
+    }
+
+    /// The realm whose files decide about the client.
+    pub fn realm(&self) -> Realm {
+        self.rights.origin.realm
+    }
+
     /// Whether the client may publish its will, as of now.
     pub fn may_publish_will(&self, topic: &[u8]) -> bool {
         self.accounts.may_publish_will(&self.rights, topic)

@@ -14,7 +14,7 @@ use crate::{Stamp, certificates};
 const CIPHER_BYTES: usize = 24;
 
 /// The TLS of a listener: paths of PEM files and choices, named as their settings are.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
     /// Section of the settings, for messages: `mqtt.listener[1]`.
