@@ -34,8 +34,8 @@ impl Room {
     /// Counts what is there and takes the ballast if there is room for it.
     pub fn new<D: Disk>(disk: &D, config: &StoreConfig) -> Room {
         let mut room = Room {
-            bytes_max: config.bytes_max,
-            reserve_bytes: (2 * config.slice_bytes).min(config.bytes_max / 4),
+            bytes_max: 0,
+            reserve_bytes: 0,
             free_bytes_min: config.free_bytes_min,
             ballast_bytes: config.ballast_bytes,
             ballast_file_bytes: disk.file_bytes(BALLAST),
@@ -44,11 +44,18 @@ impl Room {
             free_bytes: 0,
             full: false,
         };
+        room.set_limit(config);
         if room.ballast_bytes == 0 && room.has_ballast() {
             room.drop_ballast(disk);
         }
         room.look(disk);
         room
+    }
+
+    /// Takes the store's own limit from its settings.
+    pub fn set_limit(&mut self, config: &StoreConfig) {
+        self.bytes_max = config.bytes_max;
+        self.reserve_bytes = (2 * config.slice_bytes).min(config.bytes_max / 4);
     }
 
     /// No ballast is configured any more.

@@ -254,6 +254,13 @@ impl<D: Disk> Store<D> {
         self.is_limit_enforced = is_enforced;
     }
 
+    /// Changes [`StoreConfig::bytes_max`].
+    pub fn set_bytes_max(&mut self, bytes_max: u64) {
+        self.config.bytes_max = bytes_max;
+        self.room.set_limit(&self.config);
+        self.upkeep.look_again();
+    }
+
     /// Size of raft's window.
     pub(crate) fn window_bytes(&self) -> u64 {
         let wanted = self.config.raft_window_bytes.max(self.keep_bytes);

@@ -9,6 +9,7 @@ mod cursors;
 mod expiry;
 mod peers;
 mod proposals;
+mod reload;
 mod requests;
 mod startup;
 mod storage;

@@ -11,8 +11,8 @@ use super::CoreConfig;
 use crate::model::age::Moment;
 use crate::model::cursor::CursorConfig;
 use crate::model::{
-    ApplyError, Delivery, Level, Now, Proposal, State, Topic, TopicError, TopicTable, is_internal,
-    node_id,
+    ApplyError, Delivery, Level, Now, Proposal, SiteConfig, State, Topic, TopicError, TopicTable,
+    is_internal, node_id,
 };
 
 /// The facts that all parts of the core share.
@@ -40,10 +40,7 @@ impl Replica {
             state.voters.sort_unstable();
             state.level = Level::NEWEST;
         }
-        let cursors = config.site.cursors();
-        if !config.site.uplinks.is_empty() {
-            config.site.forwarding = cursors[0].is_central();
-        }
+        let cursors = settle_uplinks(&mut config.site);
         Replica {
             config,
             cursors,
@@ -55,6 +52,12 @@ impl Replica {
             halted: None,
             stopping: false,
         }
+    }
+
+    /// Goes on with other settings.
+    pub fn set_config(&mut self, mut site: SiteConfig) {
+        self.cursors = settle_uplinks(&mut site);
+        self.config.site = site;
     }
 
     /// Rebuilds the table of topics from the state, and returns it.
@@ -124,6 +127,15 @@ impl Replica {
             requests: Vec::new(),
         }
     }
+}
+
+/// Lets `forwarding` say what the uplinks do, and returns their cursors.
+fn settle_uplinks(site: &mut SiteConfig) -> Vec<CursorConfig> {
+    let cursors = site.cursors();
+    if !site.uplinks.is_empty() {
+        site.forwarding = cursors[0].is_central();
+    }
+    cursors
 }
 
 fn table(state: &State) -> TopicTable {

@@ -72,6 +72,19 @@ impl WearBudget {
         self.tokens = (left_bytes as f64).clamp(-owed_max, self.tokens_max());
     }
 
+    /// Goes on with another budget. The rest of the old one stays, as far as the new one holds it.
+    pub(crate) fn set_gb_per_day(&mut self, gb_per_day: f64, mono_ms: u64) {
+        let left = self.left_bytes(mono_ms);
+        *self = WearBudget {
+            overhead_bytes: self.overhead_bytes,
+            factor: self.factor,
+            ..WearBudget::new(gb_per_day, mono_ms)
+        };
+        if let Some(left) = left {
+            self.restore(left);
+        }
+    }
+
     /// Whether there is a budget at all.
     pub fn is_limited(&self) -> bool {
         self.bytes_per_ms > 0.0

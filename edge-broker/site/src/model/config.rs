@@ -25,54 +25,55 @@ settings::settings! {
     pub struct StorageSettings {
         dir: PathBuf = "auto".into(), Text,
             "folder of all data; auto = $STATE_DIRECTORY (systemd sets it), /var/lib/edge-broker \
-             for root, else ~/.local/state/edge-broker";
+             for root, else ~/.local/state/edge-broker", needs restart;
         #[serde(with = "settings::size")]
         bytes_max: Option<u64> = None, BytesAuto(4 * MIB, 64 * TIB),
             "most that the log may take; auto = 25 % of the filesystem, at most 8GiB";
         #[serde(with = "settings::size")]
         free_bytes_min: Option<u64> = None, BytesAuto(0, TIB),
-            "always left free for other programs; auto = 5 % of the filesystem, at most 512MiB";
+            "always left free for other programs; auto = 5 % of the filesystem, at most 512MiB",
+            needs restart;
         #[serde(with = "settings::text")]
         when_full: WhenFull = WhenFull::DropOldest, Choice(WhenFull::NAMES),
             "drop-oldest = delete the oldest messages and count them | refuse = take no new ones; \
              a route may choose for its topic";
         compacted_percent_max: u64 = 25, Int(1, 40),
             "share of bytes_max for compacted topics and retained messages; beyond it their new \
-             keys are refused";
+             keys are refused", needs restart;
         #[serde(with = "settings::number")]
         wear_gb_per_day: Option<f64> = None, NumberAuto(0.0, 100_000.0),
             "bytes that may be written to the disk in a day, to spare a card: writes wait up to \
              commit_interval_ms_max once it is used up; 0 = no limit; auto = 20 on SD cards and \
              eMMC, else 0";
         commit_interval_ms_max: u64 = 50, Int(0, 60_000),
-            "the longest that a message waits to be written with others";
+            "the longest that a message waits to be written with others", needs restart;
         commit_interval_ms_relaxed: u64 = 1000, Int(0, 60_000),
-            "the same while only QoS 0 messages wait";
+            "the same while only QoS 0 messages wait", needs restart;
         #[serde(with = "settings::size")]
         commit_bytes_max: usize = 128 << 10, Bytes(KIB, MIB),
-            "as soon as this much waits, it is written";
+            "as soon as this much waits, it is written", needs restart;
         #[serde(with = "settings::text")]
         compression: Compression = Compression::Lz4, Choice(&["none", "lz4", "zstd"]),
-            "of messages on disk: none | lz4 | zstd";
+            "of messages on disk: none | lz4 | zstd", needs restart;
         #[serde(with = "settings::size")]
         queue_bytes_max: usize = 16 << 20, Bytes(2 * MIB, 1024 * MIB),
-            "received and not yet on disk; when it is full, clients wait";
+            "received and not yet on disk; when it is full, clients wait", needs restart;
         #[serde(with = "settings::size")]
         slice_bytes: u64 = StoreConfig::default().slice_bytes, Bytes(MIB, 64 * MIB),
-            "the log is cut into slices of this size: 1MiB to 64MiB";
+            "the log is cut into slices of this size: 1MiB to 64MiB", needs restart;
         slices_open_max: usize = StoreConfig::default().slices_open_max, Int(2, 64),
-            "older slices whose files stay open for readers";
+            "older slices whose files stay open for readers", needs restart;
         #[serde(with = "settings::size")]
         cache_bytes: u64 = StoreConfig::default().cache_bytes, Bytes(MIB, 64 * MIB),
-            "memory of the storage engine (sled) for the newest slice";
+            "memory of the storage engine (sled) for the newest slice", needs restart;
         #[serde(with = "settings::size")]
         raft_window_bytes: u64 = StoreConfig::default().raft_window_bytes,
             Bytes(16 * MIB, 4096 * MIB),
             "newest part of the log, kept unchanged for other gateways of the site; what all of \
-             them have is cleaned up twice a day";
+             them have is cleaned up twice a day", needs restart;
         #[serde(with = "settings::size")]
         raft_memory_bytes_max: usize = 8 << 20, Bytes(2 * MIB, 256 * MIB),
-            "newest part of the log that is also held in memory";
+            "newest part of the log that is also held in memory", needs restart;
     }
 }
 
@@ -109,7 +110,8 @@ settings::settings! {
         bytes_max: u64 = MemorySettings::AUTO, BytesAuto(32 * MIB, TIB),
             "for all buffers, connections, sessions, subscriptions and retained topics together; \
              near its end publishers wait and new things are refused, with an alarm; auto = half \
-             of the least of the machine's memory, the control group's and ulimit -d";
+             of the least of the machine's memory, the control group's and ulimit -d",
+            needs restart;
     }
 }
 
@@ -265,6 +267,26 @@ impl SiteConfig {
             forwarding: true,
             uplinks: Vec::new(),
             clock_trust: |_| ClockTrust::Right,
+        }
+    }
+
+    /// These settings with those of `new` that can change while the site runs.
+    pub(crate) fn reloaded(&self, new: &SiteConfig) -> SiteConfig {
+        SiteConfig {
+            store: StoreConfig {
+                bytes_max: new.store.bytes_max,
+                ..self.store.clone()
+            },
+            wear_gb_per_day: new.wear_gb_per_day,
+            referee: new.referee,
+            topic_defaults: new.topic_defaults.clone(),
+            partitions_default: new.partitions_default,
+            auto_create: new.auto_create,
+            topics_count_max: new.topics_count_max,
+            when_full: new.when_full,
+            forwarding: new.forwarding,
+            uplinks: new.uplinks.clone(),
+            ..self.clone()
         }
     }
 

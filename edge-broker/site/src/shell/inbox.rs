@@ -94,6 +94,8 @@ pub(crate) enum Event {
     CopyWanted(Sender<ImportJob>),
     /// It was given up.
     CopyOver,
+    /// The settings after a reload.
+    Config(Arc<crate::model::SiteConfig>),
     /// The gateway is going to stop.
     StopAnnounced,
     Stop,

@@ -35,6 +35,8 @@ pub(crate) enum Job {
     WearNote(i64),
     /// The newest part of the log that stays whole for raft.
     KeepWhole(u64),
+    /// The new `bytes_max` of the store.
+    Limit(u64),
     /// Another log is to be taken in: behind this index, and at least up to that one.
     Import(u64, u64, Sender<ImportJob>),
     /// All of it is there.

@@ -47,7 +47,10 @@ pub(crate) struct Life {
 
 /// Shared by the handle and both threads.
 pub(crate) struct Shared {
+    /// The settings at the start.
     pub config: SiteConfig,
+    /// The same with what reloads have changed.
+    pub current_config: RwLock<Arc<SiteConfig>>,
     pub memory: Memory,
     pub inbox: Inbox,
     pub committed: Notify,
@@ -59,7 +62,7 @@ pub(crate) struct Shared {
     pub commit_lags: Mutex<HashMap<TopicId, CommitLag>>,
     pub watchers: Watchers,
     /// The cursors of this gateway's configuration. `marks` has those of the first one.
-    pub own_cursors: Vec<CursorConfig>,
+    pub own_cursors: RwLock<Vec<CursorConfig>>,
     pub cursor_marks: CursorMarks,
     pub compacted_fill: Mutex<CompactedFill>,
     pub topics: RwLock<Arc<TopicTable>>,

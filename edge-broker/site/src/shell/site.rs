@@ -11,6 +11,7 @@ mod contiguous_read;
 mod cursor;
 mod peers;
 mod provisional;
+mod reload;
 mod removals;
 mod spool_reader;
 mod start;
@@ -35,9 +36,9 @@ use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::memory::Memory;
 use crate::model::{
-    AckLevel, AppendRequest, ClientChange, ClockTrust, Control, LinkMonth, LinkUse, LossCause,
-    Marks, Mend, OpenError, OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic,
-    TopicError, TopicTable, Writer, Written,
+    ClientChange, ClockTrust, Control, LinkMonth, LinkUse, LossCause, Marks, Mend, OpenError,
+    OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic, TopicError, TopicTable,
+    Writer, Written,
 };
 use crate::shell::frame_cache::FrameCache;
 use crate::shell::frame_reader::FrameReader;
@@ -128,7 +129,8 @@ impl Site {
             aborted: RwLock::default(),
             commit_lags: Mutex::default(),
             watchers: Default::default(),
-            own_cursors: config.cursors(),
+            own_cursors: RwLock::new(config.cursors()),
+            current_config: RwLock::new(Arc::new(config.clone())),
             cursor_marks: Default::default(),
             compacted_fill: Mutex::default(),
             topics: RwLock::default(),
@@ -303,8 +305,7 @@ impl Site {
     ///
     /// Everything that was handed in before is stored by then, or refused.
     pub async fn written_by(&self, device: &str, boot: u64) -> Result<Written, Refused> {
-        let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        self.append(nothing).await?.await?;
+        self.flush().await?;
         let writer = Writer::Device(device.to_owned(), boot);
         let written = move |state: &State| state.writers.get(&writer).cloned();
         Ok(self.ask(written).await?.unwrap_or_default())

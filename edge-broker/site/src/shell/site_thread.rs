@@ -179,6 +179,7 @@ impl SiteThread {
                 self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
             }
             Event::CopyOver => self.core.handle_copy_over(),
+            Event::Config(config) => self.core.handle_config(now, Arc::unwrap_or_clone(config)),
             Event::StopAnnounced => self.core.handle_stop_announced(now),
             Event::Stop => self.begin_stop(now),
         }
@@ -503,7 +504,7 @@ impl SiteThread {
                 oldest_age_ms: core.oldest_age_ms(now),
             },
             wear: WearStatus {
-                gb_per_day_max: self.shared.config.wear_gb_per_day,
+                gb_per_day_max: self.shared.current_config.read().wear_gb_per_day,
                 left_bytes: core.wear_left_bytes(now),
                 gb_per_day: written as f64 / 1e9 * (86_400_000.0 / elapsed_ms as f64),
                 bytes_written: written,

@@ -62,6 +62,17 @@ impl Disk {
         site.store.bytes_max / 100 * site.compacted_percent_max
     }
 
+    /// Forgets the keys, whose sample was made for another share, and asks for the figures by which
+    /// they are followed again.
+    pub fn handle_new_limit<T>(&mut self, out: &mut Outbox<T>) {
+        self.compacted = CompactedQuota {
+            is_reading: self.compacted.is_reading,
+            ..CompactedQuota::default()
+        };
+        out.clear(ALARM);
+        self.ask_for_report(out);
+    }
+
     /// Begins or ends following the keys, by the size that compacted topics have on disk.
     pub fn check_compacted<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         let share_bytes = self.compacted_share_bytes(replica);

@@ -1,7 +1,7 @@
 //! Appends: the way by which the doors put records into the inbox.
 
 use super::Site;
-use crate::model::{AppendRequest, Refused, TryAppendError};
+use crate::model::{AckLevel, AppendRequest, Refused, TryAppendError};
 use crate::shell::ticket::Ticket;
 
 impl Site {
@@ -16,6 +16,13 @@ impl Site {
     /// The same without waiting: `Busy` hands the request back while the queue is full.
     pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
         self.shared().inbox.try_enter(request)
+    }
+
+    /// Waits until all that was handed in before is stored or refused. Later records are in a later
+    /// frame.
+    pub async fn flush(&self) -> Result<(), Refused> {
+        let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        self.append(nothing).await?.await.map(drop)
     }
 
     /// Keeps new requests in the queue until [`release_appends`](Site::release_appends), so that

@@ -51,7 +51,7 @@ impl Site {
         self.topic_op(SiteOp::Configure { name, settings }).await
     }
 
-    /// The settings of this gateway's site.
+    /// The settings that the site was opened with. See [`current_config`](Site::current_config).
     pub fn config(&self) -> &crate::SiteConfig {
         &self.shared().config
     }

@@ -63,7 +63,7 @@ impl Site {
         self.status().await;
         let cursor = self.cursors().into_iter().find(|it| it.name == name);
         let waiting = cursor.ok_or(ForgetError::Unknown)?.waiting;
-        if self.cursor(name).config().is_some() {
+        if self.cursor(name).is_own(|_| true) {
             return Err(ForgetError::InUse);
         }
         let name = name.to_owned();
@@ -83,7 +83,8 @@ impl Site {
 
     /// Whether the cursor whose marks [`Site::marks`] shows is in the log.
     pub(super) fn is_first_cursor_ready(&self) -> bool {
-        let first = self.shared().own_cursors.first();
+        let own = self.shared().own_cursors.read();
+        let first = own.first();
         first.is_none_or(|it| it.is_central() || self.shared().cursor_marks.has(&it.name))
     }
 }
@@ -94,9 +95,10 @@ impl Cursor {
         &self.name
     }
 
-    fn config(&self) -> Option<&CursorConfig> {
-        let mut own = self.site.shared().own_cursors.iter();
-        own.find(|config| config.name == *self.name)
+    /// Whether this gateway's configuration has the cursor, with settings that pass a test.
+    fn is_own(&self, passes: impl Fn(&CursorConfig) -> bool) -> bool {
+        let own = self.site.shared().own_cursors.read();
+        own.iter().any(|it| it.name == *self.name && passes(it))
     }
 
     fn is_central(&self) -> bool {
@@ -105,8 +107,7 @@ impl Cursor {
 
     /// Whether the records of a topic go to this uplink.
     pub fn takes(&self, topic: &Topic) -> bool {
-        let config = self.config();
-        config.is_some_and(|config| config.takes(&topic.name, &topic.config))
+        self.is_own(|config| config.takes(&topic.name, &topic.config))
     }
 
     /// Whether the log has the cursor. [`CursorPhase`](crate::CursorPhase) names the reasons why it
@@ -128,7 +129,7 @@ impl Cursor {
     pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
         let marks = self.site.marks(tp)?;
         let mark = match self.is_central() {
-            true => self.config().and(marks.forwarded)?,
+            true => marks.forwarded.filter(|_| self.is_own(|_| true))?,
             false => self.site.shared().cursor_marks.mark(&self.name, tp)?,
         };
         let forwarded = Some(mark.clamp(marks.start, marks.committed_end));

@@ -36,7 +36,7 @@ pub(super) fn check(config: &SiteConfig) -> Result<Memory, OpenError> {
     Ok(Memory::new(config.memory_bytes_max, &shares))
 }
 
-fn check_uplinks(uplinks: &[CursorConfig]) -> Result<(), String> {
+pub(super) fn check_uplinks(uplinks: &[CursorConfig]) -> Result<(), String> {
     let count = uplinks.iter().filter(|it| !it.is_central()).count();
     if count > CURSORS_MAX {
         return Err(format!(
