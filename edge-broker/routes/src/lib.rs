@@ -8,6 +8,7 @@
 //! The package is pure. It leaves it to the caller to find out which topics exist.
 
 mod config;
+mod history;
 mod record;
 mod reverse;
 mod template;
@@ -22,6 +23,7 @@ use door::check_filter;
 use edge_site::{AckLevel, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
+pub use history::RouteHistory;
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};
