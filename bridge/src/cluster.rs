@@ -231,7 +231,7 @@ pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
 }
 
 fn is_silent(hub: &Hub, gateway: u64) -> bool {
-    hub.site.silent_for(gateway) >= Duration::from_secs(hub.config.mqtt.will_after_s)
+    hub.site.silent_for(gateway) >= Duration::from_secs(hub.config.get().mqtt.will_after_s)
 }
 
 /// Takes the sessions of a gateway that is gone, and sends the wills of its clients, but for those

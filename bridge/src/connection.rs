@@ -21,6 +21,7 @@ mod logs;
 mod memory;
 mod outbound;
 mod rate_limit;
+mod reload;
 mod retained;
 mod timers;
 
@@ -41,6 +42,7 @@ use self::batcher::{Batch, Batcher, Sent};
 use self::blocked::{AwaitedRoom, Blocked};
 pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
+pub(crate) use self::reload::{Entrance, Origin};
 use self::retained::RetainedStream;
 use crate::codec::packet::{Packet, Publish, QoS, Reason, Version};
 use crate::codec::{decode, frame_bytes};
@@ -95,6 +97,10 @@ pub(crate) struct Connection<S> {
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
     rate_limits: Option<Box<RateLimits>>,
+    /// The listener that it came by. Only tests have none.
+    origin: Option<Origin>,
+    /// The version of the configuration that it has followed; none before its first turn.
+    config_version: Option<u64>,
     timer: smol::Timer,
     timer_ms: Option<u64>,
 }
@@ -129,8 +135,8 @@ impl<S: Transport> Connection<S> {
         registered: Registered,
         mailbox: Arc<Mailbox>,
         received: &[u8],
+        origin: Option<Origin>,
     ) -> Box<Self> {
-        let rate_limits = RateLimits::of(&hub.config.mqtt);
         Box::new(Connection {
             kept: Held::of(hub.site.memory().kept()),
             permits: None,
@@ -159,7 +165,9 @@ impl<S: Transport> Connection<S> {
             spool: None,
             retained: RetainedStream::default(),
             live_in_a_row: 0,
-            rate_limits,
+            rate_limits: None,
+            origin,
+            config_version: None,
             timer: smol::Timer::never(),
             timer_ms: None,
         })
@@ -307,7 +315,10 @@ impl<S: Transport> Connection<S> {
             return Ok(false);
         }
         let (before, mut packets) = (self.received.len(), 0);
-        self.batcher.refresh(&self.hub, self.received.len());
+        if self.batcher.refresh(&self.hub, self.received.len()) {
+            self.wait_for_old_routes();
+            return Ok(true);
+        }
         self.read_together_bytes = self.received.len();
         let wall_ms = wall_ms();
         let mut end = Ok(());
@@ -334,7 +345,7 @@ impl<S: Transport> Connection<S> {
 
     fn parse_one(&mut self, now_ms: u64, wall_ms: i64) -> Polled {
         let version = self.protocol.version();
-        let bytes_max = self.hub.config.mqtt.packet_bytes_max;
+        let bytes_max = self.protocol.limits().packet_bytes_max;
         let found = frame_bytes(&self.received, Some(version), bytes_max)?;
         let Some((header, length)) = found.filter(|(_, length)| *length <= self.received.len())
         else {

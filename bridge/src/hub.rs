@@ -20,6 +20,8 @@
 
 use std::sync::Arc;
 
+use door::Live;
+use door::accounts::Accounts;
 use edge_site::Site;
 use routes::Routes;
 
@@ -40,7 +42,8 @@ use crate::subscription::sys::Sys;
 /// The owners of what all connections share.
 pub(crate) struct Hub {
     pub(crate) site: Site,
-    pub(crate) config: BridgeConfig,
+    pub(crate) config: Live<BridgeConfig>,
+    pub(crate) accounts: Arc<Accounts>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) expiry: Expiry,
     pub(crate) router: Arc<Router>,
@@ -56,7 +59,7 @@ pub(crate) struct Hub {
 }
 
 impl Hub {
-    pub(crate) fn new(config: BridgeConfig, routes: Routes, site: Site) -> Hub {
+    pub(crate) fn new(config: BridgeConfig, routes: Arc<Routes>, site: Site) -> Hub {
         let monitor = Arc::new(Monitor::new(&config));
         let router = Arc::new(Router::new(site.clone(), routes, monitor.clone()));
         let connections_max = config.mqtt.connections_max;
@@ -91,7 +94,8 @@ impl Hub {
         );
         Hub {
             site,
-            config,
+            accounts: config.accounts.clone(),
+            config: Live::new(config),
             expiry: Expiry::new(&monitor),
             monitor,
             router,
@@ -105,6 +109,20 @@ impl Hub {
             sequencer,
             sys: Sys::default(),
         }
+    }
+
+    /// Goes on with other settings, and wakes the connections so that they do, too.
+    pub(crate) fn set_config(&self, config: BridgeConfig, routes: Arc<Routes>) {
+        let (old, mqtt) = (self.config.get(), &config.mqtt);
+        if old.routes != config.routes || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted {
+            self.router.set_routes(routes);
+        }
+        self.monitor.set_config(&config);
+        self.clients.set_count_max(mqtt.connections_max);
+        self.retained.set_bytes_max(mqtt.retained_index_bytes_max);
+        self.sessions.limits.set(mqtt);
+        self.config.set(config);
+        self.clients.tell_news();
     }
 
     /// Figures at this moment, but for those of sockets that have not said CONNECT.

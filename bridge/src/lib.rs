@@ -30,6 +30,7 @@ mod poll;
 mod protocol;
 mod publish;
 mod qos0;
+mod reload;
 mod retained;
 mod router;
 mod session;
@@ -43,10 +44,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::{lock, within};
+use door::{Listeners, lock, within};
 use edge_site::{RecordView, Refused, Site, TopicError};
 use smol::Task;
-use smol::channel::Receiver;
+use smol::channel::{Receiver, Sender};
 use smol::future::Boxed;
 
 pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
@@ -57,22 +58,27 @@ pub use listener::ClientDoor;
 pub use metrics::{AckTimes, BridgeStats};
 pub use publish::Published;
 pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
+pub use reload::PreparedBridge;
 pub use retained::{RetainedContent, RetainedInfo};
-pub use routes::{MqttTopics, RouteConfig, RouteSetting};
+pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
 pub use session::clients::ClientInfo;
 pub use session::{SessionInfo, SessionState};
 pub use subscription::SubscriptionInfo;
 
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
-use routes::Routes;
 
 /// The running door.
 pub struct Bridge {
     hub: Arc<Hub>,
-    clients_doors: Vec<ClientDoor>,
-    /// Dropped, they end: the accept loops and the housekeeping.
-    doors: Mutex<Vec<Task<()>>>,
+    listeners: Listeners<ClientDoor>,
+    gate: Arc<listener::Gate>,
+    /// The doors and the routes at the start, for the methods that lend them out.
+    first: (Vec<ClientDoor>, Arc<Routes>),
+    /// Dropped, they end.
+    housekeeping: Mutex<Vec<Task<()>>>,
+    /// Each connection holds a clone. It is gone once the door stops.
+    alive: Mutex<Option<Sender<()>>>,
     /// Closes when the last connection is gone.
     all_gone: Receiver<()>,
     _dispatcher: Task<()>,
@@ -108,27 +114,31 @@ fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartEr
 }
 
 async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
-    let routes = Routes::compile(&config.site_name, &config.routes)?;
-    let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
-    let bound = listener::bind(&config.mqtt)?;
-    let hub = Arc::new(Hub::new(config, routes, site));
+    let routes = reload::routes_of(&config)?;
+    let listeners = Listeners::new("mqtt.listener");
+    let gate = Arc::new(listener::Gate::new(&config.mqtt));
+    let bound = listener::bind(&listeners, &config.mqtt, &gate).with_all_addresses()?;
+    for (_, failed) in bound.failures() {
+        let (path, error) = (&failed.address, &failed.error);
+        log::error!("mqtt.listener.socket {path}: {error}; no client connects there");
+    }
+    let hub = Arc::new(Hub::new(config, routes.clone(), site));
     create_topics(&hub).await;
     let (dispatcher, committed) = restore(&hub).await;
     let (alive, all_gone) = smol::channel::bounded(1);
-    let mut clients_doors = Vec::new();
-    let mut doors = background(&hub, committed);
-    for (socket, client_door) in bound {
-        clients_doors.push(client_door.clone());
-        let accept = listener::accept(hub.clone(), socket, client_door, alive.clone());
-        doors.push(hub.site.spawn("MQTT listener", accept));
-    }
-    Ok(Bridge {
+    let mut bridge = Bridge {
+        housekeeping: Mutex::new(background(&hub, committed)),
         hub,
-        clients_doors,
-        doors: Mutex::new(doors),
+        listeners,
+        gate,
+        first: (Vec::new(), routes),
+        alive: Mutex::new(Some(alive)),
         all_gone,
         _dispatcher: dispatcher,
-    })
+    };
+    bridge.listen(bound);
+    bridge.first.0 = bridge.open_doors();
+    Ok(bridge)
 }
 
 /// Finds sessions, wills and retained messages, and starts the dispatcher behind the last frame.
@@ -187,7 +197,7 @@ async fn create_topics(hub: &Arc<Hub>) {
         if is_shared {
             smol::spawn(cluster::create_topics(hub.clone())).detach();
         }
-        for name in hub.router.routes.fixed_topics() {
+        for name in hub.router.routes().fixed_topics() {
             let mut prepared = hub.router.prepare_topic(name).await;
             while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
                 prepared = hub.router.prepare_topic(name).await;
@@ -212,11 +222,11 @@ async fn look_back(hub: Arc<Hub>, committed: u64) {
 
 /// Once a second: what was shed goes to the ledger, wills go that were delayed, sessions end.
 async fn keep_house(hub: Arc<Hub>) {
-    let interval_s = hub.config.mqtt.sys_interval_s;
-    let accounts = &hub.config.accounts;
+    let accounts = &hub.accounts;
     let mut version = accounts.version();
     let mut absent = cluster::Absent::new();
     for second in 0_u64.. {
+        let interval_s = hub.config.get().mqtt.sys_interval_s;
         if interval_s > 0 && second.is_multiple_of(interval_s) {
             let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());
             hub.sys.refresh(now_ms, &stats, &hub.subscriptions);
@@ -250,30 +260,36 @@ async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
 impl Bridge {
     /// The addresses that listen, with their real ports, and who may connect without account.
     pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
-        let doors = self.clients_doors.iter();
+        let doors = self.open_doors().into_iter();
         let addresses = doors.filter_map(|door| Some((door.address?, door.anonymous)));
         addresses.collect()
     }
 
-    /// The doors for clients, each as clients write its address.
+    /// The doors for clients as they were at the start.
+    #[deprecated(note = "use `open_doors`, which follows a reload")]
     pub fn doors(&self) -> &[ClientDoor] {
-        &self.clients_doors
+        &self.first.0
+    }
+
+    /// The doors for clients, each as clients write its address.
+    pub fn open_doors(&self) -> Vec<ClientDoor> {
+        let doors = self.listeners.settings().into_iter();
+        doors.map(Arc::unwrap_or_clone).collect()
     }
 
     /// Reads certificates again that have changed. Connections go on.
     pub async fn reload_certificates(&self) {
-        for tls in self
-            .clients_doors
-            .iter()
-            .filter_map(|door| door.tls().cloned())
-        {
-            smol::unblock(move || tls.look()).await;
+        for door in self.open_doors() {
+            if let Some(tls) = door.tls().cloned() {
+                smol::unblock(move || tls.look()).await;
+            }
         }
     }
 
     /// Figures at this moment.
     pub fn stats(&self) -> BridgeStats {
-        let guests = self.clients_doors.iter().map(|door| door.guests().count());
+        let doors = self.listeners.settings();
+        let guests = doors.iter().map(|door| door.guests().count());
         BridgeStats {
             pre_auth: guests.sum::<usize>() as u64,
             ..self.hub.stats()
@@ -292,30 +308,37 @@ impl Bridge {
 
     /// The configuration's word about a setting of a topic; `None` = the topic decides.
     pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
-        self.hub.router.routes.setting(topic, setting)
+        self.hub.router.routes().setting(topic, setting)
     }
 
     /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic;
     /// none = they do not get it.
-    #[deprecated(note = "use `mqtt_topics(topic).of(record)`")]
+    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic).of(record)`")]
     pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
-        let topics = self.mqtt_topics(topic);
+        let routes = self.hub.router.routes();
+        let topics = routes.mqtt_topics(topic);
         topics.of(record).map(|found| found.into_owned().into())
     }
 
-    /// The same for many records: the routes are looked at once.
+    /// The same for many records, by the routes that the door was started with.
+    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic)`, which follows a reload")]
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        self.hub.router.routes.mqtt_topics(topic)
+        self.first.1.mqtt_topics(topic)
+    }
+
+    /// The routes at the time of a frame. They give the records of Kafka clients their MQTT topics.
+    pub fn routes_at(&self, frame: u64) -> Arc<Routes> {
+        self.hub.router.routes_at(frame)
     }
 
     /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
     pub fn filters_of(&self, topic: &str) -> Vec<Bytes> {
-        self.hub.router.routes.filters_into(topic)
+        self.hub.router.routes().filters_into(topic)
     }
 
     /// Settings that a topic starts with when its route creates it; none if no route leads there.
     pub fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
-        self.hub.router.routes.initial_settings(topic)
+        self.hub.router.routes().initial_settings(topic)
     }
 
     /// Hands messages at QoS 0 for clients at other gateways of the site to `speak`, each with the
@@ -343,7 +366,7 @@ impl Bridge {
         retain: bool,
     ) -> Result<Published, TopicError> {
         let bad = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
-        let is_refused = self.hub.config.mqtt.refuse_control_characters
+        let is_refused = self.hub.config.get().mqtt.refuse_control_characters
             && !codec::text::is_accepted(mqtt_topic.as_bytes());
         if bad || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
             return Err(TopicError::InvalidName(mqtt_topic.to_owned()));
@@ -397,11 +420,12 @@ impl Bridge {
     ///
     /// Takes three seconds at most. Safe to drop midway; connections then end on their own.
     pub async fn stop(&self) {
-        lock(&self.doors).clear();
+        let doors = self.open_doors();
+        lock(&self.housekeeping).clear();
+        lock(&self.alive).take();
         self.hub.clients.stop();
-        self.clients_doors
-            .iter()
-            .for_each(|door| door.guests().clear());
+        self.listeners.close();
+        doors.iter().for_each(|door| door.guests().clear());
         // Nothing is ever sent: it closes when the last connection is gone.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
         within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;

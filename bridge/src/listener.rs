@@ -25,20 +25,20 @@ use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
 use door::departures::Departure;
 use door::rights::{Realm, Rights};
-use door::{Anonymous, Layers, Place, Refused, Seat, Stream, linger, within};
+use door::{Anonymous, Layers, Listener, Place, Refused, Seat, Socket, Stream, linger, within};
 use edge_site::Memory;
 use smol::channel::Sender;
 use smol::future::FutureExt;
 
 pub use self::bind::ClientDoor;
-use self::bind::Socket;
 pub(crate) use self::bind::bind;
+pub(crate) use self::gate::Gate;
 use self::login::log_in;
 pub(crate) use self::peer::Peer;
 use self::session::Placed;
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
-use crate::connection::{Connection, Transport, read_some};
+use crate::connection::{Connection, Origin, Transport, read_some};
 use crate::hub::Hub;
 use crate::message::name;
 use crate::protocol::{Limits, Protocol, admit};
@@ -60,18 +60,19 @@ const TOO_LARGE: Violation = Violation::new(
 pub(crate) async fn accept(
     hub: Arc<Hub>,
     socket: Socket,
-    door: ClientDoor,
+    listener: Arc<Listener<ClientDoor>>,
     // Held by every connection; its receiver tells when the last one is gone.
     alive: Sender<()>,
 ) {
-    let pre_auth_max = hub.config.mqtt.pre_auth_max;
-    let room = |()| door.guests().room(pre_auth_max);
+    // The guests are the same ones after a reload.
+    let first = listener.settings();
+    let room = |()| first.guests().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
-        if let Some((place, seat)) = let_in(&hub, &door, &peer) {
+        if let Some((place, seat)) = let_in(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), place);
             let address = peer.address;
             // Greeting takes a moment and much room, serving takes long and little.
-            let greeting = Box::pin(greet(hub.clone(), stream, peer, door.clone(), seat));
+            let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), seat));
             smol::spawn(serve(address, greeting, held)).detach();
         }
     };
@@ -113,7 +114,10 @@ pub(crate) fn let_in(
 ) -> Option<(Option<Box<Place>>, Seat)> {
     hub.monitor.counters.connections.add(1);
     match door.gate.enter(hub, peer) {
-        Ok(place) => Some((place, door.guests().enter(hub.config.mqtt.pre_auth_max))),
+        Ok(place) => Some((
+            place,
+            door.guests().enter(hub.config.get().mqtt.pre_auth_max),
+        )),
         Err(violation) => {
             refuse_early(hub, peer, &violation);
             None
@@ -144,9 +148,10 @@ async fn greet(
     hub: Arc<Hub>,
     stream: Stream,
     mut peer: Peer,
-    door: ClientDoor,
+    listener: Arc<Listener<ClientDoor>>,
     seat: Seat,
 ) -> Option<Box<Connection<Stream>>> {
+    let door = listener.settings();
     let waiting = Waiting::begin(hub.clone(), seat);
     let open = async { Some(Ok(door.open(stream, &mut peer, &waiting.seat).await?)) };
     let opened = waiting.wait(open);
@@ -165,7 +170,8 @@ async fn greet(
         peer,
         anonymous: door.anonymous,
         realm: door.realm,
-        layers: door.layers,
+        layers: door.layers.clone(),
+        listener,
     };
     guest.greet(waiting).await
 }
@@ -179,7 +185,7 @@ struct Waiting {
 
 impl Waiting {
     fn begin(hub: Arc<Hub>, seat: Seat) -> Waiting {
-        let limit = Duration::from_secs(hub.config.mqtt.connect_timeout_s);
+        let limit = Duration::from_secs(hub.config.get().mqtt.connect_timeout_s);
         let until = Instant::now() + limit;
         Waiting { hub, seat, until }
     }
@@ -215,6 +221,7 @@ struct Guest<S> {
     anonymous: Anonymous,
     realm: Realm,
     layers: Layers,
+    listener: Arc<Listener<ClientDoor>>,
 }
 
 impl<S: Transport> Guest<S> {
@@ -245,7 +252,7 @@ impl<S: Transport> Guest<S> {
 
     async fn read_connect(&mut self) -> Option<Result<Connect, ConnectRefusal>> {
         let (bytes_max, memory) = (
-            self.hub.config.mqtt.packet_bytes_max,
+            self.hub.config.get().mqtt.packet_bytes_max,
             self.hub.site.memory(),
         );
         read_connect(&mut self.stream, &mut self.received, bytes_max, memory).await
@@ -275,7 +282,7 @@ impl<S: Transport> Guest<S> {
         admitted: &Admitted,
     ) -> Result<Placed<'h>, NoPlace> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        let (sessions, mqtt) = (&hub.sessions, &hub.config.mqtt);
+        let (sessions, mqtt) = (&hub.sessions, &hub.config.get().mqtt);
         let who = Identity::of(&admitted.access);
         let expiry_s = Limits::of(mqtt).expiry_s(connect);
         let ownership = sessions.ownership(client_id, expiry_s > 0).await;
@@ -306,7 +313,7 @@ impl<S: Transport> Guest<S> {
         client_id: &Bytes,
     ) -> Result<Box<Rights>, NoPlace> {
         const KEY: &str = "mqtt.bind_sessions_to_users";
-        let config = &self.hub.config;
+        let config = self.hub.config.get();
         if config.mqtt.bind_sessions_to_users {
             let what = "the session of this client id belongs to another user";
             return Err(NoPlace::Full(
@@ -341,10 +348,14 @@ impl<S: Transport> Guest<S> {
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();
-        let (limits, now_ms) = (Limits::of(&hub.config.mqtt), hub.monitor.now_ms());
+        let (limits, now_ms) = (Limits::of(&hub.config.get().mqtt), hub.monitor.now_ms());
         let protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
-        Connection::new(hub, stream, protocol, registered, mailbox, &received)
+        let (listener, is_local) = (self.listener, self.peer.is_local);
+        let origin = Some(Origin { listener, is_local });
+        Connection::new(
+            hub, stream, protocol, registered, mailbox, &received, origin,
+        )
     }
 
     /// The client with its rights, where it may become a session; a refusal is said here.
@@ -383,7 +394,7 @@ impl<S: Transport> Guest<S> {
     async fn check(&self, connect: &Connect, client_id: &Bytes) -> Result<Access, Violation> {
         admit(connect)?;
         if let Some(will) = &connect.will {
-            Limits::of(&self.hub.config.mqtt).check_characters(&will.publish)?;
+            Limits::of(&self.hub.config.get().mqtt).check_characters(&will.publish)?;
         }
         let user = connect.user.as_deref().map(String::from_utf8_lossy);
         let login = Login {
@@ -394,7 +405,7 @@ impl<S: Transport> Guest<S> {
             anonymous: self.anonymous.takes(self.peer.is_local),
             address: self.peer.network_address(),
         };
-        let accounts = &self.hub.config.accounts;
+        let accounts = &self.hub.accounts;
         log_in(accounts, self.realm, login, connect.will.as_ref()).await
     }
 

@@ -325,6 +325,27 @@ impl Protocol {
         Err(Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
     }
 
+    /// Goes on with the rights that the client has by the new files of its listener.
+    pub(crate) fn set_access(&mut self, access: door::accounts::Access) {
+        self.session.set_access(access);
+    }
+
+    /// The limits of the connection.
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    /// Takes the limits of a reload. Those that a CONNACK tells are never lowered, because the
+    /// client cannot be told again.
+    pub(crate) fn set_limits(&mut self, new: Limits) {
+        let old = self.limits;
+        self.limits = Limits {
+            in_flight_max: old.in_flight_max.max(new.in_flight_max),
+            packet_bytes_max: old.packet_bytes_max.max(new.packet_bytes_max),
+            ..new
+        };
+    }
+
     fn reply(&mut self, reply: &Reply) {
         encode_for(self.version, reply, &mut self.transmit);
     }

@@ -38,7 +38,7 @@ pub(crate) async fn send_deferred_will(hub: &Arc<Hub>, will: Will, client_id: &B
 }
 
 async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: Audience<'_>) {
-    let (accounts, id) = (&hub.config.accounts, String::from_utf8_lossy(client_id));
+    let (accounts, id) = (&hub.accounts, String::from_utf8_lossy(client_id));
     let topic = &will.publish.topic;
     let owner = will.owner.as_ref();
     if accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
@@ -63,7 +63,7 @@ fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
 
 /// Delivers and stores a will; waits until it is stored, but not without end for room.
 async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audience: Audience<'_>) {
-    let levels_max = hub.config.mqtt.topic_levels_max;
+    let levels_max = hub.config.get().mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
     if levels > levels_max {
         hub.monitor.counters.publishes_refused.add(1);
@@ -84,7 +84,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     if is_qos_0 && !publish.retain {
         hub.sequencer.deliver(&publish, client_id);
     }
-    let timeout_s = hub.config.mqtt.hold_s_max.max(1);
+    let timeout_s = hub.config.get().mqtt.hold_s_max.max(1);
     let hand_in = hand_in(hub, &publish, client_id, audience, &mut is_indexed);
     let handed_in = within(Duration::from_secs(timeout_s), hand_in).await;
     if is_qos_0 && publish.retain && !is_indexed {

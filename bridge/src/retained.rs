@@ -49,7 +49,7 @@ pub(crate) struct Retained {
     site: Site,
     monitor: Arc<Monitor>,
     spool: Arc<Spool>,
-    index_bytes_max: usize,
+    index_bytes_max: AtomicUsize,
     index: Mutex<RetainedIndex>,
     /// The memory of the index in the gateway's budget.
     held: Mutex<Held>,
@@ -81,7 +81,7 @@ impl Retained {
             site,
             monitor,
             spool,
-            index_bytes_max,
+            index_bytes_max: index_bytes_max.into(),
             index: Mutex::default(),
             next_frame: Mutex::new(smol::channel::bounded(1)),
         }

@@ -7,9 +7,10 @@ mod losses;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use door::Live;
 use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
-use routes::{Decision, Routes};
+use routes::{Decision, RouteHistory, Routes};
 
 pub(crate) use self::decode::DecodedBatch;
 use self::losses::Losses;
@@ -27,24 +28,41 @@ pub(crate) struct Target {
 /// The topics of the log that MQTT messages go to.
 pub(crate) struct Router {
     site: Site,
-    pub(crate) routes: Routes,
+    pub(crate) history: Live<RouteHistory>,
     monitor: Arc<Monitor>,
     shed: Mutex<Losses>,
 }
 
 impl Router {
-    pub(crate) fn new(site: Site, routes: Routes, monitor: Arc<Monitor>) -> Router {
+    pub(crate) fn new(site: Site, routes: Arc<Routes>, monitor: Arc<Monitor>) -> Router {
         Router {
             site,
-            routes,
+            history: Live::new(RouteHistory::new(routes)),
             monitor,
             shed: Mutex::default(),
         }
     }
 
+    /// The routes for new messages. A decision belongs to the routes that made it.
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        self.history.get().present().clone()
+    }
+
+    /// The routes that give the records of Kafka clients in a frame their MQTT topics.
+    pub(crate) fn routes_at(&self, frame: u64) -> Arc<Routes> {
+        self.history.get().at(frame).clone()
+    }
+
+    /// New messages take these routes.
+    pub(crate) fn set_routes(&self, routes: Arc<Routes>) {
+        let last_frame = self.site.committed_index();
+        let history = self.history.get().followed_by(routes, last_frame);
+        self.history.set(history);
+    }
+
     /// Decides by the routes; says so if a message cannot go to the topic that its route names.
-    fn decide(&self, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
-        let (decision, fallback) = self.routes.decide(mqtt_topic, client_id);
+    fn decide(&self, routes: &Routes, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
+        let (decision, fallback) = routes.decide(mqtt_topic, client_id);
         if let Some(fallback) = fallback
             && self.monitor.may_say(mqtt_topic, "fallback")
         {
@@ -57,10 +75,11 @@ impl Router {
 
     /// The target of a message; `None` = its topic of the log has to be created first.
     pub(crate) fn target(&self, mqtt_topic: &Bytes, client_id: &Bytes) -> Option<Target> {
-        let decision = self.decide(mqtt_topic, client_id);
+        let routes = self.routes();
+        let decision = self.decide(&routes, mqtt_topic, client_id);
         let table = self.site.topics();
         let topic = table.get(&decision.topic)?;
-        Some(self.target_in(topic, decision))
+        Some(target_in(&routes, topic, decision))
     }
 
     /// The same; creates the topic if it is not there. `needs_log`: the caller wants offsets, so a
@@ -71,39 +90,32 @@ impl Router {
         client_id: &Bytes,
         needs_log: bool,
     ) -> Result<Target, TopicError> {
-        let mut decision = self.decide(mqtt_topic, client_id);
+        let routes = self.routes();
+        let mut decision = self.decide(&routes, mqtt_topic, client_id);
         loop {
-            match self.create_topic_for(&decision, needs_log).await {
-                Ok(topic) => return Ok(self.target_in(&topic, decision)),
+            match self.create_topic_for(&routes, &decision, needs_log).await {
+                Ok(topic) => return Ok(target_in(&routes, &topic, decision)),
                 Err(error) => {
-                    let again = self.decide_again(&decision, mqtt_topic, &error);
+                    let again = self.decide_again(&routes, &decision, mqtt_topic, &error);
                     decision = again.ok_or(error)?;
                 }
             }
         }
     }
 
-    fn target_in(&self, topic: &Arc<Topic>, decision: Decision) -> Target {
-        Target {
-            topic: topic.clone(),
-            partition: topic.partition(partition_for_key(&decision.key, topic.partitions)),
-            ack: self.routes.ack(&decision),
-            key: decision.key,
-        }
-    }
-
     /// The topic of a decision, with the settings of its route where it is new.
     async fn create_topic_for(
         &self,
+        routes: &Routes,
         decision: &Decision,
         needs_log: bool,
     ) -> Result<Arc<Topic>, TopicError> {
         if let Some(topic) = self.site.topics().get(&decision.topic) {
             return Ok(topic.clone());
         }
-        let settings = self.routes.values_for(decision);
+        let settings = routes.values_for(decision);
         let name = &decision.topic;
-        match needs_log || self.routes.ack(decision) > AckLevel::Disk {
+        match needs_log || routes.ack(decision) > AckLevel::Disk {
             true => self.site.ensure_topic_with(name, &settings).await,
             false => self.site.ensure_topic_soon(name, &settings).await,
         }
@@ -111,7 +123,7 @@ impl Router {
 
     /// A topic that a route names, as the routes want it: what they leave out stays as it is.
     pub(crate) async fn prepare_topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
-        let mut other = self.routes.values_of(name);
+        let mut other = self.routes().values_of(name);
         let Some(topic) = self.site.topics().get(name).cloned() else {
             return self.site.ensure_topic_with(name, &other).await;
         };
@@ -137,12 +149,13 @@ impl Router {
     /// another one: `living_room.x` where `living.room.x` exists. Those go to the last route.
     fn decide_again(
         &self,
+        routes: &Routes,
         decision: &Decision,
         mqtt_topic: &Bytes,
         error: &TopicError,
     ) -> Option<Decision> {
         self.count_topic_error(error);
-        let last = self.routes.decide_builtin(mqtt_topic);
+        let last = routes.decide_builtin(mqtt_topic);
         let may_be_the_name = match error {
             TopicError::Refused(_) => false,
             TopicError::Collides { .. } => true,
@@ -165,5 +178,14 @@ impl Router {
             TopicError::Unknown(_) => self.monitor.count_limit("topics.auto_create", 1),
             _ => {}
         }
+    }
+}
+
+fn target_in(routes: &Routes, topic: &Arc<Topic>, decision: Decision) -> Target {
+    Target {
+        topic: topic.clone(),
+        partition: topic.partition(partition_for_key(&decision.key, topic.partitions)),
+        ack: routes.ack(&decision),
+        key: decision.key,
     }
 }

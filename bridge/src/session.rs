@@ -15,6 +15,7 @@ mod cursors;
 mod handover;
 mod import;
 mod leader;
+mod limits;
 mod listing;
 mod memory;
 mod owners;
@@ -47,7 +48,6 @@ use crate::metrics::Monitor;
 use crate::protocol::{Opened, Session};
 use crate::router::Router;
 use crate::subscription::Subscriptions;
-use crate::subscription::backlog::BacklogLimits;
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::{Groups, filter_of};
 
@@ -57,11 +57,7 @@ pub(crate) struct SessionStore {
     monitor: Arc<Monitor>,
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
-    count_max: usize,
-    /// The longest that a session is kept.
-    expiry_s_max: u32,
-    /// Messages that may wait for one of them.
-    pub(crate) limits: BacklogLimits,
+    pub(crate) limits: limits::SessionLimits,
     known: Mutex<HashMap<Bytes, Known>>,
     /// Of shared subscriptions.
     pub(crate) groups: Groups,
@@ -161,12 +157,7 @@ impl SessionStore {
             monitor,
             router,
             subscriptions,
-            count_max: mqtt.sessions_max,
-            expiry_s_max: mqtt.session_expiry_s_max,
-            limits: BacklogLimits {
-                messages_max: mqtt.session_messages_max,
-                bytes_max: mqtt.session_bytes_max as u64,
-            },
+            limits: limits::SessionLimits::of(mqtt),
             known: Mutex::default(),
             groups: Groups::default(),
             cursors: Mutex::default(),
@@ -322,7 +313,7 @@ impl SessionStore {
     fn make_room(&self) {
         let longest = {
             let known = lock(&self.known);
-            if known.len() < self.count_max {
+            if known.len() < self.limits.count_max() {
                 return;
             }
             let away = known

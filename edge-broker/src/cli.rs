@@ -175,6 +175,9 @@ pub struct ServeArgs {
     /// Accept MQTT and Kafka clients without a user name from other machines, too
     #[arg(long)]
     pub allow_anonymous: bool,
+    /// If the configuration file is wrong, start with the last one that ran for a minute
+    #[arg(long)]
+    pub last_good: bool,
 }
 
 /// Flags of `check-config`.

@@ -2,26 +2,35 @@
 
 mod banner;
 mod folder;
+mod last_good;
 pub mod offline;
+mod program;
 mod progress;
 mod reload;
 mod restart;
 pub mod start;
+mod switch;
 mod systemd;
+mod trial;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use admin::{App, Parts};
+use admin::api::{AskReload, Reloaded};
+use admin::{App, Parts, Stage};
 use host::failure::{Exit, Failure};
 use host::signals::{Request, Signals};
 use host::units::show_duration;
 use host::{logger, machine};
+use smol::Timer;
+use smol::channel::Sender;
 use smol::future::or;
 
+use self::last_good::Choice;
+use self::reload::{Reloader, StatusPart};
 use self::restart::restart;
 use crate::cli::ServeArgs;
-use crate::config::Config;
 
 /// A stop takes no longer; what is not done then is as after a power cut, which is safe.
 const STOP_MAX: Duration = Duration::from_secs(5);
@@ -38,12 +47,13 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     let begun = Instant::now();
     let signals = Signals::catch()
         .map_err(|error| Failure::new(Exit::SOFTWARE, format!("signals: {error}")))?;
-    let mut config = Config::load(args)?;
+    let mut choice = last_good::choose(args)?;
+    let config = &mut choice.config;
     logger::start(&config.log);
     logger::log_panics();
     config.storage.dir = folder::create(&config.storage.dir)?;
     folder::finish_joining(&config.storage.dir)?;
-    match smol::block_on(serve(args, &config, signals, begun))? {
+    match smol::block_on(serve(args, choice, signals, begun))? {
         End::Restart => Err(restart()),
         End::Stop => Ok(ExitCode::SUCCESS),
     }
@@ -51,19 +61,23 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
 
 async fn serve(
     args: &ServeArgs,
-    config: &Config,
+    choice: Choice,
     signals: Signals,
     begun: Instant,
 ) -> Result<End, Failure> {
     let files = machine::raise_file_limit();
     let mut parts = Parts::default();
-    let (app, doors) = match start::start(config, &signals, &mut parts).await {
+    let status = parts.add(Stage::Admin, Arc::new(StatusPart::new(args, choice)));
+    let config = &*status.running();
+    let gateway = match start::start(&status, &signals, &mut parts).await {
         Ok(started) => started,
         Err(failure) => {
             parts.stop().await;
             return Err(failure);
         }
     };
+    let (app, doors) = (gateway.app.clone(), gateway.app.current().doors.clone());
+    let reloader = Reloader::new(gateway, status, parts.clone());
     banner::print_doors(&app, &doors);
     banner::print_uplinks(config, &app).await;
     if args.common.json {
@@ -75,7 +89,7 @@ async fn serve(
     let alive = app
         .site
         .spawn("watchdog", systemd::feed_watchdog(app.site.clone()));
-    let told = follow_signals(signals, args, config, &app, &parts);
+    let told = follow_orders(signals, reloader, &app);
     let end = or(told, or(joined(&app), failed(&app))).await;
     let restarts = matches!(end, Ok(End::Restart));
     systemd::notify(if restarts {
@@ -88,22 +102,38 @@ async fn serve(
     end
 }
 
-/// Reloads on each SIGHUP, until a signal says to stop.
-async fn follow_signals(
+/// Something that the gateway has to act on.
+enum Order {
+    Signal(Request),
+    Command(Option<(AskReload, Sender<Reloaded>)>),
+    /// A trial has run out, or the configuration has run for a minute.
+    Time,
+}
+
+/// Carries out reloads one after the other, until a signal says to stop.
+async fn follow_orders(
     mut signals: Signals,
-    args: &ServeArgs,
-    config: &Config,
+    mut reloader: Reloader,
     app: &App,
-    parts: &Parts,
 ) -> Result<End, Failure> {
     loop {
-        match signals.next().await {
-            Request::Stop => break,
-            Request::Reload => {
-                app.note_reload(reload::reload(args, config).err().as_ref());
-                parts.reload().await;
+        let time = async {
+            reloader
+                .deadline()
+                .map_or_else(Timer::never, Timer::at)
+                .await;
+            Order::Time
+        };
+        let signal = async { Order::Signal(signals.next().await) };
+        let command = async { Order::Command(app.next_reload().await) };
+        match or(time, or(signal, command)).await {
+            Order::Signal(Request::Stop) | Order::Command(None) => break,
+            Order::Signal(Request::Reload) => drop(reloader.handle(AskReload::Apply).await),
+            Order::Signal(Request::Nothing(name)) => {
+                log::warn!("{name} means nothing here: going on");
             }
-            Request::Nothing(name) => log::warn!("{name} means nothing here: going on"),
+            Order::Command(Some((ask, reply))) => drop(reply.try_send(reloader.handle(ask).await)),
+            Order::Time => reloader.handle_deadline().await,
         }
     }
     log::info!("stopping");

@@ -42,7 +42,7 @@ impl Central {
     /// Settings of a forwarder that sends here at once.
     pub fn config(&self) -> CentralConfig {
         CentralConfig {
-            bootstrap: vec![self.kafka.listeners[0].address.to_string()],
+            bootstrap: vec![self.kafka.listeners()[0].address.to_string()],
             drain_jitter_s: 0,
             linger_ms: 0,
             ..CentralConfig::default()

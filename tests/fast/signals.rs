@@ -30,8 +30,8 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
     let says = |words| gateway.wait_for_line(words, PATIENCE);
     let is_rejected = || gateway.status().to_string().contains("config.rejected");
 
-    reload("[log]\nlevel = \"debug\"\n[mqtt]\nhold_s_max = 7\n");
-    says("log levels are debug; restart the gateway for mqtt.hold_s_max");
+    reload("[log]\nlevel = \"debug\"\n[storage]\nslices_open_max = 7\n");
+    says("log levels are debug; restart the gateway for storage.slices_open_max");
     reload("[log]\nlevel = \"loud\"\n");
     says("alarm config.rejected");
     says("gateway.toml:2: log.level cannot be \"loud\"");

@@ -38,6 +38,8 @@ pub struct Setup {
     has_listeners: bool,
     /// Whether the doors for clients are at their customary ports.
     has_usual_ports: bool,
+    /// Whether the test has a file of its own, which names all addresses.
+    has_file: bool,
     args: Vec<String>,
     env: Vec<(String, String)>,
     wrapper: Vec<String>,
@@ -96,6 +98,13 @@ impl Setup {
     pub fn usual_ports(mut self) -> Setup {
         self.has_usual_ports = true;
         self
+    }
+
+    /// Gives it a file that the test may change, and no flag that would win over that.
+    pub fn file(mut self, file: &Path) -> Setup {
+        self.has_file = true;
+        self.usual_ports()
+            .args(&["--config", file.to_str().expect("a path")])
     }
 
     /// Adds flags of `serve`.
@@ -199,7 +208,7 @@ impl Setup {
         if !self.has_usual_ports && !names("--kafka") && !self.config.contains("kafka.listener") {
             command.args(["--kafka", "127.0.0.1:0"]);
         }
-        if !names("--admin") {
+        if !names("--admin") && !self.has_file {
             command.args(["--admin", "127.0.0.1:0"]);
         }
         command.args(&self.args);

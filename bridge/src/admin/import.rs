@@ -177,7 +177,7 @@ fn read(hub: &Hub, message: &StoredMessage) -> Result<Publish, String> {
 }
 
 fn check_levels(hub: &Hub, topic: &[u8]) -> Result<(), String> {
-    let levels_max = hub.config.mqtt.topic_levels_max;
+    let levels_max = hub.config.get().mqtt.topic_levels_max;
     match level_count(topic) > levels_max {
         true => Err(format!("mqtt.topic_levels_max allows {levels_max} levels")),
         false => Ok(()),
@@ -185,7 +185,9 @@ fn check_levels(hub: &Hub, topic: &[u8]) -> Result<(), String> {
 }
 
 async fn session(hub: &Hub, client: String, mut kept: ClientSession) -> TakenOver {
-    kept.expiry_s = kept.expiry_s.min(hub.config.mqtt.session_expiry_s_max);
+    kept.expiry_s = kept
+        .expiry_s
+        .min(hub.config.get().mqtt.session_expiry_s_max);
     if let Err(why) = check(hub, &client, &kept) {
         return TakenOver::Refused(why);
     }
@@ -211,7 +213,7 @@ fn check(hub: &Hub, client: &str, kept: &ClientSession) -> Result<(), String> {
     if hub.sessions.are_full() {
         return Err("mqtt.sessions_max allows no more sessions".to_owned());
     }
-    let (limits, mut bytes) = (Limits::of(&hub.config.mqtt), 0);
+    let (limits, mut bytes) = (Limits::of(&hub.config.get().mqtt), 0);
     for (count, filter) in (1..).zip(kept.subscriptions.keys()) {
         bytes += filter.len();
         let checked = check_filter(filter)

@@ -123,8 +123,8 @@ impl<S: Transport> Connection<S> {
 
     /// The bytes that the first packet still lacks.
     fn missing_bytes(&self) -> usize {
-        let (version, mqtt) = (self.protocol.version(), &self.hub.config.mqtt);
-        match frame_bytes(&self.received, Some(version), mqtt.packet_bytes_max) {
+        let (version, limits) = (self.protocol.version(), self.protocol.limits());
+        match frame_bytes(&self.received, Some(version), limits.packet_bytes_max) {
             Ok(Some((_, length))) => length.saturating_sub(self.received.len()),
             _ => 0,
         }

@@ -105,6 +105,8 @@ pub(super) struct Batcher {
     known_bytes: usize,
     /// The topics for which they were found; weak, or quiet clients would keep old tables.
     table: Weak<TopicTable>,
+    /// The version of the routes by which they were found; none before the first publish.
+    routes_version: Option<u64>,
     batches: Vec<Batch>,
     bytes: usize,
     /// Bytes that were read and may hold publishes.
@@ -134,15 +136,19 @@ impl Batcher {
         std::mem::take(&mut self.batches)
     }
 
-    /// A new read of so many bytes: topics may have come, gone or changed since.
-    pub(super) fn refresh(&mut self, hub: &Hub, read_bytes: usize) {
+    /// A new read of so many bytes: topics may have come, gone or changed since. True means that
+    /// the routes have changed since the client's last publish.
+    pub(super) fn refresh(&mut self, hub: &Hub, read_bytes: usize) -> bool {
         self.read_bytes = read_bytes;
         let table = hub.site.topics();
-        if self.table.as_ptr() != Arc::as_ptr(&table) {
+        let version = hub.router.history.version();
+        let is_rerouted = self.routes_version.take_if(|it| *it != version).is_some();
+        if is_rerouted || self.table.as_ptr() != Arc::as_ptr(&table) {
             self.table = Arc::downgrade(&table);
             self.next = None;
             self.forget_targets();
         }
+        is_rerouted
     }
 
     /// Gives memory back that a quiet connection does not need.
@@ -163,9 +169,16 @@ impl Batcher {
         self.known_bytes + long.map_or(0, |next| next.bytes())
     }
 
+    /// To be called before the routes are asked, so that a reload from now on is noticed.
+    pub(super) fn note_routes(&mut self, hub: &Hub) {
+        let version = || hub.router.history.version();
+        self.routes_version.get_or_insert_with(version);
+    }
+
     /// Finds the target of a publish; false = a topic of the log has to be created first.
     pub(super) fn find_target(&mut self, hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
         let topic = &publish.topic;
+        self.note_routes(hub);
         if publish.retain && hub.retained.topic().is_none() {
             return false;
         }

@@ -23,7 +23,7 @@ use crate::router::{Target, cause_of};
 pub(super) struct Blocked {
     pub(super) room: Option<Box<AwaitedRoom>>,
     pub(super) target: Option<Box<AwaitedTarget>>,
-    /// A subscriber has to work off messages at QoS 0 first.
+    /// A subscriber has to work off messages at QoS 0 first, or the routes have changed.
     pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
@@ -71,7 +71,7 @@ impl<S: Transport> Connection<S> {
     /// Publishes ahead of them wait for room; pings do not have to. Says whether there were any.
     pub(super) fn answer_pings_ahead(&mut self, now_ms: u64) -> bool {
         let version = self.protocol.version();
-        let bytes_max = self.hub.config.mqtt.packet_bytes_max;
+        let bytes_max = self.protocol.limits().packet_bytes_max;
         let mut answered = false;
         while let Some(rest) = self.received.get(self.looked_ahead..)
             && let Ok(Some((_, length))) = frame_bytes(rest, Some(version), bytes_max)
@@ -90,6 +90,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
         let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
         let (mqtt_topic, retain) = (publish.topic.clone(), publish.retain);
+        self.batcher.note_routes(&hub);
         let found = Box::pin(async move {
             let in_line = match turn {
                 Some(turn) => turn.recv().await.ok(),

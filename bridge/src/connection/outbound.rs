@@ -35,7 +35,7 @@ impl<S: Transport> Connection<S> {
                 .subscriptions
                 .add(&self.mailbox, subscription, &hub.retained);
             let is_sys = subscription.filter.filter.starts_with(sys::PREFIX);
-            if is_sys && hub.config.mqtt.sys_interval_s > 0 {
+            if is_sys && hub.config.get().mqtt.sys_interval_s > 0 {
                 let (now_ms, connected) = (hub.monitor.now_ms(), hub.clients.len() as u64);
                 hub.sys.update(now_ms, connected, || hub.stats());
                 hub.sys.greet(&self.mailbox, subscription);
@@ -96,7 +96,7 @@ impl<S: Transport> Connection<S> {
     fn defer_will(&mut self) {
         if let Some(will) = self.protocol.take_will() {
             let (hub, client_id) = (&self.hub, self.protocol.client_id());
-            let wait_s = hub.config.mqtt.will_after_s.max(will.delay_s.into());
+            let wait_s = hub.config.get().mqtt.will_after_s.max(will.delay_s.into());
             let seen = hub.site.committed_index();
             hub.wills.defer(client_id, will, wait_s, seen);
         }
@@ -124,6 +124,7 @@ impl<S: Transport> Connection<S> {
 
     pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
         self.poll_ear(cx)?;
+        self.follow_config()?;
         self.protocol.renew_rights()?;
         self.withhold_held_back();
         self.look_at_claim()?;

@@ -7,6 +7,8 @@ use crate::config::MqttConfig;
 
 /// Messages and bytes that a client may send in a second.
 pub(super) struct RateLimits {
+    /// Both limits, as the settings have them.
+    rates: (u64, u64),
     messages: Pace,
     bytes: Pace,
     /// Nothing more is taken until then.
@@ -15,10 +17,11 @@ pub(super) struct RateLimits {
 
 impl RateLimits {
     /// None without a limit: ten thousand idle connections pay one word each.
-    pub(super) fn of(mqtt: &MqttConfig) -> Option<Box<RateLimits>> {
+    fn of(mqtt: &MqttConfig) -> Option<Box<RateLimits>> {
         let (messages, bytes) = (mqtt.messages_per_s_max, mqtt.bytes_per_s_max);
         (messages > 0 || bytes > 0).then(|| {
             Box::new(RateLimits {
+                rates: (messages, bytes),
                 messages: Pace::new(messages),
                 bytes: Pace::new(bytes),
                 until_ms: 0,
@@ -28,6 +31,14 @@ impl RateLimits {
 }
 
 impl<S> Connection<S> {
+    /// Takes the limits of these settings. It keeps its debt while they stay the same.
+    pub(super) fn set_rate_limits(&mut self, mqtt: &MqttConfig) {
+        let rates = (mqtt.messages_per_s_max, mqtt.bytes_per_s_max);
+        if self.rate_limits.as_ref().is_none_or(|it| it.rates != rates) {
+            self.rate_limits = RateLimits::of(mqtt);
+        }
+    }
+
     /// The client sent so much.
     pub(super) fn note_pace(&mut self, now_ms: u64, messages: u64, bytes: u64) {
         let Some(rate_limits) = &mut self.rate_limits else {

@@ -67,12 +67,12 @@ where
         .clients
         .register(&client_id, door.address(), Default::default());
     let registered = smol::block_on(registered).unwrap();
-    let limits = Limits::of(&hub.config.mqtt);
+    let limits = Limits::of(&hub.config.get().mqtt);
     let found = smol::block_on(hub.sessions.open(&client_id, Asked::default())).unwrap();
     let now_ms = hub.monitor.now_ms();
     let protocol = Protocol::open(connect, found.opened, false, limits, now_ms);
     let mailbox = found.mailbox;
-    Connection::new(hub, stream, protocol, registered, mailbox, &[])
+    Connection::new(hub, stream, protocol, registered, mailbox, &[], None)
 }
 
 fn with_will(id: &'static str) -> Connect {

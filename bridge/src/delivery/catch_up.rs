@@ -26,6 +26,7 @@ use edge_site::{
 pub(crate) use self::spool::{SpoolReader, open_from};
 use crate::hub::Hub;
 use crate::message::Delivery;
+use crate::router::DecodedBatch;
 use crate::subscription::mailbox::{Mailbox, Standing};
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
@@ -168,8 +169,9 @@ impl CatchUp {
             None => !hub.sessions.has_counted(mailbox, topic),
         };
         let parcel = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
+        let routes = hub.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(self.from, is_open) {
-            let opened = hub.router.open(&table, frame, first, batch);
+            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
             let opened = opened.of_parcel(parcel);
             let is_deleted = table.by_id(first.partition.topic).is_none();
             for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {

@@ -1,7 +1,7 @@
 //! Dispatches committed frames, in log order, to the sessions that subscribed.
 //!
 //! One task. It decodes a batch only when somebody subscribed to something that may match, and
-//! leaves sessions that are too slow to `CatchUp`. Both read a batch by `Router::open`. The index
+//! leaves sessions that are too slow to `CatchUp`. Both read a `DecodedBatch`. The index
 //! of retained messages has each frame first. Any record of a Kafka client may name an MQTT topic:
 //! while there is a subscription, the headers of all of them are looked at.
 //!
@@ -65,12 +65,12 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
 
 /// Whether records have to be looked at, for a subscriber or for a count.
 fn is_heard(hub: &Hub) -> bool {
-    hub.subscriptions.len() > 0 || hub.config.mqtt.withhold_misrouted
+    hub.subscriptions.len() > 0 || hub.config.get().mqtt.withhold_misrouted
 }
 
 /// Only the dispatcher counts them, because it sees each record once.
 fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
-    if hub.config.mqtt.withhold_misrouted
+    if hub.config.get().mqtt.withhold_misrouted
         && let count @ 1.. = opened.misrouted()
     {
         hub.monitor.count_limit("mqtt.withhold_misrouted", count);
@@ -100,17 +100,12 @@ fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
 
 #[derive(Default)]
 struct Dispatcher {
-    topics: HashMap<TopicId, Topic>,
-    /// The subscriptions for which `is_wanted` was found out.
-    subscriptions_version: u64,
-}
-
-/// A topic that messages may be in.
-struct Topic {
-    /// Filters that lead to it; `None` = anything may be in it.
-    filters: Option<Vec<Bytes>>,
-    /// Whether a subscription may match; unknown until asked.
-    is_wanted: Option<bool>,
+    /// Whether a subscription may match a message in a topic; unknown until asked.
+    topics: HashMap<TopicId, Option<bool>>,
+    /// The versions of the subscriptions and of the routes for which that was found out.
+    versions: (u64, u64),
+    /// Other gateways write to the log, too. Their routes may differ, if only between two reloads.
+    has_peers: bool,
 }
 
 impl Dispatcher {
@@ -151,13 +146,13 @@ impl Dispatcher {
         let start = LogPosition::start_of(frame.index);
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
-        let table = hub.site.topics();
+        let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
         let is_heard = is_heard(hub);
         for (first, batch) in frame.batches_from(start, |_| is_heard) {
             if !self.wants(hub, &table, first.partition.topic, batch) {
                 continue;
             }
-            let opened = hub.router.open(&table, frame, first, batch);
+            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
             count_misrouted(hub, &opened);
             deliver_batch(hub, &opened.of_parcel(parcel), is_foreign, &mut burst).await;
             burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
@@ -168,13 +163,13 @@ impl Dispatcher {
         }
     }
 
-    /// After a change of the subscriptions other topics may be wanted.
+    /// After a change of the subscriptions, the routes or the site, other topics may be wanted.
     fn ask_again_on_change(&mut self, hub: &Hub) {
-        let version = hub.subscriptions.version();
-        if version != self.subscriptions_version {
-            self.subscriptions_version = version;
-            let topics = self.topics.values_mut();
-            topics.for_each(|topic| topic.is_wanted = None);
+        let versions = (hub.subscriptions.version(), hub.router.history.version());
+        let has_peers = hub.site.members().list.len() > 1;
+        if (versions, has_peers) != (self.versions, self.has_peers) {
+            (self.versions, self.has_peers) = (versions, has_peers);
+            self.topics.values_mut().for_each(|wanted| *wanted = None);
         }
     }
 
@@ -189,12 +184,11 @@ impl Dispatcher {
         if batch.is_of_client() {
             return true;
         }
-        let Topic { filters, is_wanted } = self.topics.entry(id).or_insert_with(|| Topic {
-            filters: hub.router.routes.filters_of(&known.name),
-            is_wanted: None,
-        });
-        *is_wanted.get_or_insert_with(|| {
-            hub.subscriptions.any_filter(|subscribed| match filters {
+        let has_peers = self.has_peers;
+        *self.topics.entry(id).or_default().get_or_insert_with(|| {
+            let filters = hub.router.history.get().filters_of(&known.name);
+            let filters = filters.filter(|_| !has_peers);
+            hub.subscriptions.any_filter(|subscribed| match &filters {
                 Some(filters) => filters.iter().any(|led| filters_overlap(led, subscribed)),
                 None => true,
             })
@@ -321,7 +315,9 @@ impl<'r> Run<'r> {
     fn note(&self, hub: &Hub, receiver: &Receiver) -> bool {
         let records = self.records.iter();
         let records = records.map(|(at, record)| (*at, record.delivery_bytes()));
-        let dropped = receiver.mailbox.note(records, &hub.sessions.limits);
+        let dropped = receiver
+            .mailbox
+            .note(records, &hub.sessions.limits.backlog());
         if let Some(dropped) = dropped.filter(|dropped| *dropped > 0) {
             hub.sessions.count_dropped(&receiver.mailbox, dropped);
         }

@@ -110,7 +110,7 @@ async fn review(hub: &Hub, group: &Group) {
         // The site stops.
         return std::future::pending().await;
     };
-    let accounts = &hub.config.accounts;
+    let accounts = &hub.accounts;
     let with_rights = subscribers.into_iter().filter_map(|(client, owner)| {
         // A member whose listener has other files now may return with any rights.
         let rights = match owner.filter(|owner| accounts.has_realm_of(owner)) {

@@ -1,27 +1,18 @@
 //! Binds the listening sockets, each with the settings that decide who may connect.
 
-use std::net::{SocketAddr, TcpListener};
-use std::os::unix::net::UnixListener;
-use std::path::Path;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use door::rights::Realm;
 use door::{
-    Anonymous, ClientCertificate, ClientIdentity, Guests, Layers, Refused, Seat, Stream, Tls,
-    bind_unix,
+    Anonymous, ClientCertificate, ClientIdentity, Endpoint, Guests, Layers, ListenerPlan,
+    Listeners, Refused, Seat, Stream, Tls,
 };
-use smol::Async;
 
 use super::gate::Gate;
 use super::peer::Peer;
 use crate::config::{ListenerConfig, MqttConfig};
-use crate::error::StartError;
-
-/// A socket that listens.
-pub(crate) enum Socket {
-    Tcp(Async<TcpListener>),
-    Unix(Async<UnixListener>),
-}
+use crate::connection::Entrance;
 
 /// A door that is open for clients.
 #[derive(Clone, Debug)]
@@ -48,30 +39,31 @@ const NAMELESS: &str = "the certificate of the client has no name that could be 
                         client_identity in [[mqtt.listener]]";
 
 impl ClientDoor {
-    fn new(at: usize, config: &ListenerConfig, realm: Realm, gate: &Arc<Gate>) -> ClientDoor {
+    /// The door of the listener at a position, at one of its addresses. `before` is the same socket
+    /// with its earlier settings.
+    fn new(
+        (mqtt, at): (&MqttConfig, usize),
+        address: Option<SocketAddr>,
+        before: Option<&ClientDoor>,
+        gate: &Arc<Gate>,
+    ) -> ClientDoor {
+        let config = &mqtt.listener[at];
         let asks = !config.client_ca_file.is_empty();
+        let layers = Layers {
+            tls: config.tls_files(at).reopen(before.and_then(Self::tls)),
+            websocket: config.websocket,
+        };
+        let url = address.map(|address| format!("{}://{address}", layers.scheme()));
         ClientDoor {
-            url: config.socket.clone(),
-            address: None,
+            url: url.unwrap_or_else(|| config.socket.clone()),
+            address,
             anonymous: config.allow_anonymous,
             client_certificate: asks.then_some(config.client_certificate),
-            layers: Layers {
-                tls: config.tls_files(at).open(),
-                websocket: config.websocket,
-            },
-            realm,
+            layers,
+            realm: mqtt.realm_of(config),
             identity: config.client_identity,
-            guests: Arc::default(),
+            guests: before.map(|it| it.guests.clone()).unwrap_or_default(),
             gate: gate.clone(),
-        }
-    }
-
-    fn at(&self, address: SocketAddr) -> ClientDoor {
-        ClientDoor {
-            url: format!("{}://{address}", self.layers.scheme()),
-            address: Some(address),
-            guests: Arc::default(),
-            ..self.clone()
         }
     }
 
@@ -116,26 +108,22 @@ impl ClientDoor {
     }
 }
 
-/// Listens everywhere that the settings name. A Unix socket that cannot be made is said in the log,
-/// and the others are opened.
-pub(crate) fn bind(mqtt: &MqttConfig) -> Result<Vec<(Socket, ClientDoor)>, StartError> {
-    let (mut bound, gate) = (Vec::new(), Arc::new(Gate::new(mqtt)));
-    for (at, config) in mqtt.listener.iter().enumerate() {
-        let door = ClientDoor::new(at, config, mqtt.realm_of(config), &gate);
-        if config.socket.is_empty() {
-            for (address, listener) in door::bind("mqtt.listener", &config.address)? {
-                bound.push((Socket::Tcp(listener), door.at(address)));
-            }
-            continue;
-        }
-        let mode = config.socket_mode().unwrap_or_default();
-        match bind_unix(Path::new(&config.socket), mode) {
-            Ok(listener) => bound.push((Socket::Unix(listener), door)),
-            Err(error) => {
-                let path = &config.socket;
-                log::error!("mqtt.listener[{at}].socket {path}: {error}; no client connects there");
-            }
-        }
+impl Entrance for ClientDoor {
+    fn rules(&self) -> Option<(Anonymous, Realm)> {
+        Some((self.anonymous, self.realm))
     }
-    Ok(bound)
+}
+
+/// Opens those places that the settings name and that are not open yet.
+pub(crate) fn bind(
+    listeners: &Listeners<ClientDoor>,
+    mqtt: &MqttConfig,
+    gate: &Arc<Gate>,
+) -> ListenerPlan<ClientDoor> {
+    let endpoint = |config: &ListenerConfig| match config.socket.as_str() {
+        "" => Endpoint::Tcp(config.address.clone()),
+        path => Endpoint::Unix(path.to_owned(), config.socket_mode().unwrap_or_default()),
+    };
+    let door = |at, address, before: Option<&_>| ClientDoor::new((mqtt, at), address, before, gate);
+    listeners.prepare(mqtt.listener.iter().map(endpoint).collect(), door)
 }

@@ -14,7 +14,7 @@ use crate::hub::Hub;
 
 /// The limits, and who counts towards them.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(crate) struct Gate {
     arrivals: Mutex<Allowance>,
     places: Arc<Places>,
 }
@@ -27,6 +27,11 @@ impl Gate {
         }
     }
 
+    /// Counts new connections by another rate from now on.
+    pub fn set_rate(&self, connects_per_s_max: u64) {
+        *lock(&self.arrivals) = Allowance::arrivals(connects_per_s_max);
+    }
+
     /// One more connection, or the setting that forbids it. It keeps its place until the end.
     ///
     /// In a box: ten thousand idle connections without that limit pay one word each.
@@ -34,7 +39,7 @@ impl Gate {
         if peer.is_local {
             return Ok(None);
         }
-        let (address, mqtt) = (peer.address.ip(), &hub.config.mqtt);
+        let (address, mqtt) = (peer.address.ip(), &hub.config.get().mqtt);
         if !lock(&self.arrivals).take(hub.monitor.now_ms(), address) {
             let limit = Limit::of("mqtt.connects_per_s_max");
             let what = "too many new connections come from this address in a second";

@@ -46,7 +46,7 @@ impl<S: Transport> Guest<S> {
             .clients
             .register(client_id, self.peer.address, footprint);
         let registered = registered.await?;
-        let expiry_s = Limits::of(&hub.config.mqtt).expiry_s(connect);
+        let expiry_s = Limits::of(&hub.config.get().mqtt).expiry_s(connect);
         let (locked, claimed) = self.claim(hub, admitted, expiry_s).await?.unzip();
         let asked = Asked {
             is_clean: connect.clean,

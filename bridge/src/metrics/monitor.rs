@@ -30,6 +30,12 @@ impl Monitor {
         }
     }
 
+    /// Follows a reload.
+    pub(crate) fn set_config(&self, config: &BridgeConfig) {
+        lock(&self.penalties).set_hold_ms_max(config.mqtt.hold_s_max * 1000);
+        lock(&self.said).set_repeat_ms(config.log_repeat_s * 1000);
+    }
+
     /// Milliseconds of monotonic time.
     pub(crate) fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64

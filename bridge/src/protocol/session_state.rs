@@ -147,6 +147,14 @@ impl Session {
         }
     }
 
+    /// The client has other rights from now on, and so has its will.
+    pub(crate) fn set_access(&mut self, access: Access) {
+        if let Some(will) = &mut self.will {
+            will.owner = Some(door::accounts::Identity::of(&access));
+        }
+        self.access = Some(access);
+    }
+
     /// The client came with this will, in place of an earlier one.
     pub(crate) fn set_will(&mut self, will: Option<Will>) {
         // A copy: the slices would keep all that was read with the CONNECT.

@@ -156,8 +156,8 @@ impl Batch {
         topic: &Bytes,
         key: Option<Bytes>,
     ) -> Result<Target, TopicError> {
-        let is_deep = level_count(topic) > hub.config.mqtt.topic_levels_max;
-        let is_refused = hub.config.mqtt.refuse_control_characters && !is_accepted(topic);
+        let is_deep = level_count(topic) > hub.config.get().mqtt.topic_levels_max;
+        let is_refused = hub.config.get().mqtt.refuse_control_characters && !is_accepted(topic);
         if check_name(topic).is_err() || is_deep || is_refused {
             let name = String::from_utf8_lossy(topic);
             return Err(TopicError::InvalidName(name.into_owned()));
@@ -182,7 +182,8 @@ impl Batch {
 fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
     let may_write = |what: Resource<'_>| rights.allows(Action::Write, what);
     target.topic.config.cleanup_policy.compacts() && {
-        let ways = hub.router.routes.reverse(&target.topic.name);
+        let routes = hub.router.routes();
+        let ways = routes.reverse(&target.topic.name);
         ways.denied_key(Some(&target.key), true, &may_write)
             .is_some()
     }

@@ -40,8 +40,9 @@ impl Retained {
     /// The most memory that the index may take, and the setting that decides it.
     pub(super) fn bytes_max(&self) -> (usize, &'static str) {
         let budget = (self.site.memory().kept().bytes_max() / 2).max(BUDGET_BYTES_MIN);
-        match self.index_bytes_max <= budget {
-            true => (self.index_bytes_max, INDEX_BYTES_MAX),
+        let bytes_max = self.index_bytes_max.load(Ordering::Relaxed);
+        match bytes_max <= budget {
+            true => (bytes_max, INDEX_BYTES_MAX),
             false => (budget, MEMORY_BYTES_MAX),
         }
     }
@@ -49,6 +50,11 @@ impl Retained {
     /// Charges the index to the gateway's budget.
     pub(super) fn charge(&self, index: &RetainedIndex) {
         lock(&self.held).set(index.bytes);
+    }
+
+    /// Changes `mqtt.retained_index_bytes_max`. The topics that are in the index stay.
+    pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
+        self.index_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// While the index is full, the setting that limits it.

@@ -5,9 +5,8 @@
 //! have dealt with transactions already (`FrameReader::read_committed`).
 
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
-use routes::MqttTopics;
+use routes::{MqttTopics, Routes};
 
-use super::Router;
 use crate::message::MqttRecord;
 
 /// A batch, unpacked from a position on.
@@ -22,9 +21,10 @@ pub(crate) struct DecodedBatch<'b> {
     parcel: u64,
 }
 
-impl Router {
-    pub(crate) fn open<'b>(
-        &'b self,
+impl<'b> DecodedBatch<'b> {
+    /// A batch in a frame, with the routes of that frame's time.
+    pub(crate) fn committed(
+        routes: &'b Routes,
         table: &'b TopicTable,
         frame: &CommittedFrame,
         first: LogPosition,
@@ -36,13 +36,11 @@ impl Router {
             unpacked: Unpacked::new(batch, first.offset),
             first,
             arrived_ms: frame.site_time_ms,
-            mqtt_topics: batch.is_of_client().then(|| self.routes.mqtt_topics(name)),
+            mqtt_topics: batch.is_of_client().then(|| routes.mqtt_topics(name)),
             parcel: 0,
         }
     }
-}
 
-impl<'b> DecodedBatch<'b> {
     /// A batch in the spool. Its frame will be behind all that there are.
     pub(crate) fn spooled(
         parcel: u64,

@@ -68,7 +68,7 @@ impl Router {
     }
 
     fn partition_of(&self, publish: &Publish, client_id: &Bytes) -> Option<TopicPartition> {
-        let (decision, _) = self.routes.decide(&publish.topic, client_id);
+        let (decision, _) = self.routes().decide(&publish.topic, client_id);
         let table = self.site.topics();
         table.get(&decision.topic).map(|topic| topic.partition(0))
     }
@@ -103,7 +103,7 @@ impl Router {
             .iter()
             .filter(|topic| !topic.is_internal())
         {
-            let routed = self.routes.filters_of(&topic.name);
+            let routed = self.history.get().filters_of(&topic.name);
             if routed.is_none_or(|routed| routed.iter().any(leads))
                 && gone.iter().any(|partition| partition.topic == topic.id)
             {

@@ -4,7 +4,7 @@ mod listing;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::subscription::mailbox::Mailbox;
 pub(crate) struct Clients {
     site: Site,
     monitor: Arc<Monitor>,
-    count_max: usize,
+    count_max: AtomicUsize,
     connected: Mutex<HashMap<Bytes, Client>>,
     next_id: AtomicU64,
     /// When a client may be closed again for want of memory.
@@ -179,7 +179,7 @@ impl Clients {
         Clients {
             site,
             monitor,
-            count_max,
+            count_max: count_max.into(),
             connected: Mutex::default(),
             next_id: AtomicU64::new(1),
             relief_due_ms: AtomicU64::new(0),
@@ -187,6 +187,11 @@ impl Clients {
             read_permits: Arc::new(Semaphore::new(PERMITS)),
             fetch_permits: Arc::new(Semaphore::new(PERMITS)),
         }
+    }
+
+    /// Changes the limit for new clients. Those that are connected stay.
+    pub(crate) fn set_count_max(&self, count_max: usize) {
+        self.count_max.store(count_max, Ordering::Relaxed);
     }
 
     /// A number that was not given before.
@@ -279,8 +284,9 @@ impl Clients {
             held.set(bytes);
             return Ok(held);
         }
-        if count >= self.count_max {
-            let limit = Limit::passed("mqtt.connections_max", count + 1, self.count_max);
+        let count_max = self.count_max.load(Ordering::Relaxed);
+        if count >= count_max {
+            let limit = Limit::passed("mqtt.connections_max", count + 1, count_max);
             return Err(Violation::new(Reason::SERVER_BUSY, "too many clients").by(limit));
         }
         memory.admit_connection(bytes).ok_or_else(no_memory)
@@ -402,7 +408,7 @@ impl Clients {
         self.is_stopping.load(Ordering::SeqCst)
     }
 
-    /// Tells every connection that rights have changed.
+    /// Tells every connection that rights or settings have changed.
     pub(crate) fn tell_news(&self) {
         let clients = lock(&self.connected);
         clients

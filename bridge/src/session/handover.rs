@@ -203,7 +203,7 @@ impl SessionStore {
 
     /// The words that move the sessions of a gateway that is gone.
     async fn adoptions(&self, gone: u64) -> Vec<(String, Vec<ClientChange>)> {
-        let kept_ms = u64::from(self.expiry_s_max) * 1000;
+        let kept_ms = self.limits.expiry_s_max() * 1000;
         let found = self.site.ask(move |state| {
             let mark = state.clients.mark_of(gone);
             let theirs = state.clients.iter().filter(|(_, one)| one.gateway == gone);

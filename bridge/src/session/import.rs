@@ -74,7 +74,7 @@ impl SessionStore {
 
     /// Whether one more would end another one.
     pub(crate) fn are_full(&self) -> bool {
-        lock(&self.known).len() >= self.count_max
+        lock(&self.known).len() >= self.limits.count_max()
     }
 }
 

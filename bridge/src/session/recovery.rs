@@ -20,6 +20,7 @@ use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, Top
 use super::{Basis, Fetched, Known, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::protocol::{Mark, Session, Subscription};
+use crate::router::DecodedBatch;
 use crate::subscription::backlog::{Backlog, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared;
@@ -262,8 +263,9 @@ impl SessionStore {
     fn look_through(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
         let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
+        let routes = self.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(start, is_open) {
-            let opened = self.router.open(topics, frame, first, batch);
+            let opened = DecodedBatch::committed(&routes, topics, frame, first, batch);
             for (_, record) in opened.messages(false) {
                 let receivers = self
                     .subscriptions

@@ -23,6 +23,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use super::SessionStore;
 use crate::message::name;
 use crate::protocol::{Progress, Session};
+use crate::router::DecodedBatch;
 use crate::subscription::backlog::{Backlog, Head, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::{Group, filter_of};
@@ -406,8 +407,9 @@ impl SessionStore {
         let is_open = |TopicPartition { topic, .. }| {
             topics.by_id(topic).is_none_or(|known| !known.is_internal())
         };
+        let routes = self.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
-            let opened = self.router.open(&topics, frame, first, batch);
+            let opened = DecodedBatch::committed(&routes, &topics, frame, first, batch);
             let is_deleted = topics.by_id(first.partition.topic).is_none();
             for (position, record) in opened.messages(false) {
                 let subscriptions = &self.subscriptions;

@@ -59,7 +59,7 @@ fn one_address_cannot_connect_as_often_as_it_likes() {
     });
     let enter = |address: &str| {
         let peer = Peer::at(address.parse().unwrap());
-        let_in(&door.bridge.hub, &door.bridge.doors()[0], &peer)
+        let_in(&door.bridge.hub, &door.bridge.open_doors()[0], &peer)
     };
     let entered = |address| (0..130).filter_map(|_| enter(address)).collect::<Vec<_>>();
     assert_eq!(entered("127.0.0.1:5000").len(), 130);

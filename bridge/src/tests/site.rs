@@ -347,7 +347,7 @@ fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
         .publish("state", "the wills are stored");
     assert_eq!(watcher.message().2, "the wills are stored");
     for door in &plant.doors {
-        deny(&door.bridge.hub.config, "narrow", "state");
+        deny(&door.bridge.hub.config.get(), "narrow", "state");
     }
     plant.gateways.cut(gone);
     assert_eq!(watcher.message_within(30_000).unwrap().2, "gone");
@@ -358,7 +358,7 @@ fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
 fn a_member_that_may_read_nothing_does_not_keep_its_group_from_other_gateways() {
     let plant = silent_plant(2);
     let [a, b] = &plant.doors[..] else { panic!() };
-    deny(&a.bridge.hub.config, "other", "#");
+    deny(&a.bridge.hub.config.get(), "other", "#");
     let _other = a.subscriber("other", "$share/g/job/+", 1);
     a.client("dev7").publish("earlier", "x");
     let (mut worker, _) = b.returning("worker");

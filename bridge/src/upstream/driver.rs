@@ -105,7 +105,10 @@ struct Driver {
 impl Driver {
     fn new(shared: Arc<Shared>, checkpoint: Checkpoint) -> Driver {
         let (hub, now) = (&shared.hub, shared.now());
-        let (settings, bytes_max) = (shared.settings.clone(), hub.config.mqtt.packet_bytes_max);
+        let (settings, bytes_max) = (
+            shared.settings.clone(),
+            hub.config.get().mqtt.packet_bytes_max,
+        );
         // The tasks of an earlier term may have left results behind.
         while shared.events.1.try_recv().is_ok() {}
         shared.meter.resume(shared.cursor.link());

@@ -17,10 +17,12 @@ pub use clients::{
 };
 pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
+pub use reload::{AskReload, ConfigState, KeyChange, LastReload, Outcome, Reloaded};
 
 mod clients;
 mod dashboard;
 mod import;
+mod reload;
 mod settings;
 
 /// Largest body of a command: one message and its frame.
@@ -112,6 +114,8 @@ pub mod path {
     pub const SETTINGS: &str = "/settings";
     /// The question of [`crate::Program::doctor`] → its answer.
     pub const DOCTOR: &str = "/doctor";
+    /// [`super::AskReload`] → [`super::Reloaded`].
+    pub const RELOAD: &str = "/reload";
     /// `()` → [`crate::report::Report`].
     pub const STATUS: &str = "/status";
 }

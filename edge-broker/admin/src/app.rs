@@ -9,22 +9,24 @@ use std::time::Instant;
 
 use bridge::Bridge;
 use device_door::Devices;
-use door::lock;
+use door::{Live, lock};
 use edge_site::Site;
-use host::failure::Failure;
 use host::machine;
 use kafka_door::Kafka;
 use membership::Membership;
+use smol::channel::{Receiver, Sender, bounded};
 use uplink::{FileProblem, Label};
 use users::Users;
 
-use crate::report::{Alarm, Clock, Report};
+use crate::api::{AskReload, Reloaded};
+use crate::http::Refused;
+use crate::report::{Clock, Report};
 use crate::status::alarm_log::AlarmLog;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
 use crate::status::{alarms, members, uplink_alarms};
 use crate::uplinks::Uplinks;
-use crate::{Facts, Parts, Snapshot};
+use crate::{Current, Facts, Parts, Snapshot};
 
 /// When the sampling task did not run for this long, the executor does not turn.
 const HEARTBEAT_MS_MAX: u64 = 10_000;
@@ -39,6 +41,9 @@ struct Files {
     /// When to look again.
     next_ms: u64,
 }
+
+/// A reload that a command wants, and the way back for its answer.
+type ReloadOrder = (AskReload, Sender<Reloaded>);
 
 /// The parts that commands call directly.
 pub struct Handles {
@@ -68,8 +73,9 @@ pub struct App {
     alarms: Mutex<AlarmLog>,
     files: Mutex<Files>,
     newest_letter: dead_letters::Newest,
-    /// Stands from a reload that was refused to the next good one.
-    rejected: Mutex<Option<Alarm>>,
+    current: Live<Current>,
+    /// Commands wait here in line, because one reload is carried out at a time.
+    reloads: (Sender<ReloadOrder>, Receiver<ReloadOrder>),
     heartbeat_ms: AtomicU64,
 }
 
@@ -93,7 +99,8 @@ impl App {
             alarms: Mutex::default(),
             files: Mutex::default(),
             newest_letter: dead_letters::Newest::default(),
-            rejected: Mutex::default(),
+            current: Live::default(),
+            reloads: bounded(1),
             heartbeat_ms: AtomicU64::new(0),
         }
     }
@@ -136,10 +143,27 @@ impl App {
         ))
     }
 
-    /// Raises `config.rejected`, or clears it after a reload without a failure.
-    pub fn note_reload(&self, failure: Option<&Failure>) {
-        let alarm = failure.map(|failure| alarms::of_reload(failure, door::wall_ms()));
-        *lock(&self.rejected) = alarm;
+    /// The facts as of the last reload.
+    pub fn current(&self) -> Arc<Current> {
+        self.current.get()
+    }
+
+    /// Replaces those facts.
+    pub fn set_current(&self, current: Current) {
+        self.current.set(current);
+    }
+
+    /// Waits until a command wants a reload. Safe to drop.
+    pub async fn next_reload(&self) -> Option<(AskReload, Sender<Reloaded>)> {
+        self.reloads.1.recv().await.ok()
+    }
+
+    /// Has `serve` carry out a reload. It goes on if the command goes away.
+    pub(crate) async fn reload(&self, ask: AskReload) -> Result<Reloaded, Refused> {
+        let (reply, answer) = bounded(1);
+        let _ = self.reloads.0.send((ask, reply)).await;
+        let stopped = |_| Refused::unavailable("the gateway stopped during the reload");
+        answer.recv().await.map_err(stopped)
     }
 
     async fn look_at_files(&self, now_ms: u64) {
@@ -186,13 +210,13 @@ async fn collect(app: &App) -> Report {
         site: &site,
         rates: &lock(&app.rates),
         facts: &app.facts,
+        current: &app.current(),
     };
     app.parts.status(&snapshot, &mut report);
     report.alarms.extend(alarms::of_clock(&report));
     report.alarms.extend(alarms::of_letters(&report));
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
-    report.alarms.extend(lock(&app.rejected).clone());
     let known = lock(&app.alarms);
     for alarm in &mut report.alarms {
         // Some do not know since when they are; then it is since they were met first.
@@ -217,7 +241,7 @@ fn of_process(app: &App) -> Report {
             synced: machine::clock_synced(),
             trusted: machine::clock_trusted(),
         },
-        doors: app.facts.doors.clone(),
+        doors: app.current().doors.clone(),
         ..Report::default()
     }
 }

@@ -28,5 +28,5 @@ pub mod verify;
 
 pub use app::{App, Handles};
 pub use dashboard::Program;
-pub use parts::{Facts, Part, Parts, Snapshot, Stage};
+pub use parts::{Current, Facts, Part, Parts, Snapshot, Stage};
 pub use server::{Admin, AdminSettings, Prepared, StartupGate};

@@ -149,6 +149,9 @@ impl Page<'_> {
         let (mqtt, devices) = (&report.devices, &report.device_door);
         let help = "Seconds since the gateway started";
         self.gauge("up_seconds", help, report.up_s);
+        let help = "1 while the configuration file has the settings that run";
+        let is_current = report.config.as_ref().map(|it| u64::from(it.is_current));
+        self.gauge("config_current", help, is_current);
         let help = "MQTT clients connected";
         self.gauge("devices_connected", help, mqtt.connected);
         let help = "Sessions kept for MQTT clients";

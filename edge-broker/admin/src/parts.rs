@@ -19,7 +19,7 @@ use crate::status::rates::Rates;
 
 /// A part of the gateway that has been started.
 pub trait Part: Send + Sync {
-    /// Reads its files again, after SIGHUP.
+    /// Reads its files again, at each reload.
     fn reload(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async {})
     }
@@ -36,6 +36,7 @@ pub struct Snapshot<'a> {
     pub(crate) site: &'a SiteStatus,
     pub(crate) rates: &'a Rates,
     pub(crate) facts: &'a Facts,
+    pub(crate) current: &'a Current,
 }
 
 /// Facts that do not change while the process runs.
@@ -49,6 +50,13 @@ pub struct Facts {
     pub node: String,
     /// `memory.bytes_max`.
     pub memory_bytes_max: u64,
+}
+
+/// Facts that a reload may change.
+#[derive(Debug, Clone, Default)]
+pub struct Current {
+    /// Every key with the value that runs.
+    pub settings: Vec<crate::api::Setting>,
     /// `storage.wear_gb_per_day` and why it is so, in words.
     pub wear_budget: String,
     /// The filter of a route that asks for the level `site`.

@@ -36,6 +36,9 @@ pub struct Report {
     /// The certificates of the listeners with TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<Certificate>,
+    /// The configuration file, and the last reload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<crate::api::ConfigState>,
     /// Clients and messages of the MQTT door.
     pub devices: Devices,
     /// Devices with `firmware-client`.

@@ -1,12 +1,17 @@
 //! The uplinks of a gateway: their configuration, and one handle for both kinds.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge::Bridge;
 use bridge::upstream::{self, Upstream, UpstreamConfig};
 use cloud_sync::{CentralConfig, CloudSync};
+use door::Live;
 use edge_site::{CursorConfig, CursorKind, CursorStart, Site};
 use uplink::{FileProblem, Label};
+
+/// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 settings::settings! {
     /// The keys that every `[[uplink]]` has.
@@ -25,7 +30,7 @@ settings::settings! {
 }
 
 /// `[central]`, or one `[[uplink]]`.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct UplinkConfig {
     /// Its name, and the topics that it takes.
     pub settings: UplinkSettings,
@@ -34,7 +39,7 @@ pub struct UplinkConfig {
 }
 
 /// The server of an uplink.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Target {
     /// A Kafka cluster.
     Kafka(Box<CentralConfig>),
@@ -145,28 +150,57 @@ impl Uplink {
 /// All uplinks of the configuration. If any sends to Kafka, the first one does, and is "central".
 pub struct Uplinks {
     pub(crate) site: Site,
-    pub(crate) all: Vec<Arc<Uplink>>,
+    all: Live<Vec<Arc<Uplink>>>,
 }
 
 impl Uplinks {
     /// Starts each of them.
     pub fn start(configs: &[UplinkConfig], site: &Site, bridge: &Bridge) -> Uplinks {
-        let start = |config: &UplinkConfig| Uplink::start(config.clone(), site, bridge).into();
-        Uplinks {
+        let uplinks = Uplinks {
             site: site.clone(),
-            all: configs.iter().map(start).collect(),
+            all: Live::default(),
+        };
+        uplinks.complete(configs, bridge);
+        uplinks
+    }
+
+    /// Stops the uplinks that a reload changes or removes, and waits until the log knows how far
+    /// they have come. So their successors begin with the first message that was not delivered.
+    pub async fn retire(&self, stays: impl Fn(&UplinkConfig) -> bool) {
+        let all = self.all().into_iter();
+        let (staying, leaving): (Vec<_>, Vec<_>) = all.partition(|one| stays(&one.config));
+        if leaving.is_empty() {
+            return;
         }
+        stop_all(leaving).await;
+        self.all.set(staying);
+        // The first call makes sure that the site has their notes, which go with the next frame.
+        let _ = self.site.ask(|_| ()).await;
+        door::within(PROGRESS_TIMEOUT, self.site.flush()).await;
+    }
+
+    /// Starts those of `configs` that do not run yet.
+    pub fn complete(&self, configs: &[UplinkConfig], bridge: &Bridge) {
+        let one = |config: &UplinkConfig| {
+            let start = || Uplink::start(config.clone(), &self.site, bridge).into();
+            self.get(config.name()).unwrap_or_else(start)
+        };
+        self.all.set(configs.iter().map(one).collect());
+    }
+
+    /// Those that run now.
+    pub(crate) fn all(&self) -> Vec<Arc<Uplink>> {
+        self.all.get().to_vec()
     }
 
     /// The configuration of each.
     pub(crate) fn configs(&self) -> Vec<UplinkConfig> {
-        self.all.iter().map(|one| one.config.clone()).collect()
+        self.all().iter().map(|one| one.config.clone()).collect()
     }
 
     /// The uplink of that name.
-    pub fn get(&self, name: &str) -> Option<&Uplink> {
-        let mut all = self.all.iter();
-        all.find(|one| one.config.name() == name).map(|one| &**one)
+    pub fn get(&self, name: &str) -> Option<Arc<Uplink>> {
+        self.all().into_iter().find(|one| one.config.name() == name)
     }
 
     /// Reads the files of all of them, and returns those that cannot be used.
@@ -175,18 +209,19 @@ impl Uplinks {
             let label = std::iter::repeat(config.label());
             label.zip(config.check_files())
         };
-        self.all
-            .iter()
-            .flat_map(|one| of_one(&one.config))
-            .collect()
+        self.configs().iter().flat_map(of_one).collect()
     }
 
-    /// Stops all at the same time, because each waits a moment for its last responses.
+    /// Stops all of them.
     pub(crate) async fn stop(&self) {
-        let stop = |one: Arc<Uplink>| smol::spawn(async move { one.stop().await });
-        let tasks: Vec<_> = self.all.iter().cloned().map(stop).collect();
-        for task in tasks {
-            task.await;
-        }
+        stop_all(self.all()).await;
+    }
+}
+
+/// Stops uplinks at the same time, because each waits a moment for its last responses.
+async fn stop_all(uplinks: Vec<Arc<Uplink>>) {
+    let stop = |one: Arc<Uplink>| smol::spawn(async move { one.stop().await });
+    for task in Vec::from_iter(uplinks.into_iter().map(stop)) {
+        task.await;
     }
 }

@@ -105,8 +105,13 @@ alarms! {
         "A Kafka cluster rejects messages because the gateway's clock is wrong.",
         "None; the messages wait.", "Set the clock. The timestamps are then corrected.";
     ConfigRejected = "config.rejected",
-        "The configuration file has mistakes, so a reload changed nothing.", "None.",
-        "Run `edge-broker check-config`, correct the file and reload again.";
+        "The configuration file does not run: it has mistakes, cannot be applied, or was on trial \
+         and not kept.",
+        "None. The settings from before go on, at a start those of `last-good.toml`.",
+        "Correct the line that the alarm names, and run `edge-broker reload`.";
+    ConfigPending = "config.pending",
+        "A reload has changed keys that need a restart.", "None. The other changes apply.",
+        "Restart the gateway, or take those keys back and reload.";
     AccountsFile = "accounts.file",
         "A `password_file` or `acl_file` of `[mqtt]` or of a listener cannot be used.",
         "The users and rights that were read last stay in force. After a restart there are none.",

@@ -63,6 +63,8 @@ pub enum ClientEvent {
 
 /// A device on a line.
 pub struct Client {
+    /// As in the rules of its session.
+    has_central: bool,
     door: Arc<Door>,
     /// The line by its name.
     line: Arc<str>,
@@ -164,8 +166,9 @@ impl Open {
 }
 
 impl Client {
-    pub fn new(door: Arc<Door>, line: Arc<str>) -> Client {
+    pub fn new(door: Arc<Door>, line: Arc<str>, has_central: bool) -> Client {
         Client {
+            has_central,
             waiting: Vec::new(),
             held: Held::of(door.site.memory().doors()),
             door,
@@ -363,7 +366,8 @@ impl Client {
         (self.under_way, self.open) = (None, None);
         self.challenges = 0;
         let presence = &self.door.presence;
-        let is_full = presence.count() >= self.door.settings.connections_max && !presence.has(name);
+        let is_full =
+            presence.count() >= self.door.settings.get().connections_max && !presence.has(name);
         if is_full {
             self.note_refusal(name, "too many are connected: see device.connections_max");
         }
@@ -395,7 +399,7 @@ impl Client {
             session.deny(Denial::Busy);
             return Ok(());
         };
-        let (next, central) = settled(&self.door, &numbers, first).await?;
+        let (next, central) = settled(&self.door, &numbers, first, self.has_central).await?;
         let rights = device.rights(name);
         let (filters, refused) = permitted(&rights, filters);
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
@@ -453,7 +457,7 @@ impl Client {
                 .filter(move |one| one.level == level)
                 .count()
         };
-        let asks_for_central = self.door.has_central && asking(Level::Central) > 0;
+        let asks_for_central = self.has_central && asking(Level::Central) > 0;
         let at_memory = asking(Level::Memory) as u64;
         let mut append = open.append(&self.door, messages, asks_for_central).await?;
         self.refuse_all(session, &mut append);
@@ -583,11 +587,16 @@ impl Client {
 }
 
 /// The number that the log has not, from `first` on, and those below it that wait for central.
-async fn settled(door: &Door, numbers: &Numbers, first: u64) -> Result<(u64, CentralAcks), End> {
+async fn settled(
+    door: &Door,
+    numbers: &Numbers,
+    first: u64,
+    has_central: bool,
+) -> Result<(u64, CentralAcks), End> {
     let written = door.site.written_by(&numbers.device, numbers.boot);
     let written = written.await.map_err(End::Refused)?;
     let next = written.next().unsigned_abs().max(first);
-    let central = match first < next && door.has_central {
+    let central = match first < next && has_central {
         true => CentralAcks::to(next, door.ends_of(written.partitions())),
         false => CentralAcks::default(),
     };

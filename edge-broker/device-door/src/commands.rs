@@ -147,7 +147,7 @@ impl Commands {
         from: LogPosition,
         mut show: impl FnMut(LogPosition, &Message) -> bool,
     ) {
-        let topics = self.site.topics();
+        let (topics, routes) = (self.site.topics(), self.bridge.routes_at(frame.index));
         // Commands of a deleted topic are shown, too, so that they can be counted.
         let is_wanted = |tp: TopicPartition| {
             topics
@@ -157,7 +157,7 @@ impl Commands {
         for (first, batch) in frame.batches_from(from, is_wanted) {
             let topic = topics.by_id(first.partition.topic);
             let name = topic.map_or("", |topic| &topic.name);
-            let produced = batch.is_of_client().then(|| self.bridge.mqtt_topics(name));
+            let produced = batch.is_of_client().then(|| routes.mqtt_topics(name));
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
                 let Ok(record) = record else { continue };
                 let named = produced.as_ref().map(|topics| topics.of(&record));

@@ -118,6 +118,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     async fn turn(&mut self) -> Result<(), End> {
+        self.follow_central()?;
         // Boxed: ten thousand quiet devices wait in `next`, which takes little.
         Box::pin(self.handle_outputs()).await?;
         self.count();
@@ -137,6 +138,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.sessions.handle_tick(self.door.now_ms());
         Ok(())
+    }
+
+    /// A session promises the level `central` or does not. If a reload has changed that, the
+    /// devices begin new sessions on the same line, and send again what was not acknowledged.
+    fn follow_central(&mut self) -> Result<(), End> {
+        let has_central = self.door.has_central();
+        if std::mem::replace(&mut self.sessions.rules().has_central, has_central) == has_central {
+            return Ok(());
+        }
+        let mut addresses = self.sessions.addresses().into_iter();
+        addresses.try_for_each(|address| self.restart(address, false))
     }
 
     async fn handle_outputs(&mut self) -> Result<(), End> {
@@ -191,7 +203,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         address: u8,
         work: impl AsyncFnOnce(&mut Client, &mut Session) -> Result<(), End>,
     ) -> Result<(), End> {
-        let new = || Box::new(Client::new(self.door.clone(), self.name.clone()));
+        let has_central = self.sessions.rules().has_central;
+        let new = || {
+            Box::new(Client::new(
+                self.door.clone(),
+                self.name.clone(),
+                has_central,
+            ))
+        };
         let client = self.clients.entry(address).or_insert_with(new);
         let Some(session) = self.sessions.get(address) else {
             return Ok(());
@@ -224,7 +243,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.count();
         self.clients.remove(&address);
         if has_pause {
-            let mut client = Client::new(self.door.clone(), self.name.clone());
+            let has_central = self.sessions.rules().has_central;
+            let mut client = Client::new(self.door.clone(), self.name.clone(), has_central);
             client.close_for_now();
             self.clients.insert(address, Box::new(client));
         }

@@ -12,27 +12,27 @@ mod central_acks;
 mod client;
 mod commands;
 mod connection;
+mod listeners;
 mod metrics;
 mod presence;
 pub mod registry;
 mod serial;
 mod sessions;
 mod settings;
-mod unix;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bridge::Bridge;
 use door::departures::Departure;
 use door::limits::SaidLately;
-use door::{BindError, Guests, Stream, lock};
+use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, Stream, lock};
 use edge_site::{Site, TopicError};
 use firmware_client::gateway::Rules;
-use smol::Async;
 use smol::channel::Receiver;
 use smol::future::Boxed;
 
@@ -46,7 +46,6 @@ use self::registry::Registry;
 use self::serial::Health;
 pub use self::serial::SerialLine;
 use self::sessions::Sessions;
-use self::settings::Seal;
 pub use self::settings::{DeviceSettings, SerialSettings};
 use self::watch::Watchers;
 
@@ -57,8 +56,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 struct Door {
     site: Site,
     bridge: Arc<Bridge>,
-    settings: DeviceSettings,
-    has_central: bool,
+    settings: Live<DeviceSettings>,
+    has_central: AtomicBool,
     registry: Registry,
     presence: Arc<Presence>,
     commands: Arc<Commands>,
@@ -88,9 +87,24 @@ pub struct PortFault {
 /// The running door.
 pub struct Devices {
     door: Arc<Door>,
-    addresses: Vec<SocketAddr>,
-    /// Dropped, they end.
-    tasks: Mutex<Vec<smol::Task<()>>>,
+    listeners: Listeners<listeners::Address>,
+    lines: Mutex<serial::Lines>,
+    /// Dropped, it ends.
+    commands: Mutex<Option<smol::Task<()>>>,
+}
+
+/// Settings whose ports are open. Dropped, it changes nothing.
+pub struct PreparedDevices {
+    settings: DeviceSettings,
+    has_central: bool,
+    listeners: ListenerPlan<listeners::Address>,
+}
+
+impl PreparedDevices {
+    /// The new listeners that cannot be opened. A commit goes on without them.
+    pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
+        self.listeners.new_failures()
+    }
 }
 
 /// Opens the listener and the serial lines.
@@ -112,46 +126,23 @@ async fn open(
     site: &Site,
     bridge: &Arc<Bridge>,
 ) -> Result<Devices, BindError> {
-    let bound = bind(&settings.listener)?;
+    let all = Listeners::new("device.listener");
+    let bound = listeners::bind(&all, settings).with_all_addresses()?;
     let commands = Commands::open(site.clone(), bridge.clone()).await;
     let door = Door::new(settings.clone(), has_central, site, bridge, &commands);
     let door = Arc::new(door);
     // Reads all keys: after a power cut all devices ask at once. What fails is read then.
     let _ = door.registry.all().await;
-    let addresses = bound.iter().map(|(address, _)| *address).collect();
-    let listeners = bound.into_iter().map(|(_, listener)| {
-        let accept = accept(door.clone(), listener);
-        site.spawn("device listener", accept)
-    });
-    let lines = settings.serial.iter().cloned().enumerate();
-    let lines = lines
-        .filter(|(_, line)| !line.path.is_empty())
-        .map(|(at, line)| site.spawn("serial line", serial::serve(door.clone(), at, line)));
+    listeners::listen(&door, &all, bound);
+    let mut lines = serial::Lines::default();
+    lines.complete(&door);
     let commands = site.spawn("commands for devices", commands.follow());
-    let unix = site.spawn("device socket", unix::serve(door.clone()));
-    let tasks = listeners.chain(lines).chain([commands, unix]);
-    let tasks = Mutex::new(tasks.collect());
     Ok(Devices {
         door,
-        addresses,
-        tasks,
+        listeners: all,
+        lines: Mutex::new(lines),
+        commands: Mutex::new(Some(commands)),
     })
-}
-
-fn bind(address: &str) -> Result<Vec<(SocketAddr, Async<TcpListener>)>, BindError> {
-    match address {
-        "" => Ok(Vec::new()),
-        address => door::bind("device.listener", address),
-    }
-}
-
-async fn accept(door: Arc<Door>, listener: Async<TcpListener>) {
-    let serve = |stream: Stream, peer: SocketAddr| {
-        let door = door.clone();
-        let rules = door.rules(door.settings.seal == Seal::Tcp);
-        smol::spawn(door.serve(stream, peer.to_string(), rules)).detach();
-    };
-    door::accept(listener, TcpListener::accept, serve).await;
 }
 
 impl Door {
@@ -166,8 +157,8 @@ impl Door {
             registry: Registry::new(site.clone(), registry::TOPIC),
             site: site.clone(),
             bridge: bridge.clone(),
-            settings,
-            has_central,
+            settings: Live::new(settings),
+            has_central: has_central.into(),
             presence: Arc::default(),
             commands: commands.clone(),
             watchers: Watchers::default(),
@@ -180,10 +171,14 @@ impl Door {
         }
     }
 
+    fn has_central(&self) -> bool {
+        self.has_central.load(Ordering::Relaxed)
+    }
+
     fn rules(&self, seal: bool) -> Rules {
         Rules {
             seal,
-            has_central: self.has_central,
+            has_central: self.has_central(),
             ..Rules::default()
         }
     }
@@ -201,7 +196,7 @@ impl Door {
     /// A place among connections that have not proved a key yet; one too many closes the oldest.
     /// After a power cut all devices come back at once, so there are as many places as for them.
     fn welcome(&self) -> door::Seat {
-        self.guests.enter(self.settings.connections_max)
+        self.guests.enter(self.settings.get().connections_max)
     }
 
     fn now_ms(&self) -> u64 {
@@ -225,8 +220,33 @@ impl Door {
 
 impl Devices {
     /// The addresses that listen, with their real ports.
-    pub fn addresses(&self) -> &[SocketAddr] {
-        &self.addresses
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        let all = self.listeners.settings();
+        all.iter().filter_map(|address| **address).collect()
+    }
+
+    /// Opens the new listeners of other settings. It may block. Serial ports are left alone,
+    /// because opening one may reset its board.
+    pub fn prepare(&self, settings: &DeviceSettings, has_central: bool) -> PreparedDevices {
+        PreparedDevices {
+            settings: settings.clone(),
+            has_central,
+            listeners: listeners::bind(&self.listeners, settings),
+        }
+    }
+
+    /// Switches to the settings that were prepared last. Connections end with their listener.
+    pub async fn commit(&self, prepared: PreparedDevices) {
+        let door = &self.door;
+        let leaving = lock(&self.lines).retire(&prepared.settings.serial);
+        door.settings.set(prepared.settings);
+        (door.has_central).store(prepared.has_central, Ordering::Relaxed);
+        listeners::listen(door, &self.listeners, prepared.listeners);
+        // A port has to be closed before it is opened with other settings.
+        for task in leaving {
+            task.cancel().await;
+        }
+        lock(&self.lines).complete(door);
     }
 
     /// The devices that may connect.
@@ -286,7 +306,9 @@ impl Devices {
 
     /// Stops listening and ends every connection; what is not acknowledged comes again.
     pub fn stop(&self) {
-        lock(&self.tasks).clear();
+        self.listeners.close();
+        drop(lock(&self.lines).retire(&[]));
+        lock(&self.commands).take();
         self.door.presence.clear();
         self.door.guests.clear();
     }

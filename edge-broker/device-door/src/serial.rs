@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use door::lock;
-use smol::Timer;
 use smol::future::or;
+use smol::{Task, Timer};
 
 pub use self::health::{Health, SerialLine};
 use self::port::{Fault, Port};
@@ -23,14 +23,50 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 struct Line {
     door: Arc<Door>,
     settings: SerialSettings,
-    /// The key of its path, which tells two sections with one path apart.
+    /// The name of its faults, which tells two sections with one path apart.
     key: String,
     health: Arc<Mutex<Health>>,
 }
 
-/// Serves the devices at the end of a line, for good. `index` is the place of its section.
-pub(super) async fn serve(door: Arc<Door>, index: usize, settings: SerialSettings) {
-    let key = format!("device.serial[{index}].path");
+/// The lines that are served. Dropped, they close.
+#[derive(Default)]
+pub(super) struct Lines {
+    served: Vec<(SerialSettings, Task<()>)>,
+    /// The number of lines that have been started.
+    started: u64,
+}
+
+impl Lines {
+    /// Takes out the lines that the settings do not have any more. The others are not touched,
+    /// because closing a port may reset its board.
+    pub(super) fn retire(&mut self, wanted: &[SerialSettings]) -> Vec<Task<()>> {
+        let leaving = self.served.extract_if(.., |(it, _)| !wanted.contains(it));
+        leaving.map(|(_, task)| task).collect()
+    }
+
+    /// Starts the lines of the door's settings that are not served yet.
+    pub(super) fn complete(&mut self, door: &Arc<Door>) {
+        let settings = door.settings.get();
+        let served: Vec<_> = self.served.iter().map(|(it, _)| it.clone()).collect();
+        let is_missing = |it: &&SerialSettings| !it.path.is_empty() && !served.contains(it);
+        for line in settings.serial.iter().filter(is_missing) {
+            self.started += 1;
+            let serve = serve(door.clone(), self.started, line.clone());
+            let task = door.site.spawn("serial line", serve);
+            self.served.push((line.clone(), task));
+        }
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        self.report(None);
+    }
+}
+
+/// Serves the devices at the end of a line, until its task is dropped.
+async fn serve(door: Arc<Door>, number: u64, settings: SerialSettings) {
+    let key = format!("device.serial {number}");
     let health = Arc::new(Mutex::new(Health::new(&settings.path, settings.baud)));
     lock(&door.lines).push(Arc::downgrade(&health));
     let line = Line {

@@ -47,6 +47,22 @@ impl Sessions {
         }
     }
 
+    /// The rules of new sessions.
+    pub fn rules(&mut self) -> &mut Rules {
+        match self {
+            Sessions::One(_, rules) => rules,
+            Sessions::Many(_, rules) => &mut rules.rules,
+        }
+    }
+
+    /// The addresses that have a session.
+    pub fn addresses(&mut self) -> Vec<u8> {
+        match self {
+            Sessions::One(..) => vec![ALONE],
+            Sessions::Many(line, _) => (1..=254).filter(|at| line.session(*at).is_some()).collect(),
+        }
+    }
+
     /// Ends a session without a word; the device hears that nobody knows it, and begins anew.
     pub fn restart(&mut self, address: u8, now_ms: u64) -> io::Result<()> {
         match self {

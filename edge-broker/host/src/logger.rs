@@ -131,8 +131,8 @@ fn crate_of(target: &str) -> &str {
 /// The logger of this process.
 struct Logger {
     levels: RwLock<Levels>,
-    format: Format,
-    repeats: Option<Mutex<Repeats>>,
+    format: Mutex<Format>,
+    repeats: Mutex<Repeats>,
     started: Instant,
 }
 
@@ -143,20 +143,10 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 pub fn start(config: &Log) {
     let levels = Levels::new(config);
     let most = levels.most();
-    let format = match config.format.as_str() {
-        "json" => Format::Json,
-        "text" => Format::Text,
-        _ if std::env::var_os("JOURNAL_STREAM").is_some() && !std::io::stderr().is_terminal() => {
-            Format::Journal
-        }
-        _ => Format::Text,
-    };
-    let repeats = (config.repeat_s > 0)
-        .then(|| Mutex::new(Repeats::new(Duration::from_secs(config.repeat_s))));
     let logger = Logger {
         levels: RwLock::new(levels),
-        format,
-        repeats,
+        format: Mutex::new(format_of(config)),
+        repeats: Mutex::new(Repeats::new(Duration::from_secs(config.repeat_s))),
         started: Instant::now(),
     };
     if log::set_logger(LOGGER.get_or_init(|| logger)).is_ok() {
@@ -164,9 +154,22 @@ pub fn start(config: &Log) {
     }
 }
 
-/// Changes the levels while the process runs.
-pub fn set_levels(config: &Log) {
+fn format_of(config: &Log) -> Format {
+    match config.format.as_str() {
+        "json" => Format::Json,
+        "text" => Format::Text,
+        _ if std::env::var_os("JOURNAL_STREAM").is_some() && !std::io::stderr().is_terminal() => {
+            Format::Journal
+        }
+        _ => Format::Text,
+    }
+}
+
+/// Changes the settings while the process runs.
+pub fn reload(config: &Log) {
     let Some(logger) = LOGGER.get() else { return };
+    *lock(&logger.format) = format_of(config);
+    lock(&logger.repeats).interval = Duration::from_secs(config.repeat_s);
     let levels = Levels::new(config);
     log::set_max_level(levels.most());
     let mut known = logger
@@ -219,11 +222,10 @@ impl log::Log for Logger {
             level: event.level.as_str().to_lowercase(),
             text: event.text(),
         });
+        let line = event.line(*lock(&self.format));
         // One write per line, so that lines of two threads do not mix. A closed stderr leaves
         // nobody to tell.
-        let _ = std::io::stderr()
-            .lock()
-            .write_all(event.line(self.format).as_bytes());
+        let _ = std::io::stderr().lock().write_all(line.as_bytes());
     }
 
     fn flush(&self) {}
@@ -232,15 +234,11 @@ impl log::Log for Logger {
 impl Logger {
     /// How often the same was left out before; none if it is left out now.
     fn admitted(&self, record: &Record<'_>, message: &str) -> Option<u64> {
-        let Some(repeats) = self
-            .repeats
-            .as_ref()
-            .filter(|_| record.level() <= Level::Warn)
-        else {
+        if record.level() > Level::Warn {
             return Some(0);
-        };
+        }
         // A logger that panicked elsewhere still logs.
-        let mut repeats = lock(repeats);
+        let mut repeats = lock(&self.repeats);
         match repeats.meet(record.target(), message, self.started.elapsed()) {
             Verdict::Say { left_out } => Some(left_out),
             Verdict::LeaveOut => None,

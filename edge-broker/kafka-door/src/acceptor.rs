@@ -1,64 +1,51 @@
 //! Opens the listeners, and takes each connection up to its first request: limits, TLS, login.
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use door::{Layers, Stream, parse_address};
-use host::bind_failure::cannot_listen;
+use door::{Endpoint, Layers, ListenerPlan, Listeners, Socket, Stream, parse_address};
 use host::failure::{Exit, Failure};
-use smol::Async;
 use smol::future::{FutureExt, or};
 
 use super::client::{Client, Closed};
-use super::{Door, KafkaListener, Listener, connection};
+use super::{Door, KafkaConfig, Listener, connection};
 
-/// A listener, with the task that accepts its connections.
-type Open = (Arc<Listener>, smol::Task<()>);
-
-/// Opens the listeners of the settings, and says why not for those that stay closed.
-pub(super) fn open(door: &Arc<Door>, central: &[String]) -> (Vec<Open>, Vec<Failure>) {
-    let (mut open, mut closed) = (Vec::new(), Vec::new());
-    let all = door.settings.listener.iter().enumerate();
-    for (at, config) in all.filter(|(_, config)| !config.address.is_empty()) {
-        let sockets = match bind(config, central) {
-            Ok(sockets) => sockets,
-            Err(failure) => {
-                closed.push(failure);
-                continue;
-            }
-        };
-        let layers = Layers {
-            tls: config.tls_files(at).open(),
-            websocket: false,
-        };
-        for (address, socket) in sockets {
-            let listener = Arc::new(Listener {
-                address,
-                config: config.clone(),
-                layers: layers.clone(),
-            });
-            let accept = accept(door.clone(), listener.clone(), socket);
-            open.push((listener, door.site.spawn("kafka listener", accept)));
+/// Opens the listeners that are not open yet. With the plan come the reasons for those that are
+/// left out of it.
+pub(super) fn bind(
+    listeners: &Listeners<Listener>,
+    config: &KafkaConfig,
+) -> (ListenerPlan<Listener>, Vec<Failure>) {
+    let (mut wanted, mut left_out) = (Vec::new(), Vec::new());
+    let all = config.settings.listener.iter().enumerate();
+    for (at, one) in all.filter(|(_, one)| !one.address.is_empty()) {
+        // While that Kafka is down its port is free, and the gateway would forward to itself.
+        match config.central.iter().find(|it| is_same(&one.address, it)) {
+            Some(server) => left_out.push(is_central(server)),
+            None => wanted.push((at, one)),
         }
     }
-    (open, closed)
+    let listener = |position: usize, address: Option<_>, before: Option<&Listener>| {
+        let (at, config) = wanted[position];
+        Listener {
+            address: address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
+            config: config.clone(),
+            layers: Layers {
+                tls: config.tls_files(at).reopen(before.and_then(Listener::tls)),
+                websocket: false,
+            },
+        }
+    };
+    let endpoints = wanted.iter().map(|it| Endpoint::Tcp(it.1.address.clone()));
+    (listeners.prepare(endpoints.collect(), listener), left_out)
 }
 
-fn bind(
-    config: &KafkaListener,
-    central: &[String],
-) -> Result<Vec<(SocketAddr, Async<TcpListener>)>, Failure> {
-    // While that Kafka is down its port is free, and the gateway would forward to itself.
-    if let Some(server) = central.iter().find(|one| is_same(&config.address, one)) {
-        let text = format!("{server} is the address of central");
-        let failure = Failure::new(Exit::UNAVAILABLE, text);
-        return Err(failure.fix("use another port: --kafka localhost:9192"));
-    }
-    let bound = door::bind("kafka.listener", &config.address);
-    bound.map_err(|error| cannot_listen(&error, "--kafka", 9092))
+fn is_central(server: &str) -> Failure {
+    let text = format!("{server} is the address of central");
+    Failure::new(Exit::UNAVAILABLE, text).fix("use another port: --kafka localhost:9192")
 }
 
 /// Whether a server on this machine is what a listener at that address would be.
@@ -72,18 +59,23 @@ fn is_same(listener: &str, server: &str) -> bool {
     local_port(listener).is_some_and(|port| local_port(server) == Some(port))
 }
 
-async fn accept(door: Arc<Door>, listener: Arc<Listener>, socket: Async<TcpListener>) {
+/// Accepts connections until its task is dropped.
+pub(super) async fn accept(
+    door: Arc<Door>,
+    listener: Arc<door::Listener<Listener>>,
+    socket: Socket,
+) {
+    let Socket::Tcp(socket) = socket else { return };
     let serve = |stream: Stream, peer: SocketAddr| {
         let client = Client::new(&door, &listener, peer, local_address(&stream));
-        let count_max = door.settings.connections_max;
+        let count_max = door.config.get().settings.connections_max;
         if door.connections.load(Ordering::Relaxed) > count_max {
             let what = "too many connections are open; raise kafka.connections_max";
             return refuse(&client, what, &count_max.to_string());
         }
         smol::spawn(serve(client, stream)).detach();
     };
-    let accepting = door::accept(socket, TcpListener::accept, serve);
-    or(accepting, stopped(&door)).await;
+    door::accept(socket, TcpListener::accept, serve).await;
 }
 
 fn local_address(stream: &Stream) -> Option<SocketAddr> {
@@ -100,7 +92,7 @@ pub(super) async fn stopped(door: &Door) {
 
 /// The task of one connection.
 async fn serve(mut client: Client, stream: Stream) {
-    let door = client.door.clone();
+    let listener = client.source.clone();
     let serving = async {
         let served = AssertUnwindSafe(log_in_and_run(&mut client, stream)).catch_unwind();
         match served.await {
@@ -114,8 +106,15 @@ async fn serve(mut client: Client, stream: Stream) {
                 log::error!("the connection of {client} ended by an error of the gateway");
             }
         }
+        false
     };
-    or(serving, stopped(&door)).await;
+    let is_cut = async {
+        listener.closed().await;
+        true
+    };
+    if or(serving, is_cut).await {
+        client.note_end(&"its listener was closed");
+    }
 }
 
 /// Tells the log and the list of departures why the gateway closes a connection.
@@ -129,16 +128,21 @@ fn refuse(client: &Client, what: &'static str, detail: &str) {
 /// room for a new one.
 async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Closed> {
     let door = client.door.clone();
-    let seat = door.guests.enter(door.settings.connections_max.div_ceil(2));
+    let config = door.config.get();
+    let timeout_s = config.settings.login_timeout_s;
+    let seat = door
+        .guests
+        .enter(config.settings.connections_max.div_ceil(2));
+    drop(config);
     let greet = Box::pin(async {
         let stream = open_layers(client, stream).await?;
         connection::greet(client, stream).await
     });
     let too_late = async {
-        let limit = Duration::from_secs(door.settings.login_timeout_s);
+        let limit = Duration::from_secs(timeout_s);
         door::within(limit, seat.lost()).await;
         let what = "it did not log in in time, kafka.login_timeout_s";
-        Err(Closed::For(what, door.settings.login_timeout_s.to_string()))
+        Err(Closed::For(what, timeout_s.to_string()))
     };
     let socket = or(greet, too_late).await?;
     drop(seat);

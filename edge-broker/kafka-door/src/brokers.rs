@@ -13,10 +13,10 @@ mod directory;
 mod networks;
 
 use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use door::{lock, within};
+use door::{Listeners, lock, within};
 use edge_site::{Level, Site};
 use kafka_wire::protocol::KafkaString;
 use smol::Async;
@@ -115,7 +115,12 @@ impl Brokers {
     }
 
     /// Announces the listeners of this gateway, and probes those of the others, for ever.
-    pub async fn run(&self, site: &Site, listeners: &[Arc<Listener>], send: impl Fn(u64, &[u8])) {
+    pub async fn run(
+        &self,
+        site: &Site,
+        listeners: &Listeners<Listener>,
+        send: impl Fn(u64, &[u8]),
+    ) {
         let (begun, stack) = (Instant::now(), networks::network_stack());
         loop {
             let mut others: Vec<u64> = site.members().list.keys().copied().collect();
@@ -125,6 +130,7 @@ impl Brokers {
             let is_understood = || site.ask(|state| state.level >= Level::SEVENTH);
             if !others.is_empty() && is_understood().await.unwrap_or(false) {
                 let networks = networks::attached();
+                let listeners = listeners.settings();
                 let listeners = listeners.iter().map(|one| (one.address, &one.config));
                 let own = Announcement::new(&stack, listeners, &networks);
                 let message = postcard::to_allocvec(&own).unwrap_or_default();

@@ -122,6 +122,13 @@ impl Budget {
         budget
     }
 
+    /// Changes the limit. Holders keep what they have.
+    pub fn set_bytes_max(&self, bytes_max: usize) {
+        let mut state = lock(&self.0);
+        state.bytes_max = bytes_max;
+        state.wake_first();
+    }
+
     /// Nothing yet.
     pub fn nothing(&self) -> Permit {
         self.share_of(Owner::default())

@@ -39,6 +39,8 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 /// A client. It counts as a connection until it is dropped.
 pub(super) struct Client {
     pub door: Arc<Door>,
+    /// Its listener, and the settings that it had at the client's last request.
+    pub source: Arc<door::Listener<Listener>>,
     pub listener: Arc<Listener>,
     pub peer: SocketAddr,
     /// Host and port under which it reaches this gateway.
@@ -68,20 +70,20 @@ impl Client {
     /// `local` is the address that the connection came to.
     pub fn new(
         door: &Arc<Door>,
-        listener: &Arc<Listener>,
+        source: &Arc<door::Listener<Listener>>,
         peer: SocketAddr,
         local: Option<SocketAddr>,
     ) -> Client {
         door.connections.fetch_add(1, Ordering::Relaxed);
+        let listener = source.settings();
         let local = local.unwrap_or(listener.address);
         let came_to = SocketAddr::new(local.ip().to_canonical(), local.port());
-        let advertised = parse_address(&listener.config.advertised);
-        let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));
         Client {
             door: door.clone(),
-            listener: listener.clone(),
+            source: source.clone(),
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
-            advertised: (host.into(), port.into()),
+            advertised: advertised(&listener, came_to),
+            listener,
             came_to,
             fails_over_itself: false,
             id: String::new(),
@@ -94,6 +96,24 @@ impl Client {
             answer: door.answers.nothing(),
             consumer: Consumer::new(door.kept.nothing()),
         }
+    }
+
+    /// Takes the settings that a reload has given its listener. A client without a name has to go
+    /// if the listener would not let it in any more.
+    fn follow_listener(&mut self) -> Result<(), Closed> {
+        let before = std::mem::replace(&mut self.listener, self.source.settings());
+        if Arc::ptr_eq(&before, &self.listener) {
+            return Ok(());
+        }
+        if before.config.advertised != self.listener.config.advertised {
+            self.advertised = advertised(&self.listener, self.came_to);
+        }
+        let is_nameless = self.access.as_ref().is_some_and(|it| it.user().is_none());
+        if is_nameless && !self.listener.takes_anonymous(self.peer) {
+            let what = "it has to log in from now on, see kafka.listener.allow_anonymous";
+            return Err(Closed::For(what, String::new()));
+        }
+        Ok(())
     }
 
     pub fn site(&self) -> &Site {
@@ -244,6 +264,13 @@ impl Client {
             }
         }
     }
+}
+
+/// The host and the port that a client is told, which came to this address of a listener.
+fn advertised(listener: &Listener, came_to: SocketAddr) -> (KafkaString, i32) {
+    let advertised = parse_address(&listener.config.advertised);
+    let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));
+    (host.into(), port.into())
 }
 
 impl fmt::Display for Client {

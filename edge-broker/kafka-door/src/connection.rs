@@ -60,7 +60,7 @@ pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket,
 
 /// Answers requests until the connection ends.
 pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), Closed> {
-    let idle = Duration::from_secs(client.door.settings.idle_s_max);
+    let idle = Duration::from_secs(client.door.config.get().settings.idle_s_max);
     let mut line: VecDeque<Later> = VecDeque::new();
     loop {
         let mut first = None;
@@ -165,7 +165,13 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
     in_step(None, socket.read_exact(&mut head)).await?;
-    let whole_bytes_max = client.door.settings.request_bytes_max.min(WHOLE_BYTES_MAX);
+    let whole_bytes_max = client
+        .door
+        .config
+        .get()
+        .settings
+        .request_bytes_max
+        .min(WHOLE_BYTES_MAX);
     let (read, unread_bytes) = match size <= whole_bytes_max {
         true => (read_rest(client, socket, head, size).await?, 0),
         false if is_produce(&head) => (head.into(), size - HEAD_BYTES),

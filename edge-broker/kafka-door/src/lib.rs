@@ -32,9 +32,10 @@ use std::time::Instant;
 use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
-use door::{Guests, lock};
+use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, lock};
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
+use host::bind_failure::cannot_listen;
 use host::failure::Failure;
 use kafka_wire::protocol::ErrorCode;
 use routes::Routes;
@@ -63,10 +64,8 @@ const PARTITIONS_MAX: usize = 10_000;
 /// Everything that the connections share.
 struct Door {
     site: Site,
-    routes: Arc<Routes>,
     accounts: Arc<Accounts>,
-    forward_rules: ForwardRules,
-    settings: KafkaSettings,
+    config: Live<KafkaConfig>,
     /// Memory for requests until they are answered, for answers until they are sent, and for the
     /// partitions that consumers wait for. Apart, so that producers keep no consumer waiting.
     requests: Budget,
@@ -88,12 +87,25 @@ struct Door {
 /// The running door.
 pub struct Kafka {
     door: Arc<Door>,
-    /// Listeners that are open.
-    pub listeners: Vec<Arc<Listener>>,
-    /// Why the others are not.
+    listeners: Arc<Listeners<Listener>>,
+    /// The reasons why listeners could not be opened at the start.
     pub closed: Vec<Failure>,
     stop: Sender<()>,
-    _accepting: Vec<smol::Task<()>>,
+}
+
+/// Settings whose ports are open. Dropped, it changes nothing.
+pub struct PreparedKafka {
+    config: KafkaConfig,
+    listeners: ListenerPlan<Listener>,
+    /// The reasons why listeners stay closed on purpose.
+    pub left_out: Vec<Failure>,
+}
+
+impl PreparedKafka {
+    /// The new listeners that cannot be opened. A commit goes on without them.
+    pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
+        self.listeners.new_failures()
+    }
 }
 
 /// The settings of the door, and the other parts of the gateway that it consults.
@@ -119,12 +131,13 @@ pub type Announce = Box<dyn Fn(u64, &[u8]) + Send + Sync>;
 pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
     let (stop, stopped) = smol::channel::bounded(1);
     let half = config.settings.in_flight_bytes_max / 2;
+    let listeners = Arc::new(Listeners::new("kafka.listener"));
+    let (plan, mut closed) = acceptor::bind(&listeners, &config);
+    let failures = plan.failures();
+    closed.extend(failures.map(|(_, error)| cannot_listen(error, "--kafka", 9092)));
     let door = Arc::new(Door {
         site: site.clone(),
-        routes: config.routes,
-        accounts: config.accounts,
-        forward_rules: config.forward_rules,
-        settings: config.settings,
+        accounts: config.accounts.clone(),
         requests: Budget::new(half),
         answers: Budget::new(half),
         kept: Budget::kept(KEPT_BYTES_MAX, site),
@@ -137,19 +150,58 @@ pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
         stopped,
         said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
         begun: Instant::now(),
+        config: Live::new(config),
     });
-    let (open, closed) = acceptor::open(&door, &config.central);
-    let (listeners, _accepting) = open.into_iter().unzip();
-    Kafka {
+    let kafka = Kafka {
         door,
         listeners,
         closed,
         stop,
-        _accepting,
-    }
+    };
+    kafka.listen(plan);
+    kafka
 }
 
 impl Kafka {
+    /// The listeners that are open.
+    pub fn listeners(&self) -> Vec<Arc<Listener>> {
+        self.listeners.settings()
+    }
+
+    /// Opens the new listeners of other settings. It may block.
+    pub fn prepare(&self, config: KafkaConfig) -> PreparedKafka {
+        let (listeners, left_out) = acceptor::bind(&self.listeners, &config);
+        PreparedKafka {
+            config,
+            listeners,
+            left_out,
+        }
+    }
+
+    /// Switches to the settings that were prepared last. Connections end with their listener.
+    pub fn commit(&self, prepared: PreparedKafka) {
+        let (door, config) = (&self.door, prepared.config);
+        let half = config.settings.in_flight_bytes_max / 2;
+        door.requests.set_bytes_max(half);
+        door.answers.set_bytes_max(half);
+        lock(&door.said).set_repeat_ms(config.log_repeat_s * 1000);
+        door.config.set(config);
+        self.listen(prepared.listeners);
+    }
+
+    /// Applies the present rules of forwarding to the topics that are there.
+    pub fn apply_forward_rules(&self) -> smol::Task<()> {
+        let rules = self.door.config.get().forward_rules.clone();
+        smol::spawn(rules.apply(self.door.site.clone()))
+    }
+
+    fn listen(&self, plan: ListenerPlan<Listener>) {
+        self.listeners.commit(plan, |listener, socket| {
+            let accept = acceptor::accept(self.door.clone(), listener, socket);
+            self.door.site.spawn("kafka listener", accept)
+        });
+    }
+
     /// The receiver for the announcements of other gateways.
     pub fn announcement_receiver(&self) -> Announce {
         let door = Arc::downgrade(&self.door);
@@ -187,7 +239,7 @@ impl Kafka {
 
     /// Reads the certificates again, if their files changed.
     pub async fn reload_certificates(&self) {
-        for tls in self.listeners.iter().filter_map(|one| one.tls().cloned()) {
+        for tls in self.listeners().iter().filter_map(|one| one.tls().cloned()) {
             smol::unblock(move || tls.look()).await;
         }
     }
@@ -195,6 +247,7 @@ impl Kafka {
     /// Stops listening and closes every connection. Clients send again what was not answered.
     pub fn stop(&self) {
         self.stop.close();
+        self.listeners.close();
     }
 }
 

@@ -110,7 +110,7 @@ impl Membership {
         order: &JoinSite,
         told: &Told,
     ) -> Result<(), Failure> {
-        let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
+        let (dir, config) = (swap::joining(&self.data), self.store_config());
         let made = smol::unblock(move || {
             swap::remove(&dir).map_err(Failure::io)?;
             new_store(&dir, &config).map_err(Failure::io)
@@ -254,13 +254,18 @@ impl Membership {
         Err(nobody_there(&reasons))
     }
 
+    /// The numbers for the copy of the site's log. A reload may have changed its limit.
+    fn store_config(&self) -> edge_site::StoreConfig {
+        self.site.current_config().store.clone()
+    }
+
     /// A pair needs somebody who says which gateway goes on alone. Better known now than in the
     /// night when one of them dies.
     async fn check_referee(&self, welcome: &Welcome, told: &Told) {
-        if !super::referee::is_central(&self.config, &self.central) {
+        if !super::referee::is_central(&self.config, &self.central.get()) {
             return;
         }
-        let seat = Seat::new(&self.central, welcome.site_id);
+        let seat = Seat::new(&self.central.get(), welcome.site_id);
         if let Err(error) = seat.probe().await {
             let text = format!("central cannot say which of two gateways goes on alone: {error}");
             log::warn!("{text}; {}", error.hint());
@@ -271,7 +276,7 @@ impl Membership {
 
     /// Copies on a thread of its own, since writing takes its time.
     async fn copy_by(&self, fetcher: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
-        let (dir, config) = (swap::joining(&self.data), self.store.store.clone());
+        let (dir, config) = (swap::joining(&self.data), self.store_config());
         let progress = self.progress(&plan.welcome.site_name, told);
         let (old, own_index) = (self.site.clone(), plan.own_index);
         let copied = smol::unblock(move || {

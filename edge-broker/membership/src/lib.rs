@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cloud_sync::CentralConfig;
-use door::{lock, parse_address, resolve};
+use door::{Live, lock, parse_address, resolve};
 use edge_site::{Member, Members, Site, SiteConfig};
 use host::failure::{Exit, Failure, Refusal};
 use peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
@@ -64,7 +64,7 @@ pub struct Membership {
     store_id: u64,
     data: PathBuf,
     config: SiteSettings,
-    central: CentralConfig,
+    central: Live<CentralConfig>,
     /// For stores that it opens beside its log.
     store: SiteConfig,
     lanes: Arc<Lanes>,
@@ -101,7 +101,7 @@ impl Membership {
             store_id,
             data: data.to_owned(),
             config: config.clone(),
-            central: central.clone(),
+            central: Live::new(central.clone()),
             store,
             lanes: Arc::default(),
             transfers: Arc::default(),
@@ -139,6 +139,13 @@ impl Membership {
             task.cancel().await;
         }
         self.hang_up().await;
+    }
+
+    /// Reaches central by these settings from now on, where it is the referee.
+    pub fn set_central(&self, central: &CentralConfig) {
+        if *self.central.get() != *central {
+            self.central.set(central.clone());
+        }
     }
 
     /// Resolves when the gateway has to start again, to go on with another log.

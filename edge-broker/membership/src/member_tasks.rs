@@ -43,16 +43,19 @@ impl Membership {
         site_id: u128,
     ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
-        let own = (self.data.as_path(), &identity);
-        let referee = Referee::of(&self.config, &self.central, own, site_id);
         let (asks, asked) = bounded(1);
         // While one question is under way the core asks the next one again.
         self.site
             .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
         Ok(smol::spawn(async move {
-            let Some(referee) = referee else { return };
+            let (mut referee, mut version) = (None, None);
             while let Ok(question) = asked.recv().await {
+                let (central, own) = (&membership.central, (&*membership.data, &identity));
+                if version.replace(central.version()) != version {
+                    referee = Referee::of(&membership.config, &central.get(), own, site_id);
+                }
+                let Some(referee) = &referee else { continue };
                 if question.is_some_and(|question| question.wish == Wish::Alone) {
                     membership.wait_for_greetings(opened).await;
                 }

@@ -104,7 +104,11 @@ fn shown(report: &Report) -> String {
     text.push('\n');
     text.push_str(&head(report));
     text.push('\n');
-    for (name, line) in lines(report) {
+    let config = report.config.as_ref().and_then(super::reload::status_line);
+    for (name, line) in lines(report)
+        .into_iter()
+        .chain(config.map(|it| ("config", it)))
+    {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{name:<9} {line}");
     }

@@ -57,6 +57,38 @@ impl Config {
         findings
     }
 
+    /// The files that this process cannot use, but for those that `running` lacks already. Blocks.
+    pub fn new_file_problems(&self, running: &Config) -> Vec<Problem> {
+        let all = |config: &Config| {
+            let mut faults = config.listener_faults(&mut Vec::new());
+            faults.extend(config.uplink_faults());
+            faults.extend(users::check_files(&config.bridge.mqtt));
+            faults
+        };
+        let mut faults = all(self);
+        if !faults.is_empty() {
+            let known = all(running).into_iter();
+            let known: Vec<_> = known.map(|(key, _)| running.file_of(&key)).collect();
+            faults.retain(|(key, _)| !known.contains(&self.file_of(key)));
+        }
+        let problem = |(key, message): (String, _)| self.problem(&key, message);
+        faults.into_iter().map(problem).collect()
+    }
+
+    /// The certificates and keys of listeners that this process cannot use. Blocks.
+    pub fn certificate_problems(&self) -> Vec<Problem> {
+        let faults = self.listener_faults(&mut Vec::new()).into_iter();
+        let problem = |(key, message): (String, _)| self.problem(&key, message);
+        faults.map(problem).collect()
+    }
+
+    /// The last name of a key and the path that it has, which stay when a list is sorted anew.
+    fn file_of(&self, key: &str) -> (Option<String>, Option<&str>) {
+        let named = self.named_files().into_iter().find(|it| it.0 == key);
+        let name = key.rsplit('.').next().map(str::to_owned);
+        (name, named.map(|(_, path)| path))
+    }
+
     /// A problem at the line or the variable of a key.
     fn problem(&self, key: &str, message: String) -> Problem {
         let line = self.lines.get(key).copied().unwrap_or(0);

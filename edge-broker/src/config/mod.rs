@@ -9,7 +9,9 @@
 //! Only this folder knows TOML.
 
 mod across;
+mod changes;
 mod check;
+mod fallback;
 mod files;
 mod paths;
 mod render;
@@ -34,13 +36,12 @@ use host::failure::{Exit, Failure};
 use host::logger::Log;
 use kafka_door::KafkaSettings;
 use membership::SiteSettings;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use crate::cli::ServeArgs;
 pub use check::Problem;
-pub use paths::{Source, data_dir_by_default, data_dir_in};
-use schema::{SECTIONS, UPLINK};
+pub use paths::{Source, data_dir_by_default, data_dir_in, note_data_dir};
 pub use site::{Disk, site_config, wear_budget};
 use sources::{Overrides, name_variables};
 use variables::Variables;
@@ -74,10 +75,21 @@ pub struct Config {
     pub log: Log,
     /// A warning for each variable that looks like a key and is none.
     pub ignored: Vec<String>,
+    /// The texts that it was made from.
+    pub texts: Texts,
     values: Table,
     /// The line of each key that the file has; 0 where a variable sets it.
     lines: BTreeMap<String, usize>,
     overrides: Overrides,
+}
+
+/// The texts from which a configuration can be made again.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Texts {
+    /// The file.
+    pub file: String,
+    /// A newer file that was rejected. Its keys about rights count all the same.
+    pub rejected: Option<String>,
 }
 
 /// Everything that is wrong with a configuration.
@@ -120,8 +132,17 @@ impl Config {
 
     /// The same from a text.
     pub fn from_text(text: &str, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
+        let (file, rejected) = (text.to_owned(), None);
+        Config::from_texts(Texts { file, rejected }, source, args)
+    }
+
+    /// The same for a text that may stand in for a rejected file.
+    pub fn from_texts(texts: Texts, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
         let (variables, mut overrides) = (Variables::of(args), Overrides::new());
-        let mut checked = check::check_with(text, &source.to_string(), variables.server);
+        let mut checked = check::check_with(&texts.file, &source.to_string(), variables.server);
+        if let Some(rejected) = &texts.rejected {
+            fallback::lay_rights(&mut checked.values, rejected);
+        }
         variables.lay(&mut checked, &mut overrides);
         let mut problems = checked.problems;
         problems.extend(lay_flags(&mut checked.values, args, &mut overrides));
@@ -134,7 +155,7 @@ impl Config {
             flagged_uplink,
         };
         let mut config = Config::whole(checked.values, &place, problems, overrides)?;
-        config.ignored = variables.warnings;
+        (config.ignored, config.texts) = (variables.warnings, texts);
         Ok(config)
     }
 
@@ -176,31 +197,6 @@ impl Config {
         serde_json::to_value(&self.values).unwrap_or_default()
     }
 
-    /// Dotted names of the keys that say something else than `before`; lists as a whole.
-    pub fn changed_since(&self, before: &Config) -> Vec<String> {
-        let of_section = |section: &schema::Section| {
-            let find = |config: &Config| render::lookup(&config.values, section.name).cloned();
-            match (find(self), find(before)) {
-                (Some(Value::Table(now)), Some(Value::Table(then))) => {
-                    let keys = section.keys().map(|key| key.name);
-                    let changed = keys.filter(|key| now.get(*key) != then.get(*key));
-                    changed
-                        .map(|key| format!("{}.{key}", section.name))
-                        .collect()
-                }
-                (now, then) if now != then => vec![section.name.to_owned()],
-                _ => Vec::new(),
-            }
-        };
-        let has_changed = self.values.get(UPLINK) != before.values.get(UPLINK);
-        let uplinks = has_changed.then(|| UPLINK.to_owned());
-        SECTIONS
-            .iter()
-            .flat_map(of_section)
-            .chain(uplinks)
-            .collect()
-    }
-
     /// Types the values, and returns with them the problems of `[central]` and the uplinks.
     fn typed(values: Table, place: &Place<'_>) -> Result<(Config, Vec<Problem>), Refused> {
         let refused = |error: toml::de::Error| Refused {
@@ -227,6 +223,7 @@ impl Config {
             lines: place.lines.clone(),
             overrides: Overrides::new(),
             ignored: Vec::new(),
+            texts: Texts::default(),
             storage: sections.storage,
             bridge: BridgeConfig {
                 site_name: sections.site.name.clone(),

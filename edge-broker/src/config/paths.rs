@@ -1,6 +1,6 @@
 //! Finds the configuration file and the data folder.
 //!
-//! Reads the environment and looks whether files exist; changes nothing.
+//! It reads the environment, and looks whether files exist.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,9 @@ const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
 
 /// Names a file for everything that is started from here.
 const VARIABLE: &str = "EDGE_BROKER_CONFIG";
+
+/// In the default data folder, it names a configuration file and the other folder that this uses.
+const POINTER: &str = "data-folder.json";
 
 /// The source of a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +51,14 @@ impl Source {
         match path.try_exists() {
             Ok(false) => Source::BuiltIn,
             Ok(true) | Err(_) => Source::System(path.into()),
+        }
+    }
+
+    /// The path of its file.
+    pub fn path(&self) -> Option<&Path> {
+        match self {
+            Source::File(path) | Source::Variable(path) | Source::System(path) => Some(path),
+            Source::BuiltIn => None,
         }
     }
 
@@ -97,8 +108,33 @@ pub fn data_dir_in(text: &str, args: &ServeArgs) -> PathBuf {
     let variable = Variables::of(args).text("storage", "dir");
     match variable.map(str::to_owned).or_else(|| dir_line(text)) {
         Some(dir) if !matches!(&*dir, "" | "auto") => dir.into(),
-        _ => data_dir_by_default(),
+        Some(_) => data_dir_by_default(),
+        None => {
+            let source = Source::find(args.common.config.as_deref());
+            noted_data_dir(&source).unwrap_or_else(data_dir_by_default)
+        }
     }
+}
+
+/// Leaves the way to the data folder in the default one, for the day when the file's line about it
+/// cannot be read. Without a default folder that may be written, only that line tells.
+pub fn note_data_dir(source: &Source, data: &Path) {
+    let usual = data_dir_by_default();
+    let (pointer, noted) = (usual.join(POINTER), noted_data_dir(source));
+    let is_usual = usual.canonicalize().is_ok_and(|usual| usual == data);
+    if is_usual && noted.is_some() {
+        let _ = std::fs::remove_file(pointer);
+    } else if !is_usual && noted.as_deref() != Some(data) {
+        let file = source.path().and_then(|it| std::path::absolute(it).ok());
+        let bytes = serde_json::to_vec(&(file, data)).unwrap_or_default();
+        let _ = door::replace_file(&pointer, &bytes, std::fs::File::sync_all);
+    }
+}
+
+fn noted_data_dir(source: &Source) -> Option<PathBuf> {
+    let bytes = std::fs::read(data_dir_by_default().join(POINTER)).ok()?;
+    let (file, data): (PathBuf, PathBuf) = serde_json::from_slice(&bytes).ok()?;
+    (file == std::path::absolute(source.path()?).ok()?).then_some(data)
 }
 
 /// Reads each line by itself below its header, so that no mistake hides the lines behind it.

@@ -119,7 +119,11 @@ impl Page<'_> {
             let source = path.map(|path| (self.sources)(&format!("{path}.{}", key.name)));
             let source = source.filter(|source| *source != SettingSource::Default);
             self.has_source |= source.is_some();
-            line(&mut self.text, &text, source.as_ref(), key.about);
+            let about = match section.needs_restart(key.name) {
+                true => format!("{} (restart)", key.about),
+                false => key.about.to_owned(),
+            };
+            line(&mut self.text, &text, source.as_ref(), &about);
         }
     }
 }

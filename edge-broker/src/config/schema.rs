@@ -16,7 +16,7 @@ use host::nearest::nearest;
 use host::units::parse_address;
 use kafka_door::{KafkaListener, KafkaSettings};
 use membership::SiteSettings;
-use settings::{Key, Kind, Settings, exact_bytes, parse_bytes};
+use settings::{Applies, Key, Kind, Settings, exact_bytes, parse_bytes};
 use toml::{Table, Value};
 
 /// A table of the file, or a list of tables (`[[route]]`).
@@ -30,6 +30,8 @@ pub struct Section {
     /// Whether a list of it is empty by default. If not, it has one table of defaults.
     pub optional: bool,
     keys: &'static [Key],
+    /// For each of those keys, when a new value counts.
+    applies: &'static [Applies],
     /// Keys of the package's table that this section does not have.
     without: &'static [&'static str],
     defaults: fn() -> Table,
@@ -110,6 +112,7 @@ const fn section<T: Settings>(name: &'static str, about: &'static str) -> Sectio
         about,
         optional: false,
         keys: T::KEYS,
+        applies: T::APPLIES,
         without: &[],
         defaults: || Table::try_from(T::default()).unwrap_or_default(),
     }
@@ -139,6 +142,12 @@ impl Section {
     /// The key of that name.
     pub fn key(&self, name: &str) -> Option<&'static Key> {
         self.keys().find(|key| key.name == name)
+    }
+
+    /// Whether a reload cannot apply the key of that name.
+    pub fn needs_restart(&self, name: &str) -> bool {
+        let mut rows = self.keys.iter().zip(self.applies);
+        rows.any(|(key, applies)| key.name == name && *applies == Applies::Restart)
     }
 
     /// Adds the default of each key that is missing, but of those that may be left out.

@@ -123,7 +123,7 @@ fn who_may(
 }
 
 fn print_kafka(kafka: &Kafka) {
-    for door in &kafka.listeners {
+    for door in kafka.listeners() {
         let (config, tls) = (&door.config, door.tls());
         let certificate = (!config.client_ca_file.is_empty()).then_some(config.client_certificate);
         let who = who_may(
@@ -152,7 +152,7 @@ fn print_first_user(app: &App) {
 }
 
 pub fn print_doors(app: &App, doors: &Doors) {
-    for door in app.bridge.doors() {
+    for door in app.bridge.open_doors() {
         let rules = (door.anonymous, door.client_certificate);
         let who = who_may(door.address, door.tls(), rules);
         print(&format!("mqtt            {}   {who}", door.url));

@@ -1,72 +1,292 @@
-//! The configuration read again while the gateway runs, after SIGHUP.
+//! Reloads and trials of a running gateway, by the command `reload` or by SIGHUP.
 //!
-//! The levels of `[log]` follow at once; every other key counts from the next start on, and it is
-//! said which have changed. A file that does not check changes nothing. Called by `serve`.
+//! A reload reads the file, checks it, and has `switch` prepare all parts. Only then does it
+//! commit. The keys that need a restart keep the values that run.
 
-use host::failure::Failure;
+mod notes;
+mod status;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admin::Parts;
+use admin::api::{AskReload, KeyChange, LastReload, Outcome, Reloaded};
+use host::failure::{Exit, Failure};
 use host::logger;
+use smol::Task;
 
-use crate::cli::ServeArgs;
-use crate::config::Config;
+use self::status::State;
+pub use self::status::StatusPart;
+use super::last_good;
+use super::switch::{Gateway, Prepared};
+use super::trial::{Trial, Undo, not_kept};
+use crate::config::{Config, Refused, note_data_dir};
 
-/// Keys that need no restart.
-const FOLLOW: [&str; 2] = ["log.level", "log.modules"];
+/// A configuration that has run for so long is a good one.
+const GOOD_AFTER: Duration = Duration::from_secs(60);
 
-/// Takes what can be taken; `running` is what the gateway was started with.
-pub fn reload(args: &ServeArgs, running: &Config) -> Result<(), Failure> {
-    let fresh = Config::load(args)?;
-    let text = said(&fresh, running);
-    // Told by the old levels or by the new ones, whichever let it through.
-    let told = log::log_enabled!(log::Level::Info);
-    if told {
-        log::info!("{text}");
-    }
-    logger::set_levels(&fresh.log);
-    if !told {
-        log::info!("{text}");
-    }
-    Ok(())
+/// Tests shorten that time by this variable, in milliseconds.
+const GOOD_AFTER_VARIABLE: &str = "EDGE_BROKER_GOOD_AFTER_MS";
+
+/// Carries out reloads.
+pub struct Reloader {
+    gateway: Gateway,
+    parts: Parts,
+    status: Arc<StatusPart>,
+    state: State,
+    /// The time at which the configuration that runs becomes the last good one.
+    good_at: Option<Instant>,
+    /// Removes the traces of the last trial from the log.
+    undoing: Option<Task<()>>,
 }
 
-fn said(fresh: &Config, running: &Config) -> String {
-    let modules = fresh.log.modules.iter();
-    let modules = modules.map(|(module, level)| format!(", {module} {level}"));
-    let levels = fresh.log.level.clone() + &modules.collect::<String>();
-    let mut changed = fresh.changed_since(running);
-    changed.retain(|key| !FOLLOW.contains(&key.as_str()));
-    let rest = match changed.is_empty() {
-        true => String::new(),
-        false => format!("; restart the gateway for {}", changed.join(", ")),
-    };
-    format!(
-        "configuration read again ({}): log levels are {levels}{rest}",
-        fresh.source
-    )
+impl Reloader {
+    /// Takes over from the start. A trial that the last process left has gone back with it.
+    pub fn new(gateway: Gateway, status: Arc<StatusPart>, parts: Parts) -> Reloader {
+        let mut reloader = Reloader {
+            state: status.state(),
+            good_at: Some(good_at()),
+            undoing: None,
+            gateway,
+            parts,
+            status,
+        };
+        let (state, args) = (&reloader.state, &reloader.status.args);
+        if args.last_good && args.common.data.is_none() {
+            note_data_dir(&state.source, &state.running.storage.dir);
+        }
+        match state.trial {
+            Some(_) => reloader.end_trial(),
+            None => reloader.forget_trial(),
+        }
+        reloader
+    }
+
+    /// The time at which [`handle_deadline`](Self::handle_deadline) has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.state.trial_ends.or(self.good_at)
+    }
+
+    /// Goes back from a trial, or else keeps the configuration as the last good one.
+    pub async fn handle_deadline(&mut self) {
+        if self.state.trial_ends.is_none() {
+            self.good_at = None;
+            return last_good::save(&self.state.running);
+        }
+        if let Err(failure) = self.go_back().await {
+            log::error!(
+                "the trial cannot go back before a restart: {}",
+                failure.message
+            );
+            self.good_at = None;
+        }
+        self.end_trial();
+        self.state.reject(&not_kept(&self.state.source));
+        self.finish(Outcome::Reverted);
+    }
+
+    /// Does what a command or SIGHUP asks for.
+    pub async fn handle(&mut self, ask: AskReload) -> Reloaded {
+        let mut answer = Reloaded::default();
+        let done = match ask {
+            AskReload::Keep => self.keep(),
+            _ => self.reload(ask, &mut answer).await,
+        };
+        if matches!(ask, AskReload::Apply | AskReload::Try(_)) {
+            // Certificates and the files of users are read again, whatever the file says.
+            self.parts.reload().await;
+            match &done {
+                Ok(_) => self.state.rejected = None,
+                Err(failure) => self.state.reject(failure),
+            }
+        }
+        answer.outcome = *done.as_ref().unwrap_or(&Outcome::Refused);
+        if ask != AskReload::DryRun && (ask != AskReload::Keep || done.is_ok()) {
+            self.finish(answer.outcome);
+        }
+        Reloaded {
+            source: self.state.source.to_string(),
+            trial_left_s: self.state.trial_left_s(),
+            refusal: done.err().map(Into::into),
+            ..answer
+        }
+    }
+
+    fn finish(&mut self, outcome: Outcome) {
+        let time_ms = door::wall_ms();
+        self.state.last = Some(LastReload { time_ms, outcome });
+        self.status.set(self.state.clone());
+    }
+
+    async fn reload(&mut self, ask: AskReload, answer: &mut Reloaded) -> Result<Outcome, Failure> {
+        let fresh = self.state.read_file(&self.status.args)?;
+        let has_failed = |trial: &Trial| trial.is_over && trial.tried == fresh.texts.file;
+        if ask == AskReload::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
+            return Err(not_kept(&self.state.source));
+        }
+        let (new, prepared) = self.prepare(&fresh, answer)?;
+        let mut outcome = outcome_of(&answer.changes);
+        if ask == AskReload::DryRun {
+            return Ok(outcome);
+        }
+        let now = Instant::now();
+        let trial_ends = match ask {
+            AskReload::Try(time_ms) => now.checked_add(Duration::from_millis(time_ms)),
+            _ => self.state.trial_ends,
+        };
+        if trial_ends.is_some() {
+            self.record_trial(&new, &answer.changes).await?;
+            outcome = Outcome::OnTrial;
+        } else {
+            self.forget_trial();
+        }
+        self.state.source = fresh.source;
+        self.switch(prepared, new, &answer.changes).await;
+        // The time of a trial begins when its settings run.
+        let is_new = trial_ends != self.state.trial_ends;
+        self.state.trial_ends = trial_ends.map(|at| if is_new { at + now.elapsed() } else { at });
+        Ok(outcome)
+    }
+
+    /// Checks a file against the gateway that runs, and gives the answer its changes and notes.
+    fn prepare(
+        &self,
+        fresh: &Config,
+        answer: &mut Reloaded,
+    ) -> Result<(Config, Prepared), Failure> {
+        let running = &*self.state.running;
+        answer.changes = fresh.changes_since(running);
+        let new = fresh.applied_to(running).map_err(|refused| {
+            let fix = "this is so with the values that run of keys that need a restart; restart \
+                       the gateway instead";
+            Failure::from(refused).fix(fix)
+        })?;
+        let changed = answer.changes.first().map(|_| &new);
+        let problems = changed.map(|new| new.new_file_problems(running));
+        if let Some(problems) = problems.filter(|problems| !problems.is_empty()) {
+            return Err(Refused { problems }.into());
+        }
+        let mut prepared = self.gateway.prepare(running, &new)?;
+        if let Some(failure) = prepared.failures.drain(..).next() {
+            return Err(failure);
+        }
+        answer.changes.extend(notes::referee_change(&prepared));
+        answer.notes = notes::of(&self.gateway, &prepared, running, &new);
+        Ok((new, prepared))
+    }
+
+    async fn switch(&mut self, prepared: Prepared, new: Config, changes: &[KeyChange]) {
+        let old = self.state.running.clone();
+        self.gateway.commit(prepared, &old, &new).await;
+        // It is logged by the old levels or by the new ones, whichever let it through.
+        let (line, is_logged) = (
+            notes::log_line(&new, changes),
+            log::log_enabled!(log::Level::Info),
+        );
+        log::info!("{line}");
+        logger::reload(&new.log);
+        if !is_logged {
+            log::info!("{line}");
+        }
+        if old.texts.file != new.texts.file || old.texts.rejected.is_some() {
+            self.good_at = Some(good_at());
+        }
+        self.state.set_running(new, changes);
+    }
+
+    /// Makes the way back durable. A further change during a trial becomes a part of it.
+    async fn record_trial(&mut self, new: &Config, changes: &[KeyChange]) -> Result<(), Failure> {
+        let state = &self.state;
+        let is_new = |it: &&KeyChange| it.needs_restart && !state.pending.contains(&it.key);
+        if let Some(change) = changes.iter().find(is_new) {
+            let text = format!("{} needs a restart, and a restart ends a trial", change.key);
+            let fix = "try the other keys first, and change this one afterwards";
+            return Err(Failure::new(Exit::CONFIG, text).fix(fix));
+        }
+        let running = state.trial.clone().filter(|trial| !trial.is_over);
+        let mut trial = running.unwrap_or_else(|| Trial {
+            is_over: false,
+            tried: String::new(),
+            before: state.running.texts.clone(),
+            undo: Undo::default(),
+        });
+        trial.tried.clone_from(&new.texts.file);
+        trial.undo.note(new, &self.gateway.app.site).await;
+        trial.write(&new.storage.dir)?;
+        self.state.trial = Some(trial);
+        Ok(())
+    }
+
+    fn keep(&mut self) -> Result<Outcome, Failure> {
+        if self.state.trial_ends.is_none() {
+            return Err(match self.state.trial {
+                Some(_) => not_kept(&self.state.source),
+                None => Failure::new(Exit::CONFIG, "no configuration is on trial")
+                    .fix("begin a trial with edge-broker reload --try 5m"),
+            });
+        }
+        Trial::remove(&self.state.running.storage.dir)?;
+        (self.state.trial, self.state.trial_ends) = (None, None);
+        log::info!("the trial is over, and its settings stay");
+        Ok(Outcome::Kept)
+    }
+
+    /// Switches to the configuration from before the trial, as far as that can be done.
+    async fn go_back(&mut self) -> Result<(), Failure> {
+        let (running, source) = (self.state.running.clone(), &self.state.source);
+        let texts = self.state.trial.as_ref().map(|trial| trial.before.clone());
+        let texts = texts.unwrap_or_else(|| running.texts.clone());
+        let source = last_good::source_of(&texts, source, &running.storage.dir);
+        let before = Config::from_texts(texts, &source, &self.status.args)?;
+        let new = before.applied_to(&running)?;
+        let prepared = self.gateway.prepare(&running, &new)?;
+        for failure in &prepared.failures {
+            log::error!(
+                "a listener from before the trial stays closed: {}",
+                failure.message
+            );
+        }
+        let mut changes = before.changes_since(&running);
+        changes.extend(notes::referee_change(&prepared));
+        log::warn!("the trial was not kept, so the gateway goes back");
+        self.switch(prepared, new, &changes).await;
+        Ok(())
+    }
+
+    /// Records that the trial has gone back, and removes its traces from the log.
+    fn end_trial(&mut self) {
+        self.state.trial_ends = None;
+        let Some(trial) = &mut self.state.trial else {
+            return;
+        };
+        let undo = std::mem::take(&mut trial.undo);
+        self.undoing = Some(smol::spawn(undo.run(self.gateway.app.site.clone())));
+        trial.is_over = true;
+        if let Err(failure) = trial.write(&self.state.running.storage.dir) {
+            log::warn!("{}", failure.message);
+        }
+    }
+
+    /// Another file runs, so the record of a trial that went back is of no use any more.
+    fn forget_trial(&mut self) {
+        self.state.trial = None;
+        let data = &self.state.running.storage.dir;
+        if let Some(Err(failure)) = Trial::read(data).map(|_| Trial::remove(data)) {
+            log::warn!("{}", failure.message);
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Source;
-
-    fn config(text: &str) -> Config {
-        Config::from_text(text, &Source::BuiltIn, &ServeArgs::default()).unwrap()
+fn outcome_of(changes: &[KeyChange]) -> Outcome {
+    match changes.iter().map(|change| change.needs_restart).max() {
+        None => Outcome::Unchanged,
+        Some(false) => Outcome::Applied,
+        Some(true) => Outcome::Pending,
     }
+}
 
-    #[test]
-    fn a_reload_names_the_levels_and_what_needs_a_restart() {
-        let running = config("[log]\nlevel = \"warn\"\n");
-        let levels = "[log]\nlevel = \"info\"\nmodules = { bridge = \"debug\" }\n";
-        let text = said(&config(levels), &running);
-        let expected = "configuration read again (built-in defaults): log levels are info, \
-                        bridge debug";
-        assert_eq!(text, expected);
-
-        let more = "[storage]\nbytes_max = \"1GiB\"\n[[route]]\nfilter = \"a\"\n\
-                    [[mqtt.listener]]\naddress = \":1\"\n[log]\nrepeat_s = 5\n";
-        let text = said(&config(more), &running);
-        let expected = "; restart the gateway for storage.bytes_max, route, mqtt.listener, \
-                        log.repeat_s";
-        assert!(text.ends_with(expected), "{text}");
-    }
+fn good_at() -> Instant {
+    let shortened = std::env::var(GOOD_AFTER_VARIABLE).ok();
+    let shortened = shortened.and_then(|ms| ms.parse().ok().map(Duration::from_millis));
+    Instant::now() + shortened.unwrap_or(GOOD_AFTER).min(GOOD_AFTER)
 }

@@ -5,14 +5,12 @@
 //! ```
 //! Each part is added to [`Parts`] as soon as it runs, so a start that fails stops what it began.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use admin::report::Doors;
 use admin::uplinks::{UplinkConfig, Uplinks};
 use admin::{Admin, App, Facts, Handles, Parts, Stage};
 use bridge::{Bridge, BridgeConfig};
-use edge_site::{AckLevel, Site, SiteConfig, node_id};
+use edge_site::{Site, SiteConfig, node_id};
 use host::bind_failure::cannot_listen;
 use host::failure::{Exit, Failure};
 use host::signals::Signals;
@@ -24,14 +22,17 @@ use users::Users;
 use super::banner::{self, print};
 use super::folder::Folder;
 use super::progress::Note;
-use crate::config::Config;
+use super::reload::StatusPart;
+use super::switch::Gateway;
+use crate::config::{Config, Source};
 
 /// Starts everything, and lets the admin server answer.
 pub async fn start(
-    config: &Config,
+    status: &Arc<StatusPart>,
     signals: &Signals,
     parts: &mut Parts,
-) -> Result<(Arc<App>, Doors), Failure> {
+) -> Result<Gateway, Failure> {
+    let config = &*status.running();
     let folder = Folder::lock(config)?;
     crate::private::close_data_folder(config);
     let admin = Admin::start(&config.storage.dir, &config.admin)?;
@@ -49,13 +50,14 @@ pub async fn start(
     banner::print_head(config, &site.name(), &node);
     banner::print_log(&opened, &site.status().await);
     lines.iter().for_each(|line| print(line));
-    let mut facts = facts(config, &store, node, wear_budget);
+    let facts = facts(config, &status.source(), &store, node);
     let handles = start_on_log(config, site, store, parts).await?;
-    let doors = doors(&handles, admin.doors.clone());
-    facts.doors = doors.clone();
     let app = Arc::new(App::new(handles, parts.clone(), facts));
+    let gateway = Gateway::new(app.clone(), admin.clone());
+    gateway.publish(config, wear_budget);
+    admin.set_program(status.clone());
     admin.enter(&app);
-    Ok((app, doors))
+    Ok(gateway)
 }
 
 /// Starts the parts that need the open log.
@@ -76,7 +78,6 @@ async fn start_on_log(
     let bridge = parts.add(Stage::Door, start_mqtt(config, &site, &users).await?);
     let kafka = kafka_config(config, &site, &users)?;
     carry_live(&membership, &bridge);
-    smol::spawn(kafka.forward_rules.clone().apply(site.clone())).detach();
     let devices = device_door::start(
         &config.device,
         config.acknowledges_central(),
@@ -149,29 +150,12 @@ pub fn kafka_config(config: &Config, site: &Site, users: &Users) -> Result<Kafka
     })
 }
 
-/// Facts that do not change while it runs; the doors are added when they are open.
-fn facts(config: &Config, site: &SiteConfig, node: String, wear_budget: String) -> Facts {
-    let mut routes = config.bridge.routes.iter();
-    let wants_site = routes.find(|route| route.ack == AckLevel::Site);
+/// Facts that do not change while it runs.
+fn facts(config: &Config, source: &Source, site: &SiteConfig, node: String) -> Facts {
     Facts {
-        wants_site: wants_site.map(|route| route.filter.clone()),
         data: config.storage.dir.clone(),
-        config: config.source.to_string(),
+        config: source.to_string(),
         node,
         memory_bytes_max: site.memory_bytes_max as u64,
-        wear_budget,
-        doors: Doors::default(),
-    }
-}
-
-/// The real addresses of all doors, added to those of the admin server.
-fn doors(handles: &Handles, admin: Doors) -> Doors {
-    let (mqtt, kafka) = (handles.bridge.addresses(), handles.kafka.listeners.iter());
-    let devices = handles.devices.addresses().iter();
-    Doors {
-        mqtt: mqtt.iter().map(|(at, _)| at.to_string()).collect(),
-        kafka: kafka.map(|one| one.address.to_string()).collect(),
-        device: devices.map(SocketAddr::to_string).collect(),
-        ..admin
     }
 }

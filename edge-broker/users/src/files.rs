@@ -16,7 +16,7 @@ use self::file::{Contents, File, Passwords};
 
 /// All files. One that several listeners name is read once.
 pub(super) struct Files {
-    mqtt: MqttConfig,
+    pub(super) mqtt: MqttConfig,
     passwords: Vec<File<Passwords>>,
     access: Vec<File<AccessFile>>,
 }
@@ -118,6 +118,21 @@ impl Files {
         if !self.read_changed() && self.are_named() {
             return;
         }
+        self.publish(accounts);
+    }
+
+    /// Takes the place of `before`. A file that cannot be used now keeps what was read of it there.
+    pub(super) fn succeed(&mut self, before: &Files) {
+        for file in &mut self.passwords {
+            file.inherit(find(&before.passwords, &file.path));
+        }
+        for file in &mut self.access {
+            file.inherit(find(&before.access, &file.path));
+        }
+    }
+
+    /// Gives the accounts the contents of the files.
+    pub(super) fn publish(&self, accounts: &Accounts) {
         let mqtt = &self.mqtt;
         let common = self.contents([&mqtt.password_file, &mqtt.acl_file]);
         let realm = |listener| {
@@ -134,7 +149,7 @@ impl Files {
     }
 
     /// True if any of them was read.
-    fn read_changed(&mut self) -> bool {
+    pub(super) fn read_changed(&mut self) -> bool {
         let passwords = self.passwords.iter_mut().map(File::read_if_changed);
         let access = self.access.iter_mut().map(File::read_if_changed);
         passwords.chain(access).filter(|is_read| *is_read).count() > 0

@@ -45,6 +45,18 @@ pub struct Users {
     follower: Mutex<Option<smol::Task<()>>>,
 }
 
+/// The files that new settings name, read and not yet in use.
+pub struct PreparedUsers(Files);
+
+impl PreparedUsers {
+    /// Reads the files. Blocks.
+    pub fn read(mqtt: &MqttConfig) -> PreparedUsers {
+        let mut files = Files::of(mqtt);
+        files.read_changed();
+        PreparedUsers(files)
+    }
+}
+
 /// Stands in for a group that cannot be read, whose denials nobody knows.
 fn closed_group() -> Group {
     let mut group = Group::default();
@@ -115,6 +127,16 @@ impl Users {
     pub async fn reload(self: Arc<Self>) {
         lock(&self.files).forget();
         self.read_files().await;
+    }
+
+    /// Switches to other files, and to the keys of `[mqtt]` that say how they count.
+    pub fn commit(&self, PreparedUsers(mut new): PreparedUsers) {
+        let mut files = lock(&self.files);
+        new.succeed(&files);
+        new.publish(&self.accounts);
+        let are_silent = new.mqtt.not_permitted == NotPermitted::Ignore;
+        self.accounts.set_silent(are_silent);
+        *files = new;
     }
 
     /// Mistakes in the files, each with the setting that names its file.

@@ -110,7 +110,7 @@ async fn admit(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
 }
 
 fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
-    let mqtt = &shared.hub.config.mqtt;
+    let mqtt = &shared.hub.config.get().mqtt;
     let is_state = || {
         let own = shared.settings.local_state(true);
         filter_matches(b"$SYS/broker/connection/+/state", topic)

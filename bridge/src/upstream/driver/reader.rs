@@ -58,7 +58,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
 }
 
 fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batches) -> Read {
-    let (table, routes) = (shared.hub.site.topics(), &shared.hub.router.routes);
+    let (table, routes) = (shared.hub.site.topics(), shared.hub.router.routes());
     let name = table.by_id(tp.topic).map_or("", |it| &it.name);
     let (mut read, mut bytes) = (Read::default(), 0);
     while let Some((batch, from)) = place.next_in(batches) {

@@ -26,7 +26,7 @@ pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     added.map_err(|error| refuse_topic(app, error))?;
     Ok(DeviceInfo {
         key: Some(hex::text(&device.key)),
-        addresses: app.facts.doors.device.clone(),
+        addresses: app.current().doors.device.clone(),
         ..info(wanted.name, &device)
     })
 }

@@ -12,7 +12,7 @@ use crate::http::Refused;
 /// Tries a topic again, at every uplink that takes it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
     let (mut is_taken, mut was_parked) = (false, false);
-    for uplink in &app.uplinks.all {
+    for uplink in app.uplinks.all() {
         let topics = uplink.report().status.topics;
         let state = topics.iter().find(|one| one.topic == topic);
         let state = state.map(|one| one.state);
@@ -38,7 +38,7 @@ pub async fn forget(app: &App, ByName { name }: ByName) -> Result<Forgotten, Ref
         Ok(waiting) => Ok(Forgotten { name, waiting }),
         Err(ForgetError::InUse) => {
             let text = format!("the uplink is still in the configuration: {name}");
-            let fix = "remove it there, on every gateway of the site, and restart them first";
+            let fix = "remove it there, on every gateway of the site, and run edge-broker reload";
             Err(Refused::conflict(text).fix(fix))
         }
         Err(ForgetError::Failed(error)) => Err(refuse_topic(app, error)),

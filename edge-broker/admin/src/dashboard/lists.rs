@@ -206,10 +206,10 @@ pub fn doors(app: &App, report: &Report, own: Option<&Arc<Tls>>) -> Value {
         })
     };
     let mut rows = Vec::new();
-    for door in app.bridge.doors().iter() {
+    for door in app.bridge.open_doors() {
         rows.push(row("MQTT", &door.url, door.tls()));
     }
-    for door in app.kafka.listeners.iter() {
+    for door in app.kafka.listeners() {
         rows.push(row("Kafka", &door.address.to_string(), door.tls()));
     }
     let doors = &report.doors;

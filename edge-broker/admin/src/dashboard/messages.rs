@@ -114,7 +114,8 @@ pub fn mqtt_topic<'r>(app: &App, topic: &Topic, record: &RecordView<'r>) -> Opti
         // The routes know no names with `$`, and no route leads to the dead letters.
         Some(name) if name.starts_with(b"$") || topic.is_internal() => Some(name.into()),
         _ => {
-            let topics = app.bridge.mqtt_topics(&topic.name);
+            let routes = app.bridge.routes_at(u64::MAX);
+            let topics = routes.mqtt_topics(&topic.name);
             topics.of(record).map(|name| name.into_owned().into())
         }
     }

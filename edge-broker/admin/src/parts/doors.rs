@@ -26,7 +26,7 @@ impl Part for Bridge {
             .retained_full_by()
             .map(|key| alarms::of_retained(key, report.time_ms));
         report.alarms.extend(full);
-        for door in self.doors() {
+        for door in self.open_doors() {
             check_certificate(&door.url, door.tls(), report);
         }
     }
@@ -42,7 +42,7 @@ impl Part for Kafka {
     }
 
     fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
-        for listener in &self.listeners {
+        for listener in self.listeners() {
             check_certificate(&listener.address.to_string(), listener.tls(), report);
         }
     }

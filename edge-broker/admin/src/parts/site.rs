@@ -8,7 +8,6 @@ use membership::{Membership, swap};
 use smol::future::Boxed;
 
 use super::{Part, Snapshot};
-use crate::Facts;
 use crate::report::{Disk, Ledger, LedgerEntry, Log, Memory, Partition, Report, Topic};
 use crate::status::rates::Rates;
 use crate::status::{alarms, members};
@@ -20,10 +19,11 @@ const SYNCS_MIN: u64 = 1;
 const WEAR_S_MIN: u64 = 60;
 
 impl Part for Site {
-    fn status(&self, &Snapshot { site, rates, facts }: &Snapshot<'_>, report: &mut Report) {
+    fn status(&self, at: &Snapshot<'_>, report: &mut Report) {
+        let (site, rates, facts) = (at.site, at.rates, at.facts);
         report.site.clone_from(&site.name);
         report.log = log(site);
-        report.disk = disk(facts, site, rates, report.up_s);
+        report.disk = disk(at, report.up_s);
         report.memory = Memory {
             resident_bytes: machine::resident_bytes(),
             buffers_bytes: self.memory().bytes() as u64,
@@ -46,14 +46,14 @@ impl Part for Site {
 }
 
 impl Part for Membership {
-    fn status(&self, &Snapshot { facts, .. }: &Snapshot<'_>, report: &mut Report) {
+    fn status(&self, &Snapshot { facts, current, .. }: &Snapshot<'_>, report: &mut Report) {
         report.joining = self.joining();
         report.before_left = self.left();
         report.brings = self.brings();
         members::add_alarms(report, self.link_state());
         report
             .alarms
-            .extend(members::missing(report, facts.wants_site.as_deref()));
+            .extend(members::missing(report, current.wants_site.as_deref()));
         let former_log = swap::before(&facts.data);
         if former_log.exists() {
             report
@@ -89,7 +89,8 @@ fn log(site: &SiteStatus) -> Log {
     }
 }
 
-fn disk(facts: &Facts, site: &SiteStatus, rates: &Rates, up_s: u64) -> Disk {
+fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
+    let (site, rates, facts) = (at.site, at.rates, at.facts);
     let (bytes, free_bytes) = machine::filesystem(&facts.data).unwrap_or_default();
     let storage = &site.storage;
     let room = storage.bytes_max.saturating_sub(storage.bytes_kept);
@@ -104,7 +105,7 @@ fn disk(facts: &Facts, site: &SiteStatus, rates: &Rates, up_s: u64) -> Disk {
         payload_bytes: site.wear.bytes_payload,
         written_bytes_per_day: (up_s >= WEAR_S_MIN).then_some(per_day),
         written_bytes_per_day_max: (site.wear.gb_per_day_max * 1e9) as u64,
-        wear_budget: facts.wear_budget.clone(),
+        wear_budget: at.current.wear_budget.clone(),
         wear_left_bytes: site.wear.left_bytes,
         room_s: rates.room_s(room.min(free_room)),
     }

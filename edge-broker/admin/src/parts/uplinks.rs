@@ -13,8 +13,8 @@ use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
     fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
-        let cursors = self.site.cursors();
-        for uplink in &self.all {
+        let (cursors, all) = (self.site.cursors(), self.all());
+        for uplink in &all {
             let cursor = cursors
                 .iter()
                 .find(|one| *one.name == *uplink.config.name());
@@ -32,10 +32,7 @@ impl Part for Uplinks {
         for uplink in report.uplinks.iter().rev() {
             describe_topics(&mut report.topics, &uplink.topics);
         }
-        let has_central = self
-            .all
-            .first()
-            .is_some_and(|one| one.config.kafka().is_some());
+        let has_central = all.first().is_some_and(|one| one.config.kafka().is_some());
         if let Some(central) = report.uplinks.first().filter(|_| has_central) {
             (report.forward, report.link) = (central.forward.clone(), central.link);
         }

@@ -62,6 +62,7 @@ pub async fn command(
         path::JOIN => Ok(join(app, parse(&body)?)),
         path::REMOVE_GATEWAY => ok(&remove_gateway(app, parse(&body)?).await?),
         path::PROMOTE => ok(&app.membership.promote().await?),
+        path::RELOAD => ok(&app.reload(parse(&body)?).await?),
         path::TAIL => tail(app, parse(&body)?).await,
         path::WATCH => Ok(watch(app, parse(&body)?)),
         _ => Err(unknown(name)),

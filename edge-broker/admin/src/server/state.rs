@@ -12,7 +12,7 @@ settings::settings! {
     /// `[admin]`
     pub struct AdminSettings {
         socket: String = "auto".into(), Text,
-            "for commands of the same user; auto = admin.sock in storage.dir";
+            "for commands of the same user; auto = admin.sock in storage.dir", needs restart;
         http: String = "localhost:9883".into(), AddressOrOff,
             r#"the dashboard, and /health /ready /metrics /status; "" = off"#;
         hosts: Vec<String> = Vec::new(), Texts,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use alarm_codes::AlarmCode;
 use edge_site::{Memory, Pressure};
-use host::failure::Failure;
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
 
@@ -50,25 +49,6 @@ pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) 
     let fix = "renew it: edge-broker certificate, or with the program that made it; no restart is \
                needed";
     Some(Alarm::new(AlarmCode::MqttCertificate, now_ms, message, fix).about(url))
-}
-
-/// A configuration that does not check: the one before goes on ruling.
-pub fn of_reload(failure: &Failure, now_ms: i64) -> Alarm {
-    let mut problems = failure.message.split("\nerror: ");
-    let first = problems.next().and_then(|problem| problem.lines().next());
-    let more = match problems.count() {
-        0 => String::new(),
-        count => format!(" (and {count} more)"),
-    };
-    Alarm::new(
-        AlarmCode::ConfigRejected,
-        now_ms,
-        format!(
-            "the configuration was read again and not taken, nothing changed: {}{more}",
-            first.unwrap_or_default()
-        ),
-        "mend it (edge-broker check-config FILE), then send SIGHUP again",
-    )
 }
 
 /// A file with users or rights that cannot be used.

@@ -23,7 +23,8 @@ pub enum Verdict {
 
 /// Messages that were said, when, and how often each came since.
 pub struct Repeats {
-    interval: Duration,
+    /// Zero lets every message through.
+    pub interval: Duration,
     said: HashMap<u64, (Duration, u64)>,
 }
 

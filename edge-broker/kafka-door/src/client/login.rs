@@ -55,6 +55,7 @@ impl Client {
 
     /// Makes sure that it is logged in, and that its account is still good.
     pub async fn admit(&mut self) -> Result<(), Closed> {
+        self.follow_listener()?;
         if let Some(access) = &mut self.access {
             let what = "its user is gone, locked, or has another password";
             return (access.renew().then_some(())).ok_or(Closed::For(what, String::new()));

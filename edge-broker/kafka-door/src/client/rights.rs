@@ -42,12 +42,8 @@ impl Client {
             }
             Resource::Topic(name, action) => {
                 let routed = || {
-                    self.door
-                        .routes
-                        .filters_into(name)
-                        .into_iter()
-                        .map(Vec::from)
-                        .collect()
+                    let filters = self.door.config.get().routes.filters_into(name);
+                    filters.into_iter().map(Vec::from).collect()
                 };
                 allows(action, rights::Resource::KafkaTopic(name, &routed))
             }

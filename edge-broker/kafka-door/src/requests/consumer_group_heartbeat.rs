@@ -106,7 +106,7 @@ fn beat(client: &Client, request: &Request) -> Result<Beat, ApiError> {
         who: who(&request.member_id, instance, request.member_epoch),
         client_id: client.id.clone(),
         host: format!("/{}", client.peer.ip()),
-        session_ms: client.door.settings.member_timeout_s * 1000,
+        session_ms: client.door.config.get().settings.member_timeout_s * 1000,
         rebalance_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
         assignor: assignor.transpose().map_err(unknown)?,
         names: names.map(|names| names.iter().map(KafkaString::to_string).collect()),

@@ -80,7 +80,7 @@ async fn create(
         return Err(TopicError::Exists(name.to_owned()).into());
     }
     let (partitions, settings) = (partitions(client, asked)?, settings(client, asked)?);
-    let mut config: TopicConfig = site.config().topic_defaults.clone();
+    let mut config: TopicConfig = site.current_config().topic_defaults.clone();
     config.set_all(&settings)?;
     let _counted = count_in(client, partitions)?;
     if only_checks {
@@ -106,7 +106,7 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
     let mut brokers = asked.assignments.iter().map(|one| &one.broker_ids);
     brokers.try_for_each(|brokers| check_brokers(client, brokers))?;
     let count = match (asked.assignments.len(), count) {
-        (0, DEFAULT) => client.site().config().partitions_default,
+        (0, DEFAULT) => client.site().current_config().partitions_default,
         (0, count) => count.max(0).cast_unsigned(),
         (listed, DEFAULT) => listed as u32,
         _ => {
@@ -143,7 +143,7 @@ pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiE
 
 fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, String>, ApiError> {
     let topic = asked.name.as_str();
-    let mut settings = client.door.forward_rules.settings_for(topic);
+    let mut settings = client.door.config.get().forward_rules.settings_for(topic);
     for one in &asked.configs {
         let (name, value) = (one.name.as_str(), one.value.as_ref());
         let no_value =

@@ -110,7 +110,7 @@ pub(super) fn source(client: &Client, topic: &Topic, setting: &TopicSetting) -> 
     if value == TopicConfig::default().get(setting) {
         return BUILT_IN;
     }
-    let of_file = client.site().config().topic_defaults.get(setting);
+    let of_file = client.site().current_config().topic_defaults.get(setting);
     match value == of_file || setting.name == "edge.forward" {
         true => OF_FILE,
         false => OF_TOPIC,
@@ -132,7 +132,10 @@ fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
 
 /// The gateway's settings under the names that Kafka has for them.
 fn of_broker(client: &Client) -> Vec<Entry> {
-    let (site, door) = (client.site().config(), &client.door.settings);
+    let (site, door) = (
+        client.site().current_config(),
+        &client.door.config.get().settings,
+    );
     let (topics, int, long) = (&site.topic_defaults, Values::Int(0, 0), Values::Long(0));
     let name = Values::Choice(&[]);
     let rows: [(_, _, &dyn ToString); 15] = [

@@ -123,7 +123,7 @@ pub(super) async fn configure(
     only_checks: bool,
 ) -> Result<(), ApiError> {
     let mut config = topic.config.clone();
-    config.change_all(&changes, &client.site().config().topic_defaults)?;
+    config.change_all(&changes, &client.site().current_config().topic_defaults)?;
     for (name, value) in &changes {
         check_route(client, &topic.name, name, value.as_deref())?;
     }
@@ -140,7 +140,7 @@ pub(super) fn check_route(
     setting: &str,
     value: Option<&str>,
 ) -> Result<(), ApiError> {
-    let said = client.door.routes.setting(topic, setting);
+    let said = client.door.config.get().routes.setting(topic, setting);
     let Some(said) = said.filter(|said| Some(said.value.as_str()) != value) else {
         return Ok(());
     };

@@ -36,7 +36,8 @@ const OPERATIONS: [(Action, &[i32]); 4] = [
 ];
 
 async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
-    let may_create = request.allow_auto_topic_creation && client.site().config().auto_create;
+    let may_create =
+        request.allow_auto_topic_creation && client.site().current_config().auto_create;
     let until = may_create.then(|| Instant::now() + CREATE_MAX);
     let cluster = Cluster::of(client);
     let leader = cluster.own_id;
@@ -124,7 +125,12 @@ async fn find(
     check_not_reserved(name.as_str()).map_err(|error| error.code)?;
     let left = until.checked_duration_since(Instant::now());
     let left = left.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
-    let settings = client.door.forward_rules.settings_for(name.as_str());
+    let settings = client
+        .door
+        .config
+        .get()
+        .forward_rules
+        .settings_for(name.as_str());
     let create = client.site().ensure_topic_with(name.as_str(), &settings);
     let made = within(left, create).await;
     made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?

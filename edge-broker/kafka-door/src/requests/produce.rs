@@ -276,7 +276,8 @@ fn validate(
 ) -> Result<i64, ApiError> {
     let is_limited = |access: &&Access| !access.allows(Action::Write, rights::Resource::Everything);
     let limited = client.access.as_ref().filter(is_limited);
-    let limited = limited.map(|access| (access, client.door.routes.mqtt_topics(&topic.name)));
+    let config = client.door.config.get();
+    let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));
     let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
         if let (Some((access, topics)), None) = (&limited, &denied) {

@@ -62,9 +62,9 @@ fn the_effective_configuration_keeps_every_uplink() {
     let config = read(THREE, &["mqtt://a.example.com"]).unwrap();
     let again = read(&config.effective(), &[]).unwrap();
     assert_eq!(again.effective_json(), config.effective_json());
-    assert_eq!(again.changed_since(&config), [""; 0]);
+    assert_eq!(again.changes_since(&config), []);
     let fewer = read(THREE, &[]).unwrap();
-    assert_eq!(fewer.changed_since(&config), ["uplink"]);
+    assert!(fewer.changes_since(&config)[0].key.starts_with("uplink["));
 }
 
 #[test]

@@ -111,6 +111,13 @@ impl<T: Contents> File<T> {
         self.read = None;
     }
 
+    /// Takes over the contents of its predecessor, unless it has its own.
+    pub(super) fn inherit(&mut self, before: Option<&File<T>>) {
+        if let Some(before) = before.filter(|_| self.contents.is_none()) {
+            (self.contents, self.is_whole) = (before.contents.clone(), before.is_whole);
+        }
+    }
+
     /// Its setting, and what is wrong with it.
     pub(super) fn problem(&self) -> Option<(String, String)> {
         Some((self.key.clone(), self.problem.clone()?))

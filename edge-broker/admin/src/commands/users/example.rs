@@ -14,8 +14,8 @@ const ANY_CLIENT_ID: &str = "edge-0";
 /// Adds the doors, and a topic to publish to. Without one it adds a filter to subscribe to, and
 /// without that the listeners for Kafka, if the user has rights there.
 pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
-    let doors = app.bridge.doors().iter();
-    info.addresses = doors.map(|door| door.url.clone()).collect();
+    let doors = app.bridge.open_doors().into_iter();
+    info.addresses = doors.map(|door| door.url).collect();
     let (tables, name) = (app.users.accounts.tables(), &info.name.clone());
     let groups = user.groups.iter().filter_map(|one| tables.groups.get(one));
     let rules = groups.map(|one| &one.rules).chain([&user.rules]);
@@ -64,7 +64,7 @@ fn client_id<'n>(
 }
 
 fn kafka_addresses(app: &App) -> Vec<String> {
-    let listeners = app.kafka.listeners.iter();
+    let listeners = app.kafka.listeners().into_iter();
     let addresses = listeners.map(|listener| match listener.tls() {
         Some(_) => format!("SASL_SSL://{}", listener.address),
         None => format!("SASL_PLAINTEXT://{}", listener.address),

@@ -82,7 +82,7 @@ pub(in crate::requests) async fn serve_streamed(
 }
 
 fn check_size(client: &Client, size: usize) -> Result<(), ApiError> {
-    let bytes_max = client.door.settings.request_bytes_max;
+    let bytes_max = client.door.config.get().settings.request_bytes_max;
     if size <= bytes_max {
         return Ok(());
     }

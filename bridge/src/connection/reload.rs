@@ -1,0 +1,86 @@
+//! A connection after a reload: it takes the new limits and rights, or ends with its listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use door::accounts::Access;
+use door::rights::Realm;
+use door::{Anonymous, Listener, within};
+
+use super::{Connection, Transport};
+use crate::codec::packet::{Limit, Reason};
+use crate::delivery::shared;
+use crate::protocol::{Close, Limits, RIGHTS};
+
+/// A publisher waits at most this long for the messages that took the old routes.
+const OLD_ROUTES_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The way by which a client came in.
+pub(crate) struct Origin {
+    pub(crate) listener: Arc<dyn Entrance>,
+    /// Whether the client is a program of this machine.
+    pub(crate) is_local: bool,
+}
+
+/// A listener, as far as it decides about clients that are connected.
+pub(crate) trait Entrance: Send + Sync {
+    /// The clients that need no name, and the files that count there; none once it is closed.
+    fn rules(&self) -> Option<(Anonymous, Realm)>;
+}
+
+impl<S: Entrance> Entrance for Listener<S> {
+    fn rules(&self) -> Option<(Anonymous, Realm)> {
+        self.settings().rules().filter(|_| !self.is_closed())
+    }
+}
+
+impl<S: Transport> Connection<S> {
+    /// Follows the last reload. It costs a look at one number if there was none.
+    pub(super) fn follow_config(&mut self) -> Result<(), Close> {
+        let version = Some(self.hub.config.version());
+        if std::mem::replace(&mut self.config_version, version) == version {
+            return Ok(());
+        }
+        let config = self.hub.config.get();
+        self.protocol.set_limits(Limits::of(&config.mqtt));
+        self.set_rate_limits(&config.mqtt);
+        self.follow_listener()
+    }
+
+    fn follow_listener(&mut self) -> Result<(), Close> {
+        let (Some(origin), Some(access)) = (&self.origin, &self.protocol.session().access) else {
+            return Ok(());
+        };
+        let Some((anonymous, realm)) = origin.listener.rules() else {
+            let what = "its listener has left the configuration";
+            return Err(Close::gateway(Reason::SERVER_SHUTTING_DOWN, what));
+        };
+        let refusal = |what, key| Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(key));
+        if access.user().is_none() && !anonymous.takes(origin.is_local) {
+            let what = "clients without a user name may no longer connect there";
+            return Err(refusal(what, "mqtt.listener.allow_anonymous"));
+        }
+        if access.realm() != realm {
+            let what = "its login is no good by the new files of its listener";
+            let moved = access.moved_to(realm);
+            self.take_access(moved.ok_or_else(|| refusal(what, RIGHTS))?);
+        }
+        Ok(())
+    }
+
+    /// Its shared subscriptions have copies of the access, so it joins them again.
+    fn take_access(&mut self, access: Access) {
+        self.protocol.set_access(access);
+        for subscription in &self.protocol.session().shared {
+            shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
+        }
+    }
+
+    /// Takes no publish until the earlier ones are stored. A frame is delivered topic by topic, so
+    /// a message on the new route could else overtake one on the old route.
+    pub(super) fn wait_for_old_routes(&mut self) {
+        let site = self.hub.site.clone();
+        let stored = async move { drop(within(OLD_ROUTES_TIMEOUT, site.flush()).await) };
+        self.blocked.subscriber = Some(Box::pin(stored));
+    }
+}

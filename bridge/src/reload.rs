@@ -1,0 +1,73 @@
+//! New settings for a door that runs: they are prepared beside the old ones, and then committed.
+
+use std::sync::Arc;
+
+use door::{BindError, Endpoint, ListenerPlan, lock};
+use routes::Routes;
+use smol::future::Boxed;
+
+use crate::{Bridge, BridgeConfig, ClientDoor, StartError, create_topics, listener};
+
+/// Settings whose routes are compiled and whose ports are open. Dropped, it changes nothing.
+pub struct PreparedBridge {
+    config: BridgeConfig,
+    routes: Arc<Routes>,
+    listeners: ListenerPlan<ClientDoor>,
+}
+
+impl PreparedBridge {
+    /// The new listeners that cannot be opened. A commit goes on without them.
+    pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
+        self.listeners.new_failures()
+    }
+}
+
+pub(crate) fn routes_of(config: &BridgeConfig) -> Result<Arc<Routes>, StartError> {
+    let routes = Routes::compile(&config.site_name, &config.routes)?;
+    let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
+    Ok(Arc::new(routes))
+}
+
+impl Bridge {
+    /// Compiles the routes and opens the new listeners. The site's name and the accounts stay as
+    /// they are. It may block.
+    pub fn prepare(&self, config: &BridgeConfig) -> Result<PreparedBridge, StartError> {
+        let old = self.hub.config.get();
+        let config = BridgeConfig {
+            site_name: old.site_name.clone(),
+            accounts: old.accounts.clone(),
+            ..config.clone()
+        };
+        Ok(PreparedBridge {
+            routes: routes_of(&config)?,
+            listeners: listener::bind(&self.listeners, &config.mqtt, &self.gate),
+            config,
+        })
+    }
+
+    /// Switches to the settings that were prepared last, within this call. The future then gives
+    /// the topics of the routes their settings.
+    ///
+    /// A connection ends only if its listener is gone, or would not let its client in any more.
+    pub fn commit(&self, prepared: PreparedBridge) -> Boxed<()> {
+        let (hub, rate) = (self.hub.clone(), prepared.config.mqtt.connects_per_s_max);
+        if rate != hub.config.get().mqtt.connects_per_s_max {
+            self.gate.set_rate(rate);
+        }
+        // The listeners come first, because connections look at theirs when the settings change.
+        self.listen(prepared.listeners);
+        hub.set_config(prepared.config, prepared.routes);
+        Box::pin(async move { create_topics(&hub).await })
+    }
+
+    /// Serves these listeners and no others, unless the door has stopped.
+    pub(crate) fn listen(&self, plan: ListenerPlan<ClientDoor>) {
+        let Some(alive) = lock(&self.alive).clone() else {
+            return;
+        };
+        self.listeners.commit(plan, |listener, socket| {
+            let accept = listener::accept(self.hub.clone(), socket, listener, alive.clone());
+            self.hub.site.spawn("MQTT listener", accept)
+        });
+    }
+}

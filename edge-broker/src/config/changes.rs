@@ -1,0 +1,234 @@
+//! The differences between two configurations, and the part of them that a reload applies. Pure.
+
+use admin::api::{KeyChange, SettingSource};
+use settings::{Kind, parse_bytes};
+use toml::{Table, Value};
+
+use super::schema::{self, SECTIONS, Schema, Section, UPLINK};
+use super::{Config, Place, Refused, check};
+
+impl Config {
+    /// The keys that say something else than in `before`, in the order of the file.
+    pub fn changes_since(&self, before: &Config) -> Vec<KeyChange> {
+        changes(&before.values, &self.values)
+    }
+
+    /// The keys that have changed in the file, and that a flag or a variable sets, with that.
+    pub fn overridden_since(&self, before: &Config) -> Vec<(String, &SettingSource)> {
+        let of_file = |config: &Config| check::check_with(&config.texts.file, "", None).values;
+        let with_source = |change: KeyChange| {
+            // A flag for the address of a door leaves only its first listener.
+            let (door, rest) = change.key.split_once(".listener[").unwrap_or_default();
+            let flag = self.overrides.get(&format!("{door}.listener[0].address"));
+            let is_flag = |it: &&SettingSource| matches!(it, SettingSource::Flag { .. });
+            let flag = flag.filter(|it| is_flag(it) && !rest.starts_with("0]"));
+            let source = self.overrides.get(&change.key).or(flag)?;
+            Some((change.key, source))
+        };
+        let changed = changes(&of_file(before), &of_file(self)).into_iter();
+        changed.filter_map(with_source).collect()
+    }
+
+    /// The configuration that runs after a reload: the keys that need a restart are as in
+    /// `running`. The others may contradict those.
+    pub fn applied_to(&self, running: &Config) -> Result<Config, Refused> {
+        let (mut values, mut lines) = (self.values.clone(), self.lines.clone());
+        let changes = self.changes_since(running).into_iter();
+        for change in changes.filter(|change| change.needs_restart) {
+            let (section, key) = change.key.split_once('.').unwrap_or_default();
+            let kept = running.values.get(section).and_then(|it| it.get(key));
+            let table = values.get_mut(section).and_then(Value::as_table_mut);
+            if let Some((table, kept)) = table.zip(kept) {
+                table.insert(key.to_owned(), kept.clone());
+            }
+            lines.remove(&change.key);
+            lines.extend(running.lines.get(&change.key).map(|at| (change.key, *at)));
+        }
+        let place = Place {
+            source: &self.source,
+            lines: &lines,
+            flagged_uplink: None,
+        };
+        let mut applied = Config::whole(values, &place, Vec::new(), self.overrides.clone())?;
+        applied.storage.dir.clone_from(&running.storage.dir);
+        applied.texts = self.texts.clone();
+        Ok(applied)
+    }
+}
+
+fn changes(before: &Table, after: &Table) -> Vec<KeyChange> {
+    let mut walk = Walk {
+        schema: SECTIONS,
+        found: Vec::new(),
+    };
+    walk.table("", "", before, after);
+    walk.uplinks(&items(before, UPLINK), &items(after, UPLINK));
+    walk.found
+}
+
+/// Goes through the sections of two sets of values, whose defaults are filled in.
+struct Walk {
+    schema: Schema,
+    found: Vec<KeyChange>,
+}
+
+impl Walk {
+    /// Compares two tables of a section. Their path ends with a dot, unless it is empty.
+    fn table(&mut self, name: &str, path: &str, before: &Table, after: &Table) {
+        let schema = self.schema;
+        for section in schema.iter().filter(|it| it.name == name) {
+            for key in section.keys() {
+                let (from, to) = (before.get(key.name), after.get(key.name));
+                if !is_same(key.kind, from, to) {
+                    let needs_restart = section.needs_restart(key.name);
+                    self.add(format!("{path}{}", key.name), from, to, needs_restart);
+                }
+            }
+        }
+        for section in schema {
+            let (parent, last) = section.name.rsplit_once('.').unwrap_or(("", section.name));
+            let path = format!("{path}{last}");
+            match (before.get(last), after.get(last)) {
+                _ if parent != name => {}
+                (Some(Value::Table(before)), Some(Value::Table(after))) => {
+                    self.table(section.name, &format!("{path}."), before, after);
+                }
+                _ => self.list(section, &path, &items(before, last), &items(after, last)),
+            }
+        }
+    }
+
+    /// Compares two lists. Their common end is left out, so one new table is one change.
+    fn list(&mut self, section: &Section, path: &str, before: &[&Table], after: &[&Table]) {
+        let ends = before.iter().rev().zip(after.iter().rev());
+        let common = ends.take_while(|(one, other)| one == other).count();
+        let (before, after) = (
+            &before[..before.len() - common],
+            &after[..after.len() - common],
+        );
+        for at in 0..before.len().max(after.len()) {
+            let path = format!("{path}[{at}]");
+            match (before.get(at), after.get(at)) {
+                (Some(from), Some(to)) => self.table(section.name, &format!("{path}."), from, to),
+                (from, to) => {
+                    let [from, to] = [from, to].map(|it| it.map(|it| given(section, it)));
+                    self.add(path, from.as_ref(), to.as_ref(), false);
+                }
+            }
+        }
+    }
+
+    /// Compares the uplinks by their names.
+    fn uplinks(&mut self, before: &[&Table], after: &[&Table]) {
+        let mut left: Vec<_> = before.iter().enumerate().collect();
+        for (at, to) in after.iter().enumerate() {
+            let is_it = |from: &Table| {
+                from.get("name") == to.get("name")
+                    && from.contains_key("mqtt") == to.contains_key("mqtt")
+            };
+            let path = format!("{UPLINK}[{at}]");
+            let Some(found) = left.iter().position(|(_, from)| is_it(from)) else {
+                self.add(path, None, Some(&name_and_server(to)), false);
+                continue;
+            };
+            self.schema = schema::of_uplink(|key| to.contains_key(key)).unwrap_or_default();
+            self.table(UPLINK, &format!("{path}."), left.remove(found).1, to);
+        }
+        for (at, from) in left {
+            let from = name_and_server(from);
+            self.add(format!("{UPLINK}[{at}]"), Some(&from), None, false);
+        }
+    }
+
+    fn add(&mut self, key: String, from: Option<&Value>, to: Option<&Value>, needs_restart: bool) {
+        let [from, to] = [from, to].map(|it| serde_json::to_value(it).unwrap_or_default());
+        self.found.push(KeyChange {
+            key,
+            from,
+            to,
+            needs_restart,
+        });
+    }
+}
+
+fn items<'t>(table: &'t Table, name: &str) -> Vec<&'t Table> {
+    let items = table.get(name).and_then(Value::as_array).into_iter();
+    items.flatten().filter_map(Value::as_table).collect()
+}
+
+/// Whether two values mean the same, as `"1KiB"` and `1024` do.
+fn is_same(kind: Kind, one: Option<&Value>, other: Option<&Value>) -> bool {
+    let is_size = matches!(kind, Kind::Bytes(..) | Kind::BytesAuto(..));
+    let number = |value: Option<&Value>| match value? {
+        Value::String(text) if is_size => parse_bytes(text).map(|bytes| bytes as f64),
+        Value::Integer(whole) => Some(*whole as f64),
+        other => other.as_float(),
+    };
+    one == other || number(one).is_some_and(|one| Some(one) == number(other))
+}
+
+/// A table without the keys that have their defaults.
+fn given(section: &Section, table: &Table) -> Value {
+    let (mut defaults, mut table) = (Table::new(), table.clone());
+    section.fill(&mut defaults);
+    table.retain(|key, value| defaults.get(key) != Some(value));
+    table.into()
+}
+
+fn name_and_server(uplink: &Table) -> Value {
+    let mut uplink = uplink.clone();
+    uplink.retain(|key, _| ["name", "mqtt", "kafka"].contains(&key));
+    uplink.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::ServeArgs;
+    use crate::config::Source;
+
+    fn config(text: &str) -> Config {
+        Config::from_text(text, &Source::BuiltIn, &ServeArgs::default()).unwrap()
+    }
+
+    fn changed(before: &str, after: &str) -> Vec<String> {
+        let changes = config(after).changes_since(&config(before)).into_iter();
+        let shown = |it: KeyChange| format!("{} {} {}", it.key, it.from, it.to);
+        changes.map(shown).collect()
+    }
+
+    #[test]
+    fn a_table_that_is_put_into_a_list_is_one_change() {
+        let [a, b, c] = ["a", "b", "c"].map(|it| format!("[[route]]\nfilter = '{it}'\n"));
+        let (short, long) = (format!("{a}{c}"), format!("{a}{b}{c}"));
+        assert_eq!(changed(&short, &long), [r#"route[1] null {"filter":"b"}"#]);
+        assert_eq!(changed(&long, &short), [r#"route[1] {"filter":"b"} null"#]);
+    }
+
+    #[test]
+    fn uplinks_are_compared_by_name_and_sizes_by_value() {
+        let uplink = |name, more| format!("[[uplink]]\nname = '{name}'\nkafka = 'k:1'\n{more}\n");
+        let before = uplink("a", "") + &uplink("b", "[storage]\ncache_bytes = 4194304");
+        let after = uplink("b", "tls.enabled = true");
+        let found = changed(&before, &after);
+        assert_eq!(found[0], "uplink[0].tls.enabled false true");
+        assert!(
+            found[1].starts_with("uplink[0] {") && found.len() == 2,
+            "{found:?}"
+        );
+    }
+
+    #[test]
+    fn a_reload_checks_the_new_keys_against_those_that_wait_for_a_restart() {
+        let running = config("");
+        let fresh = config("[storage]\nslice_bytes = '1MiB'\nbytes_max = '1GiB'");
+        let storage = fresh.applied_to(&running).unwrap().storage;
+        assert_eq!(
+            (storage.slice_bytes, storage.bytes_max),
+            (16 << 20, Some(1 << 30))
+        );
+        let fresh = config("[storage]\nslice_bytes = '1MiB'\nbytes_max = '8MiB'");
+        let refused = fresh.applied_to(&running).unwrap_err();
+        assert_eq!(refused.problems[0].key, "storage.bytes_max");
+    }
+}

@@ -1,0 +1,156 @@
+//! Chooses the configuration that a gateway starts with, and keeps `last-good.toml` for that.
+//!
+//! | The file | runs |
+//! |---|---|
+//! | is on trial, or was and has not changed since | the configuration from before the trial |
+//! | is wrong or empty, with `--last-good` | the last good one |
+//! | names a port or a certificate that is not to be had, with `--last-good` | the same, if it can |
+//! | any other | the file |
+//!
+//! A missing file of an uplink is no reason to go back, because messages would then go to a server
+//! that the operator has replaced. Neither is a missing file of users or rights.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use door::Endpoint;
+use host::failure::{Exit, Failure};
+
+use super::switch::cannot_open;
+use super::trial::{Trial, not_kept, write_durably};
+use crate::cli::ServeArgs;
+use crate::config::{Config, Refused, Source, Texts, data_dir_in};
+
+const FILE: &str = "last-good.toml";
+
+/// The configuration of a start.
+pub struct Choice {
+    pub config: Config,
+    /// The file that a reload reads.
+    pub source: Source,
+    /// The reason why that file does not run.
+    pub rejected: Option<Failure>,
+    /// The trial that is the reason.
+    pub trial: Option<Trial>,
+}
+
+/// Reads the file, and goes back to an earlier configuration where it has to.
+pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
+    let source = Source::find(args.common.config.as_deref());
+    let file = load(&source, args);
+    let (text, data) = match &file {
+        Ok(config) => (config.texts.file.clone(), config.storage.dir.clone()),
+        Err(_) => despite_mistakes(&source, args),
+    };
+    let earlier = |texts: Texts| {
+        let mut config =
+            Config::from_texts(texts.clone(), &source_of(&texts, &source, &data), args);
+        (config.iter_mut()).for_each(|config| config.storage.dir.clone_from(&data));
+        config.ok()
+    };
+    let trial = Trial::read(&data).filter(|it| !it.is_over || it.tried == text);
+    let (config, rejected, trial) = match trial
+        .and_then(|it| Some((earlier(it.before.clone())?, it)))
+    {
+        Some((config, trial)) => {
+            let trial = Trial {
+                tried: text,
+                ..trial
+            };
+            (config, Some(not_kept(&source)), Some(trial))
+        }
+        None => {
+            let copy = fs::read_to_string(data.join(FILE)).ok();
+            let (copy, rejected) = (copy.filter(|it| args.last_good && *it != text), Some(text));
+            let copy = copy.and_then(|file| earlier(Texts { file, rejected }));
+            let (config, rejected) = file_or_copy(file, copy)?;
+            (config, rejected, None)
+        }
+    };
+    Ok(Choice {
+        config,
+        source,
+        rejected,
+        trial,
+    })
+}
+
+/// The text of a wrong file, and its data folder.
+fn despite_mistakes(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
+    let text = source.path().filter(|it| it.is_file());
+    let text = text
+        .and_then(|_| source.read_leniently())
+        .unwrap_or_default();
+    let data = args.common.data.clone();
+    let data = data.unwrap_or_else(|| data_dir_in(&text, args));
+    (text, data)
+}
+
+/// The file whose lines an earlier configuration has.
+pub fn source_of(texts: &Texts, file: &Source, data: &Path) -> Source {
+    match texts.rejected {
+        Some(_) => Source::File(data.join(FILE)),
+        None => file.clone(),
+    }
+}
+
+fn file_or_copy(
+    file: Result<Config, Failure>,
+    copy: Option<Config>,
+) -> Result<(Config, Option<Failure>), Failure> {
+    match (file, copy) {
+        (Err(failure), Some(copy)) => Ok((copy, Some(failure))),
+        (Ok(file), Some(copy)) => Ok(match obstacle(&file) {
+            Some(failure) if obstacle(&copy).is_none() => (copy, Some(failure)),
+            _ => (file, None),
+        }),
+        (file, None) => Ok((file?, None)),
+    }
+}
+
+/// The first thing that keeps a valid configuration from opening its doors.
+fn obstacle(config: &Config) -> Option<Failure> {
+    let mqtt = config.bridge.mqtt.listener.iter();
+    let mqtt = mqtt.filter(|it| it.socket.is_empty());
+    let others = [
+        ("device.listener", &config.device.listener),
+        ("admin.http", &config.admin.http),
+    ];
+    let addresses = mqtt.map(|it| ("mqtt.listener", &it.address)).chain(others);
+    for (key, address) in addresses.filter(|(_, address)| !address.is_empty()) {
+        if let Err(error) = door::bind(key, address) {
+            return Some(cannot_open(config, &Endpoint::Tcp(address.clone()), &error));
+        }
+    }
+    let problems = config.certificate_problems();
+    (!problems.is_empty()).then(|| Refused { problems }.into())
+}
+
+/// Reads the file. A power cut in an editor may leave it empty, and that is valid TOML.
+fn load(source: &Source, args: &ServeArgs) -> Result<Config, Failure> {
+    let config = Config::load(args)?;
+    let is_empty = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
+    let has_copy = || {
+        let copy = despite_mistakes(source, args).1.join(FILE);
+        fs::metadata(copy).is_ok_and(|found| found.len() > 0)
+    };
+    if args.last_good && is_empty && has_copy() {
+        let fix = "write it again; for the defaults, a comment in it is enough";
+        return Err(Failure::new(Exit::CONFIG, format!("{source} is empty")).fix(fix));
+    }
+    Ok(config)
+}
+
+/// Keeps the text of a configuration that has run for long enough, unless it stands in for a
+/// rejected file or one of its listeners has no certificate.
+pub fn save(config: &Config) {
+    let (data, text) = (&config.storage.dir, &config.texts.file);
+    let is_there = fs::read_to_string(data.join(FILE)).is_ok_and(|copy| copy == *text);
+    if is_there || config.texts.rejected.is_some() || !config.certificate_problems().is_empty() {
+        return;
+    }
+    if let Err(error) = write_durably(data, FILE, text.as_bytes()) {
+        let file = data.join(FILE);
+        log::warn!("{} cannot be written: {error}", file.display());
+    }
+}

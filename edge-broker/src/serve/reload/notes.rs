@@ -1,0 +1,115 @@
+//! The words about a reload: its line in the log, and the consequences that its keys do not show.
+
+use std::path::Path;
+
+use admin::api::KeyChange;
+use admin::uplinks::UplinkConfig;
+use edge_site::{CENTRAL, CursorStart};
+use host::units::show_bytes;
+
+use crate::config::Config;
+use crate::serve::switch::{Gateway, Prepared};
+
+/// The notes about the move from `old` to `new`.
+pub(super) fn of(
+    gateway: &Gateway,
+    prepared: &Prepared,
+    old: &Config,
+    new: &Config,
+) -> Vec<String> {
+    let overridden = new.overridden_since(old).into_iter();
+    let overridden =
+        overridden.map(|(key, by)| format!("{key} has changed in the file, but {by} wins"));
+    let mut notes: Vec<_> = overridden.collect();
+    if new.changes_since(old).is_empty() {
+        return notes;
+    }
+    notes.extend(new.uplinks.iter().filter_map(|it| of_uplink(it, old)));
+    let is_gone = |it: &&UplinkConfig| named(new, it.name()).is_none();
+    notes.extend(old.uplinks.iter().filter(is_gone).map(of_removed_uplink));
+    let lines = new.device.serial.iter();
+    let lines = lines.filter(|it| !it.path.is_empty() && !old.device.serial.contains(it));
+    let missing = lines.filter(|it| !Path::new(&it.path).exists());
+    notes.extend(missing.map(|it| format!("{} is not there, and is opened once it is", it.path)));
+    let closed = prepared.kafka.left_out.iter();
+    notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));
+    let bytes_max = prepared.store.store.bytes_max;
+    if bytes_max < gateway.app.site.current_config().store.bytes_max {
+        let size = show_bytes(bytes_max);
+        notes.push(format!(
+            "the log shrinks to {size}, and the messages that go do not return"
+        ));
+    }
+    if gateway.has_peers() {
+        notes.push(OTHER_GATEWAYS.to_owned());
+    }
+    notes
+}
+
+const OTHER_GATEWAYS: &str = "the other gateways of the site have files of their own, so reload \
+                              them, too; uplinks and [topics] count as the leader has them";
+
+fn named<'c>(config: &'c Config, name: &str) -> Option<&'c UplinkConfig> {
+    config.uplinks.iter().find(|it| it.name() == name)
+}
+
+/// The first message of an uplink that is new, or that has another server.
+fn of_uplink(uplink: &UplinkConfig, old: &Config) -> Option<String> {
+    let (name, servers) = (uplink.name(), uplink.addresses().join(", "));
+    let first = match named(old, name) {
+        Some(before) if before.addresses() == uplink.addresses() => return None,
+        Some(before) => format!(
+            "the first message that {} lacks",
+            before.addresses().join(", ")
+        ),
+        None if name == CENTRAL => "the oldest message that no central has got".to_owned(),
+        None if uplink.settings.start == CursorStart::Now => {
+            "the next message, or where an uplink of this name has stopped".to_owned()
+        }
+        None => "the oldest message, or where an uplink of this name has stopped".to_owned(),
+    };
+    Some(format!("{name} at {servers} starts at {first}"))
+}
+
+fn of_removed_uplink(uplink: &UplinkConfig) -> String {
+    match uplink.name() {
+        CENTRAL => "messages are no longer kept for central".to_owned(),
+        name => format!("messages are kept for {name} until: edge-broker uplink forget {name}"),
+    }
+}
+
+/// With `site.referee = "auto"`, the referee comes and goes with central.
+pub(super) fn referee_change(prepared: &Prepared) -> Option<KeyChange> {
+    let name = |has_one| if has_one { "central" } else { "none" };
+    prepared.changes_referee.then(|| KeyChange {
+        key: "site.referee".to_owned(),
+        from: name(prepared.store.referee).into(),
+        to: name(!prepared.store.referee).into(),
+        needs_restart: true,
+    })
+}
+
+/// The line in the log, for those who sent SIGHUP.
+pub(super) fn log_line(config: &Config, changes: &[KeyChange]) -> String {
+    let keys = |words: &str, needs_restart: bool| {
+        let changes = changes
+            .iter()
+            .filter(|it| it.needs_restart == needs_restart);
+        let keys = Vec::from_iter(changes.map(|it| it.key.as_str())).join(", ");
+        if keys.is_empty() {
+            keys
+        } else {
+            format!("; {words} {keys}")
+        }
+    };
+    let modules = config.log.modules.iter();
+    let modules = modules.map(|(module, level)| format!(", {module} {level}"));
+    format!(
+        "configuration read again ({}): log levels are {}{}{}{}",
+        config.source,
+        config.log.level,
+        modules.collect::<String>(),
+        keys("restart the gateway for", true),
+        keys("changed now:", false),
+    )
+}

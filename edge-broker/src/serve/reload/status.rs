@@ -1,0 +1,187 @@
+//! The configuration in the report: whether the file is the one that runs, and the two alarms.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use admin::api::{ConfigState, KeyChange, LastReload};
+use admin::report::{Alarm, Report};
+use admin::{Part, Snapshot};
+use alarm_codes::AlarmCode;
+use door::{Live, Stamp, lock, wall_ms};
+use host::failure::Failure;
+use smol::future::Boxed;
+
+use crate::cli::ServeArgs;
+use crate::config::{Config, Source};
+use crate::serve::last_good::Choice;
+use crate::serve::trial::Trial;
+
+/// The state of the configuration after the start or a reload.
+#[derive(Clone)]
+pub(super) struct State {
+    /// The file that a reload reads.
+    pub source: Source,
+    pub running: Arc<Config>,
+    /// The keys that wait for a restart.
+    pub pending: Vec<String>,
+    /// It stands from a refusal to the next reload that is not refused.
+    pub rejected: Option<Alarm>,
+    /// The trial that runs, or that went back and whose file has not been replaced.
+    pub trial: Option<Trial>,
+    pub trial_ends: Option<Instant>,
+    pub last: Option<LastReload>,
+}
+
+/// Adds that state to each report.
+pub struct StatusPart {
+    pub args: ServeArgs,
+    state: Live<State>,
+    /// The last comparison of the file with what runs, and what it was made for.
+    compared: Mutex<Option<(Seen, bool)>>,
+}
+
+/// The version of the state, and the stamp of the file.
+type Seen = (u64, Option<Stamp>);
+
+impl State {
+    /// Reads the file again. One that is gone is a mistake, and is not taken for the defaults.
+    pub fn read_file(&self, args: &ServeArgs) -> Result<Config, Failure> {
+        let source = self.source_now();
+        // A pipe can be read only once.
+        let is_pipe = |path: &Path| path.exists() && !path.is_file() && !path.is_dir();
+        Ok(match source.path().is_some_and(is_pipe) {
+            true => Config::from_texts(self.running.texts.clone(), &source, args)?,
+            false => Config::from_text(&source.read()?, &source, args)?,
+        })
+    }
+
+    /// The machine may have got a file since the gateway started without one.
+    fn source_now(&self) -> Source {
+        match &self.source {
+            Source::BuiltIn => Source::find(None),
+            source => source.clone(),
+        }
+    }
+
+    /// Notes the configuration that runs from now on, and the changes that have led to it.
+    pub fn set_running(&mut self, config: Config, changes: &[KeyChange]) {
+        let pending = changes.iter().filter(|change| change.needs_restart);
+        self.pending = pending.map(|change| change.key.clone()).collect();
+        self.running = Arc::new(config);
+    }
+
+    /// Raises `config.rejected`, with the first mistake and its line.
+    pub fn reject(&mut self, failure: &Failure) {
+        let mut problems = failure.message.split("\nerror: ");
+        let first = problems.next().and_then(|problem| problem.lines().next());
+        let more = match problems.count() {
+            0 => String::new(),
+            count => format!(" (and {count} more)"),
+        };
+        let runs = match self.running.texts.rejected {
+            Some(_) => "last-good.toml runs in its place",
+            None => "the settings from before run",
+        };
+        let first = first.unwrap_or_default();
+        let message = format!("the configuration was not taken, and {runs}: {first}{more}");
+        let fix = match failure.fixes.as_slice() {
+            [fix] if fix.contains("reload") => fix.clone(),
+            _ => "see edge-broker reload --dry-run, mend that, and run edge-broker reload".into(),
+        };
+        self.rejected = Some(Alarm::new(
+            AlarmCode::ConfigRejected,
+            wall_ms(),
+            message,
+            fix,
+        ));
+    }
+
+    pub fn trial_left_s(&self) -> Option<u64> {
+        let left = self.trial_ends?.saturating_duration_since(Instant::now());
+        Some(left.as_millis().div_ceil(1000) as u64)
+    }
+
+    fn pending_alarm(&self, now_ms: i64) -> Option<Alarm> {
+        let keys = Some(self.pending.join(", ")).filter(|keys| !keys.is_empty())?;
+        let message = format!("the configuration has changes that need a restart: {keys}");
+        let fix = "restart the gateway, or take those keys back and run edge-broker reload";
+        Some(Alarm::new(AlarmCode::ConfigPending, now_ms, message, fix))
+    }
+}
+
+impl StatusPart {
+    /// Begins with the configuration of the start.
+    pub fn new(args: &ServeArgs, choice: Choice) -> StatusPart {
+        let mut state = State {
+            source: choice.source,
+            running: Arc::new(choice.config),
+            pending: Vec::new(),
+            rejected: None,
+            trial: choice.trial,
+            trial_ends: None,
+            last: None,
+        };
+        if let Some(failure) = &choice.rejected {
+            failure.report();
+            state.reject(failure);
+        }
+        StatusPart {
+            args: args.clone(),
+            state: Live::new(state),
+            compared: Mutex::default(),
+        }
+    }
+
+    /// The configuration that runs.
+    pub fn running(&self) -> Arc<Config> {
+        self.state.get().running.clone()
+    }
+
+    /// The file that a reload reads.
+    pub fn source(&self) -> Source {
+        self.state.get().source.clone()
+    }
+
+    pub(super) fn state(&self) -> State {
+        State::clone(&self.state.get())
+    }
+
+    pub(super) fn set(&self, state: State) {
+        self.state.set(state);
+    }
+
+    /// Whether the file has the settings that run. It is read only after it has changed.
+    fn is_current(&self) -> bool {
+        let (version, state) = (self.state.version(), self.state.get());
+        let source = state.source_now();
+        let stamp = source.path().and_then(|it| Stamp::of(it.to_str()?));
+        let mut compared = lock(&self.compared);
+        compared.take_if(|(seen, _)| *seen != (version, stamp));
+        let compare = || {
+            let is_same = |file: Config| file.changes_since(&state.running).is_empty();
+            let is_same = state.read_file(&self.args).is_ok_and(is_same);
+            ((version, stamp), is_same && state.pending.is_empty())
+        };
+        compared.get_or_insert_with(compare).1
+    }
+}
+
+impl Part for StatusPart {
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        let state = self.state.get();
+        report.config = Some(ConfigState {
+            source: state.source.to_string(),
+            is_current: self.is_current(),
+            pending: state.pending.clone(),
+            trial_left_s: state.trial_left_s(),
+            last_reload: state.last,
+        });
+        report.alarms.extend(state.rejected.clone());
+        report.alarms.extend(state.pending_alarm(report.time_ms));
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async {})
+    }
+}

@@ -1,0 +1,195 @@
+//! Moves all parts of a running gateway to another configuration.
+//!
+//! ```text
+//! prepare: read files, open ports ─▶ commit: uplinks stop ─▶ log ─▶ doors ─▶ uplinks start
+//! ```
+//! All that can fail is in the first step, which changes nothing. Both steps block their thread.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::report::Doors;
+use admin::uplinks::UplinkConfig;
+use admin::{Admin, App, Current};
+use bridge::PreparedBridge;
+use device_door::PreparedDevices;
+use door::{BindError, Endpoint, within};
+use edge_site::{AckLevel, SiteConfig};
+use host::bind_failure::cannot_listen;
+use host::failure::{Exit, Failure};
+use host::machine;
+use kafka_door::PreparedKafka;
+use smol::Task;
+use users::PreparedUsers;
+
+use super::start::kafka_config;
+use crate::config::{Config, Disk, site_config, wear_budget};
+
+/// A reload waits this long for the topics of its routes. Later ones come with their first message.
+const TOPICS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The parts that follow a reload.
+pub struct Gateway {
+    pub app: Arc<App>,
+    admin: Arc<Admin>,
+    /// It may wait for a leader, and must not apply its rules after newer ones.
+    forward_rules: Task<()>,
+}
+
+/// A configuration whose files are read and whose ports are open. Dropped, it changes nothing.
+pub struct Prepared {
+    users: Option<PreparedUsers>,
+    bridge: PreparedBridge,
+    pub kafka: PreparedKafka,
+    devices: PreparedDevices,
+    admin: Option<admin::Prepared>,
+    pub store: SiteConfig,
+    wear_budget: String,
+    /// The site would get a referee, or lose it. That is left to a restart, because its gateways
+    /// may be in the middle of deciding who goes on alone.
+    pub changes_referee: bool,
+    /// The listeners that cannot be opened. A commit goes on without them.
+    pub failures: Vec<Failure>,
+}
+
+impl Gateway {
+    /// Takes the parts that have just started.
+    pub fn new(app: Arc<App>, admin: Arc<Admin>) -> Gateway {
+        let forward_rules = app.kafka.apply_forward_rules();
+        Gateway {
+            app,
+            admin,
+            forward_rules,
+        }
+    }
+
+    /// Whether other gateways share its log.
+    pub fn has_peers(&self) -> bool {
+        self.app.site.members().list.len() > 1
+    }
+
+    /// Prepares the move from `old` to `new`.
+    pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Failure> {
+        let app = &self.app;
+        let bridge = app.bridge.prepare(&new.bridge);
+        let bridge = bridge.map_err(|error| Failure::new(Exit::CONFIG, error.to_string()))?;
+        let kafka = app.kafka.prepare(kafka_config(new, &app.site, &app.users)?);
+        let devices = app.devices.prepare(&new.device, new.acknowledges_central());
+        let unbound = bridge.failures().chain(kafka.failures());
+        let unbound = unbound.chain(devices.failures());
+        let mut failures: Vec<_> = unbound.map(|it| cannot_open(new, it.0, it.1)).collect();
+        let admin = self.admin.prepare(&new.admin);
+        let admin = admin.map_err(|it| failures.push(for_file(it, "--admin", "admin.http")));
+        let (bytes, _) = machine::filesystem(&new.storage.dir).unwrap_or_default();
+        let medium = machine::medium(&new.storage.dir);
+        let wear_budget = wear_budget(&new.storage, &medium).words;
+        let mut store = site_config(new, &Disk { bytes, medium });
+        let changes_referee =
+            self.has_peers() && store.referee != app.site.current_config().referee;
+        store.referee ^= changes_referee;
+        let mqtt = &new.bridge.mqtt;
+        Ok(Prepared {
+            users: (*mqtt != old.bridge.mqtt).then(|| PreparedUsers::read(mqtt)),
+            admin: admin.ok(),
+            bridge,
+            kafka,
+            devices,
+            store,
+            wear_budget,
+            changes_referee,
+            failures,
+        })
+    }
+
+    /// Moves from `old` to `new`, as it was prepared last.
+    pub async fn commit(&mut self, prepared: Prepared, old: &Config, new: &Config) {
+        let app = self.app.clone();
+        // An MQTT uplink tells its broker the size of the largest packet when it connects.
+        let has_same_size = old.bridge.mqtt.packet_bytes_max == new.bridge.mqtt.packet_bytes_max;
+        let stays =
+            |it: &UplinkConfig| new.uplinks.contains(it) && (has_same_size || it.kafka().is_some());
+        app.uplinks.retire(stays).await;
+        if !prepared.changes_referee {
+            app.membership.set_central(&new.central);
+        }
+        if let Err(error) = app.site.reload(&prepared.store).await {
+            log::error!("the log keeps its settings: {error}");
+        }
+        app.kafka.commit(prepared.kafka);
+        switch_mqtt(app.clone(), prepared.users, prepared.bridge).await;
+        app.devices.commit(prepared.devices).await;
+        if let Some(admin) = prepared.admin {
+            self.admin.commit(admin).await;
+        }
+        self.forward_rules = app.kafka.apply_forward_rules();
+        app.uplinks.complete(&new.uplinks, &app.bridge);
+        self.publish(new, prepared.wear_budget);
+    }
+
+    /// Gives the admin server the facts about the configuration that runs now.
+    pub fn publish(&self, config: &Config, wear_budget: String) {
+        let app = &self.app;
+        let (mqtt, kafka) = (app.bridge.addresses(), app.kafka.listeners());
+        let devices = app.devices.addresses();
+        let mut routes = config.bridge.routes.iter();
+        let wants_site = routes.find(|route| route.ack == AckLevel::Site);
+        app.set_current(Current {
+            settings: config.settings(),
+            wear_budget,
+            wants_site: wants_site.map(|route| route.filter.clone()),
+            doors: Doors {
+                mqtt: mqtt.iter().map(|(at, _)| at.to_string()).collect(),
+                kafka: kafka.iter().map(|one| one.address.to_string()).collect(),
+                device: devices.iter().map(ToString::to_string).collect(),
+                http: self.admin.http(),
+                ..self.admin.doors.clone()
+            },
+        });
+    }
+}
+
+/// Switches on the thread of the connections, so that none of them sees the new files of users
+/// together with the old listeners.
+async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: PreparedBridge) {
+    let switch = async move {
+        users.into_iter().for_each(|users| app.users.commit(users));
+        within(TOPICS_TIMEOUT, app.bridge.commit(bridge)).await;
+    };
+    smol::spawn(switch).await;
+}
+
+/// The reason why a listener of a configuration cannot be opened, with the line that names it.
+pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> Failure {
+    let (door, settings) = (error.key.split('.').next(), config.settings());
+    let names_it = |it: &&admin::api::Setting| {
+        let value = it.value.as_str().map(|it| it.trim_start_matches('@'));
+        it.key.split('.').next() == door && value == Some(&error.address)
+    };
+    let setting = settings.iter().rfind(names_it);
+    let key = setting.map_or(error.key, |it| &it.key);
+    let mut failure = match endpoint {
+        Endpoint::Tcp(_) => for_file(cannot_listen(error, "--flag", 0), "--flag", key),
+        _ => {
+            let text = format!("cannot listen at {}: {}", error.address, error.error);
+            let fix = format!("set {key} to a free name in a folder that the gateway may write to");
+            Failure::new(Exit::UNAVAILABLE, text).fix(fix)
+        }
+    };
+    if let Some(setting) = setting {
+        let place = setting.source.to_string();
+        failure.message = format!("{}: {}", door::escape(&place), failure.message);
+    }
+    failure
+}
+
+/// Puts the key in the place of the flag in the remedies, since a running gateway takes no flags.
+fn for_file(mut failure: Failure, flag: &str, key: &str) -> Failure {
+    if failure.fixes.pop_if(|fix| fix.contains(flag)).is_none() {
+        return failure;
+    }
+    let failure = failure.fix(format!("give {key} a free address of this machine"));
+    match failure.message.contains("another door") {
+        true => failure.fix("to hand a port from one door to another, free it by a reload first"),
+        false => failure,
+    }
+}
