@@ -26,6 +26,8 @@ TRIPLES = [
     "arm-unknown-linux-musleabihf",
 ]
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
+# The data of a crate's tests, and the GPL that zstd offers beside the BSD licence that we take.
+NOT_OURS = ("tests/", "zstd/COPYING")
 UPLOT = PROJECT / "edge-broker/admin/page/uplot"
 
 Json = dict[str, Any]
@@ -91,7 +93,7 @@ def licence_texts(package: Json, licence: str) -> list[str]:
         file
         for file in sorted(folder.rglob("*"))
         if LICENCE_FILE.match(file.name) and file.is_file() and file.suffix != ".rs"
-        if "tests" not in file.relative_to(folder).parts
+        if not str(file.relative_to(folder)).startswith(NOT_OURS)
     ]
     if files:
         return [read(file) for file in files]
