@@ -48,9 +48,10 @@ const ARROWS: &[(&str, &str)] = &[
         "device-door",
         "bridge door edge-site firmware-client host settings users",
     ),
+    ("backup", "door edge-log edge-site host membership"),
     (
         "admin",
-        "alarm-codes bridge cloud-sync device-door door edge-site host kafka-door \
+        "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
          kafka-wire membership settings uplink users",
     ),
     ("load-generator", "door"),
@@ -75,6 +76,7 @@ const CORES: &[&str] = &[
     "bridge/src/upstream/mapping",
     "bridge/src/upstream/session",
     "bridge/src/upstream/settings",
+    "edge-broker/backup/src/coverage",
     "edge-broker/door/src/access",
     "edge-broker/door/src/certificate",
     "edge-broker/door/src/websocket/frames",

@@ -1,0 +1,241 @@
+//! Reads a backup part by part, and refuses one that is cut, damaged or contradicts itself.
+//!
+//! A backup may be hostile. It gets no memory beyond one part and its state, and the state has a
+//! limit that follows from the machine's memory.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use edge_log::Entry;
+use edge_site::state::{PartitionState, State};
+use edge_site::{CursorKind, is_internal};
+use host::failure::{Exit, Failure};
+use host::machine;
+use host::units::show_bytes;
+use serde::Serialize;
+
+use crate::Progress;
+use crate::coverage::Coverage;
+use crate::files::{self, FILES_MAX};
+use crate::format::{self, Fault, Kind, PartReader};
+use crate::manifest::{Count, Manifest, Summary};
+
+/// A decoded state takes at most about so many bytes of memory for each stored one.
+const STATE_GROWTH_MAX: u64 = 48;
+/// The limit for the state where the machine has much memory, or does not tell.
+const STATE_BYTES_MAX: u64 = 256 << 20;
+/// No index, term or offset comes near this, so that a jump cannot overflow.
+const NUMBER_MAX: u64 = 1 << 61;
+/// Kafka's limit for the name of a topic.
+const TOPIC_BYTES_MAX: usize = 249;
+
+const OUT_OF_PLACE: &str = "a part is out of place";
+
+/// All that a backup holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Contents {
+    /// Its gateway and its amounts.
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// The ordinary topics, by name.
+    pub topics: Vec<TopicCount>,
+    /// The names of its files.
+    pub files: Vec<String>,
+    /// The messages that waited for an uplink when it was made.
+    pub waiting: Vec<Waiting>,
+}
+
+/// A topic in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct TopicCount {
+    /// Its name.
+    pub name: String,
+    /// Its messages in the backup.
+    pub messages: u64,
+}
+
+/// The messages of one partition that an uplink lacked.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Waiting {
+    /// The name of the uplink.
+    pub uplink: String,
+    /// Whether it sends to Kafka, which can be read back.
+    pub is_kafka: bool,
+    /// The local topic.
+    pub topic: String,
+    /// Its partition.
+    pub partition: u32,
+    /// The first offset that the uplink lacked.
+    pub from_offset: i64,
+    /// The number of messages from there on.
+    pub messages: u64,
+}
+
+/// The next thing in a backup, after its state.
+pub enum Piece {
+    File(String, Bytes),
+    Frames(Vec<Entry>),
+    End(Box<Contents>),
+}
+
+/// A backup whose manifest and state are read.
+pub struct Archive<R> {
+    parts: PartReader<R>,
+    pub manifest: Manifest,
+    pub state: State,
+    pub coverage: Coverage,
+    files: Vec<String>,
+}
+
+/// Reads a whole backup, and says what it holds.
+pub fn check(input: impl Read, progress: Progress<'_>) -> Result<Contents, Failure> {
+    let mut archive = Archive::open(input)?;
+    loop {
+        if let Piece::End(contents) = archive.next(progress)? {
+            return Ok(*contents);
+        }
+    }
+}
+
+impl<R: Read> Archive<R> {
+    pub fn open(input: R) -> Result<Self, Failure> {
+        let mut parts = PartReader::begin(input)?;
+        let manifest = serde_json::from_slice(&expect(&mut parts, Kind::Manifest)?);
+        let manifest: Manifest = manifest.or(Err(parts.damaged("the manifest is not valid")))?;
+        check_memory(manifest.state_bytes)?;
+        let mut bytes = Vec::new();
+        while (bytes.len() as u64) < manifest.state_bytes {
+            bytes.extend_from_slice(&expect(&mut parts, Kind::State)?);
+        }
+        let newer = |_| Fault::Newer(format!("version {}", manifest.about.version));
+        let state = State::decode(&bytes).map_err(newer)?;
+        if manifest.store_id == 0 || !is_possible(&state) {
+            return Err(parts.damaged("the state is not valid").into());
+        }
+        Ok(Archive {
+            coverage: Coverage::of(&state, manifest.about.state_only),
+            files: Vec::new(),
+            parts,
+            manifest,
+            state,
+        })
+    }
+
+    pub fn next(&mut self, progress: Progress<'_>) -> Result<Piece, Fault> {
+        progress(self.parts.bytes, self.manifest.estimated_bytes);
+        let (kind, content) = self.parts.next()?;
+        let piece = match kind {
+            Kind::File => self.file(content),
+            Kind::Frames => self.frames(content),
+            Kind::End => {
+                self.parts.expect_end()?;
+                self.end(&content)
+            }
+            _ => Err(OUT_OF_PLACE),
+        };
+        piece.map_err(|why| self.parts.damaged(why))
+    }
+
+    fn file(&mut self, part: Bytes) -> Result<Piece, &'static str> {
+        let file = format::decode_file(part).filter(|(name, _)| files::is_allowed(name));
+        let (name, content) = file.ok_or("a file has a name that no backup may have")?;
+        // The order shows that no name comes twice.
+        if self.files.len() >= FILES_MAX || self.files.last().is_some_and(|last| *last >= name) {
+            return Err("the files are too many, or out of order");
+        }
+        self.files.push(name.clone());
+        Ok(Piece::File(name, content))
+    }
+
+    fn frames(&mut self, mut part: Bytes) -> Result<Piece, &'static str> {
+        let mut entries = Vec::new();
+        while !part.is_empty() {
+            let entry = format::decode_frame(&mut part).ok_or("a frame is cut short")?;
+            self.coverage.handle_frame(&entry)?;
+            entries.push(entry);
+        }
+        Ok(Piece::Frames(entries))
+    }
+
+    fn end(&mut self, part: &[u8]) -> Result<Piece, &'static str> {
+        let count: Count = serde_json::from_slice(part).or(Err("the end mark is not valid"))?;
+        if count != self.coverage.finish(count.damaged_places) {
+            return Err("it has other messages than its end mark says");
+        }
+        let (about, bytes) = (self.manifest.about.clone(), self.parts.bytes);
+        Ok(Piece::End(Box::new(Contents {
+            summary: Summary {
+                about,
+                count,
+                bytes,
+            },
+            topics: self.topics(),
+            files: std::mem::take(&mut self.files),
+            waiting: self.waiting(),
+        })))
+    }
+
+    fn topics(&self) -> Vec<TopicCount> {
+        let counts = self.coverage.messages_by_topic();
+        let topics = self.state.topics.iter();
+        let ordinary = topics.filter(|(_, topic)| !is_internal(&topic.name));
+        let counted = ordinary.map(|(id, topic)| TopicCount {
+            name: topic.name.clone(),
+            messages: counts.get(id).copied().unwrap_or(0),
+        });
+        sorted(counted.collect())
+    }
+
+    fn waiting(&self) -> Vec<Waiting> {
+        let undelivered = self.state.undelivered(self.manifest.has_central);
+        let named = undelivered.into_iter().filter_map(|it| {
+            Some(Waiting {
+                is_kafka: it.kind == CursorKind::Kafka,
+                topic: self.state.topics.get(&it.partition.topic)?.name.clone(),
+                partition: it.partition.partition,
+                from_offset: it.from,
+                messages: it.count,
+                uplink: it.uplink,
+            })
+        });
+        sorted(named.collect())
+    }
+}
+
+fn expect(parts: &mut PartReader<impl Read>, wanted: Kind) -> Result<Bytes, Fault> {
+    match parts.next()? {
+        (kind, content) if kind == wanted => Ok(content),
+        _ => Err(parts.damaged(OUT_OF_PLACE)),
+    }
+}
+
+fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
+    items.sort_unstable();
+    items
+}
+
+fn check_memory(state_bytes: u64) -> Result<(), Failure> {
+    let memory = machine::memory_limit().map_or(u64::MAX, |limit| limit.bytes);
+    let bytes_max = STATE_BYTES_MAX.min(memory / STATE_GROWTH_MAX);
+    if state_bytes <= bytes_max {
+        return Ok(());
+    }
+    let (bytes, bytes_max) = (show_bytes(state_bytes), show_bytes(bytes_max));
+    let text = format!("the backup's state has {bytes}, and the memory here allows {bytes_max}");
+    Err(Failure::new(Exit::UNAVAILABLE, text).fix("use a machine with more memory"))
+}
+
+/// Whether a gateway can have had this state, as far as a restore relies on it.
+fn is_possible(state: &State) -> bool {
+    let is_offset = |offset: i64| (0..NUMBER_MAX.cast_signed()).contains(&offset);
+    let is_valid = |it: &PartitionState| {
+        let mut gaps = it.gaps.iter();
+        let is_ordered = it.gaps.is_sorted_by(|earlier, later| earlier.1 <= later.0);
+        (is_offset(it.end) && (0..=it.end).contains(&it.start))
+            && (is_ordered && gaps.all(|&(from, to)| is_offset(from) && is_offset(to) && from < to))
+    };
+    let mut topics = state.topics.values();
+    (1..NUMBER_MAX).contains(&state.applied_index)
+        && state.applied_term < NUMBER_MAX
+        && topics.all(|it| it.name.len() <= TOPIC_BYTES_MAX && it.partitions.iter().all(is_valid))
+}

@@ -1,0 +1,130 @@
+//! Takes the state of an open log, with everything that was acknowledged.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use edge_site::state::State;
+use edge_site::{Level, Site, TopicId, is_internal};
+use host::failure::{Exit, Failure};
+
+use crate::coverage::Coverage;
+
+/// The bytes of unapplied entries that are read at a time.
+const READ_BYTES: usize = 1 << 20;
+
+/// The state, and the facts that a backup needs of it. The decoded state may be too large to copy.
+pub struct Captured {
+    pub state: Bytes,
+    pub index: u64,
+    pub store_id: u64,
+    pub coverage: Coverage,
+    pub topics: BTreeMap<TopicId, String>,
+    /// Its name in a site of several gateways.
+    pub member: Option<String>,
+    /// It has founded a site, and is the only member.
+    pub is_sole_member: bool,
+    pub has_sent_to_central: bool,
+    pub sessions: u64,
+    pub consumer_groups: u64,
+    /// Places that the disk lost, and that the ledger does not know of yet.
+    pub damaged_places: u64,
+    is_unused: bool,
+    is_complete: bool,
+    level: Level,
+}
+
+impl Captured {
+    fn of(state: &State, own_id: u64, state_only: bool) -> Captured {
+        let members = &state.members.list;
+        // A log that is opened after a loss draws a new id, which counts once it is in the state.
+        let store_id = match state.voters[..] {
+            [] if state.incarnation != 0 => state.incarnation,
+            [only] if members.len() == 1 => only,
+            _ => own_id,
+        };
+        let name = || members.get(&store_id).map(|it| it.name.clone());
+        let topics = state.topics.iter().map(|(id, it)| (*id, it.name.clone()));
+        let sessions = state.clients.iter().count() + state.sessions.iter().count();
+        Captured {
+            state: state.encode(),
+            index: state.applied_index,
+            store_id,
+            coverage: Coverage::of(state, state_only),
+            topics: topics.collect(),
+            member: (members.len() > 1).then(|| name().unwrap_or_default()),
+            is_sole_member: members.len() == 1,
+            has_sent_to_central: state.has_sent_to_central(),
+            sessions: sessions as u64,
+            consumer_groups: state.coordinated.groups.len() as u64,
+            damaged_places: 0,
+            is_unused: sessions == 0 && members.is_empty() && has_no_topics(state),
+            is_complete: state.voters.is_empty() || state.voters.contains(&store_id),
+            level: state.level,
+        }
+    }
+}
+
+/// Whether there are only internal topics, and nothing was ever written to them.
+fn has_no_topics(state: &State) -> bool {
+    state.topics.values().all(|topic| {
+        is_internal(&topic.name) && topic.partitions.iter().all(|marks| marks.end == 0)
+    })
+}
+
+/// Takes the state as it is now. Blocks.
+pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
+    let (own_id, opened) = (site.store_id(), site.open_report());
+    let asked = site.ask(move |state| Captured::of(state, own_id, state_only));
+    let mut captured = smol::block_on(asked).map_err(|_| stopping())?;
+    if captured.index < opened.checkpoint_index || captured.level > Level::NEWEST {
+        return Err(newer());
+    }
+    if !captured.is_complete {
+        let text = "this gateway does not have the whole log of its site";
+        return Err(Failure::refused(text).fix("make the backup at another gateway of the site"));
+    }
+    if captured.member.is_none() && captured.index < opened.last_index {
+        let state = with_last_entries(site, &captured.state)?;
+        captured = Captured::of(&state, own_id, state_only);
+    }
+    if captured.store_id != own_id {
+        captured.damaged_places = opened.lost.len() as u64;
+    }
+    Ok(captured)
+}
+
+/// Applies the entries that a disk without writes has left unapplied.
+fn with_last_entries(site: &Site, state: &[u8]) -> Result<State, Failure> {
+    let mut state = State::decode(state).map_err(|_| newer())?;
+    loop {
+        let entries = site.entries_behind(state.applied_index, READ_BYTES);
+        let entries = entries.map_err(|error| {
+            Failure::io(format!("the end of the log cannot be read: {error}")).fix("check the disk")
+        })?;
+        if entries.is_empty() {
+            return Ok(state);
+        }
+        for entry in entries {
+            let applied = state.apply(entry.index, entry.term, &entry.data);
+            applied.map_err(|_| newer())?;
+        }
+    }
+}
+
+/// Whether a log has no more than its first start gave it: no topic, user, message or session.
+pub fn is_unused(site: &Site) -> bool {
+    let opened = site.open_report();
+    let is_intact = opened.lost.is_empty() && opened.previous_store_id.is_none();
+    is_intact && capture(site, true).is_ok_and(|it| it.is_unused && it.consumer_groups == 0)
+}
+
+/// The failure of a backup whose gateway stops.
+pub fn stopping() -> Failure {
+    Failure::new(Exit::NO_GATEWAY, "the gateway stopped during the backup")
+        .fix("run the backup again; it also works on a stopped gateway")
+}
+
+fn newer() -> Failure {
+    Failure::io("a newer version of edge-broker has written the log")
+        .fix("make the backup with that version")
+}

@@ -1,0 +1,58 @@
+//! The note of the last complete backup, which is a small file in the data folder.
+//!
+//! The command writes it once it has written the whole backup, whether the gateway runs or not.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::manifest::Summary;
+
+/// Its name.
+pub const FILE: &str = "last-backup.json";
+const FILE_BYTES_MAX: u64 = 4096;
+
+/// The last backup that was written to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LastBackup {
+    /// The wall clock at which it began.
+    pub time_ms: i64,
+    /// Its length.
+    pub bytes: u64,
+    /// It has no messages of ordinary topics.
+    pub state_only: bool,
+}
+
+impl LastBackup {
+    /// Its age at a wall clock. A clock that was set back makes it 0.
+    pub fn age_ms(&self, now_ms: i64) -> u64 {
+        now_ms.saturating_sub(self.time_ms).max(0).unsigned_abs()
+    }
+}
+
+/// The last backup of the gateway in a data folder; none if there was none.
+pub fn read(data: &Path) -> Option<LastBackup> {
+    let file = File::open(data.join(FILE)).ok()?.take(FILE_BYTES_MAX);
+    serde_json::from_str(&io::read_to_string(file).ok()?).ok()
+}
+
+/// Notes a backup, in a file that belongs to the owner of the data folder.
+pub fn write(data: &Path, summary: &Summary) -> io::Result<()> {
+    let last = LastBackup {
+        time_ms: summary.about.time_ms,
+        bytes: summary.bytes,
+        state_only: summary.about.state_only,
+    };
+    let folder = fs::metadata(data)?;
+    door::replace_file(&data.join(FILE), &serde_json::to_vec(&last)?, |file| {
+        if file.metadata()?.uid() != folder.uid() {
+            fchown(file, Some(folder.uid()), Some(folder.gid()))?;
+        }
+        file.sync_all()
+    })?;
+    File::open(data)?.sync_all()
+}

@@ -1,0 +1,38 @@
+//! Internal to edge-broker: backups of a gateway, their format, and their restoration.
+//!
+//! ```text
+//!  open log ─▶ capture ─▶ stream ═══ admin socket ═══▶ save ─▶ output: a file, or standard output
+//!
+//!  a file, or standard input ─▶ archive ─▶ restore ─▶ target: a new folder, or an empty one
+//! ```
+//! A backup is the state at one index and the frames up to it, as a joining gateway copies them.
+//! The module `format` has the parts of the stream, and docs/backup.md describes their layout.
+
+mod archive;
+mod capture;
+mod coverage;
+mod files;
+mod format;
+pub mod last;
+mod manifest;
+mod output;
+mod restore;
+mod save;
+mod stream;
+mod target;
+#[cfg(test)]
+mod tests;
+
+pub use archive::{Contents, TopicCount, Waiting, check};
+pub use capture::is_unused;
+pub use files::Configuration;
+pub use last::LastBackup;
+pub use manifest::{About, Count, Named, Summary};
+pub use output::Output;
+pub use restore::{Restored, restore};
+pub use save::save;
+pub use stream::{AskBackup, Order, Origin, start};
+pub use target::{Target, finish_restore};
+
+/// Hears how many bytes of a backup are done, and about how many it has.
+pub type Progress<'p> = &'p mut dyn FnMut(u64, u64);

@@ -1,0 +1,227 @@
+//! Fills a folder with the log and the files of a backup.
+
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use edge_log::{Checkpoint, DiskError, Import, PersistError, SledDisk, Store, StoreConfig};
+use edge_site::node_id;
+use edge_site::state::INCARNATION_JUMP;
+use host::failure::Failure;
+use serde::Serialize;
+
+use crate::archive::{Archive, Contents, Piece};
+use crate::files::{CONFIGURATION, LAST_GOOD, words};
+use crate::format::entry;
+use crate::target::Target;
+use crate::{Progress, last};
+
+/// The old gateway began a term with each start, and Kafka clients ignore a leader of an older one.
+const TERM_JUMP: u64 = 1 << 16;
+/// The most jumps of one restore, which keeps offsets exact in JavaScript.
+const JUMPS_MAX: i64 = 1 << 20;
+/// A clock that shows less was never set (2025-01-01).
+const CLOCK_SET_MS: i64 = 1_735_689_600_000;
+
+/// The outcome of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Restored {
+    /// The data folder.
+    pub data: PathBuf,
+    /// The node id of the restored gateway.
+    pub node: String,
+    /// It is another gateway than that of the backup.
+    pub as_new: bool,
+    /// The user that owns the folder.
+    pub owner: u32,
+    /// The distance between the end of each partition and its next offset.
+    pub offset_jump: i64,
+    /// The configuration of the backup, in the data folder.
+    pub configuration: Option<PathBuf>,
+    /// The backup.
+    pub backup: Contents,
+}
+
+/// Writes a backup beside its place. [`Target::commit`] then puts it there.
+pub fn restore(
+    input: impl Read,
+    target: &mut Target,
+    as_new: bool,
+    progress: Progress<'_>,
+) -> Result<Restored, Failure> {
+    let mut archive = Archive::open(input)?;
+    refuse_member(&archive, as_new)?;
+    let owner = target.choose_owner(archive.manifest.owner);
+    let jumps = jumps(archive.manifest.about.time_ms, door::wall_ms());
+    let folder = target.partial();
+    let (mut store, store_id) = new_store(folder, &archive, as_new, jumps)?;
+    let backup = fill(&mut archive, &mut store.import(0), folder, as_new, progress)?;
+    let checkpoint = checkpoint(archive, as_new.then_some(store_id), jumps);
+    let saved = store.end_import(&checkpoint);
+    store.close();
+    saved.map_err(|error| unwritten(folder, &disk_error(error)))?;
+    if !as_new && backup.summary.count.is_whole() {
+        last::write(folder, &backup.summary).map_err(|error| failed(folder, &error))?;
+    }
+    let has_configuration = backup.files.iter().any(|name| name == CONFIGURATION);
+    Ok(Restored {
+        data: target.folder().to_owned(),
+        node: node_id(store_id),
+        as_new,
+        owner,
+        offset_jump: i64::from(jumps) * INCARNATION_JUMP,
+        configuration: has_configuration.then(|| target.folder().join(CONFIGURATION)),
+        backup,
+    })
+}
+
+fn refuse_member<R>(archive: &Archive<R>, as_new: bool) -> Result<(), Failure> {
+    let (members, store_id) = (&archive.state.members, archive.manifest.store_id);
+    let site = &members.site_name;
+    if members.list.len() > 1 || archive.state.voters.iter().any(|id| *id != store_id) {
+        let name = members.list.get(&store_id).map_or("NAME", |it| &it.name);
+        let text = format!("a member of a site is not restored, and this is {name} of {site}");
+        return Err(Failure::refused(text)
+            .fix("the other gateways have the current log; at one of them: edge-broker site invite")
+            .fix(format!(
+                "then start this gateway, and run: edge-broker site join TOKEN --replaces {name}"
+            )));
+    }
+    if as_new && members.site_id != 0 {
+        let text = format!("--as-new cannot copy a gateway that has founded a site: {site}");
+        let fix = "restore it without --as-new, or use a gateway that never ran site invite";
+        return Err(Failure::refused(text).fix(fix));
+    }
+    Ok(())
+}
+
+/// The offsets jump once, and once more for each minute of the backup's age. They so pass those of
+/// a gateway that was restored from the same backup before, or that has had a loss since.
+pub fn jumps(backup_ms: i64, now_ms: i64) -> u32 {
+    let minutes = match backup_ms >= CLOCK_SET_MS {
+        true => now_ms.saturating_sub(backup_ms) / 60_000,
+        false => 0,
+    };
+    (1 + minutes).clamp(1, JUMPS_MAX) as u32
+}
+
+/// Makes an empty store, and returns it with its id.
+fn new_store<R>(
+    folder: &Path,
+    archive: &Archive<R>,
+    as_new: bool,
+    jumps: u32,
+) -> Result<(Store<SledDisk>, u64), Failure> {
+    let config = StoreConfig {
+        slice_bytes: archive.manifest.slice_bytes.clamp(1 << 20, 64 << 20),
+        bytes_max: 1 << 50,
+        free_bytes_min: 0,
+        ballast_bytes: 0,
+        ..StoreConfig::default()
+    };
+    let disk = SledDisk::open(folder, &config).map_err(|error| unwritten(folder, &error))?;
+    let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;
+    let store_id = match as_new {
+        true => recovery.store_id,
+        false => archive.manifest.store_id,
+    };
+    let term = archive.state.applied_term + TERM_JUMP + u64::from(jumps);
+    let assumed = store.assume_identity(store_id, term);
+    assumed.map_err(|error| unwritten(folder, &error))?;
+    Ok((store, store_id))
+}
+
+/// Writes the files and the frames.
+fn fill<R: Read>(
+    archive: &mut Archive<R>,
+    import: &mut Import<SledDisk>,
+    folder: &Path,
+    as_new: bool,
+    progress: Progress<'_>,
+) -> Result<Contents, Failure> {
+    let unwritten = |error| unwritten(folder, &error);
+    let contents = loop {
+        match archive.next(progress)? {
+            // A new gateway must not fall back to the name of the old one.
+            Piece::File(name, _) if as_new && name == LAST_GOOD => {}
+            Piece::File(name, content) => {
+                let path = folder.join(name);
+                write_file(&path, &content).map_err(|error| failed(&path, &error))?;
+            }
+            Piece::Frames(entries) => import.add(entries).map_err(unwritten)?,
+            Piece::End(contents) => break *contents,
+        }
+    };
+    // The last frame of an import says how far it goes.
+    let (index, term) = (archive.state.applied_index, archive.state.applied_term);
+    if import.next_index() <= index {
+        let last = vec![entry(index, term, Bytes::new())];
+        import.add(last).map_err(unwritten)?;
+    }
+    import.close().map_err(unwritten)?;
+    Ok(contents)
+}
+
+/// The state with which the restored gateway starts. `new_id` makes it another gateway.
+fn checkpoint<R>(archive: Archive<R>, new_id: Option<u64>, jumps: u32) -> Checkpoint {
+    let (mut state, manifest) = (archive.state, archive.manifest);
+    state.count_missing(&archive.coverage.missing);
+    if manifest.about.state_only {
+        state.leave_out_messages(manifest.has_central);
+    }
+    if let Some(store_id) = new_id {
+        state.become_new(store_id);
+    }
+    state.resume_after_backup(jumps);
+    Checkpoint {
+        index: state.applied_index,
+        term: state.applied_term,
+        data: state.encode(),
+    }
+}
+
+/// The folder is new and has no links, so the file stays inside it.
+fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    if let Some(parent) = path.parent() {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(parent)?;
+    }
+    let mut options = File::options();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(content)
+}
+
+fn disk_error(error: PersistError) -> DiskError {
+    match error {
+        PersistError::Full { .. } => DiskError::Full,
+        PersistError::ReadOnly => DiskError::ReadOnly,
+        PersistError::Poisoned { cause, .. } => DiskError::Io(cause),
+    }
+}
+
+fn unwritten(folder: &Path, error: &DiskError) -> Failure {
+    let folder = folder.parent().unwrap_or(folder).display();
+    match error {
+        DiskError::Full => Failure::io(format!("the disk has no room for the backup: {folder}"))
+            .fix("free some, or name a folder on a larger disk: --data DIR"),
+        other => Failure::io(format!("the log cannot be written in {folder}: {other}"))
+            .fix("check the disk, and run the restore again"),
+    }
+}
+
+fn failed(path: &Path, error: &io::Error) -> Failure {
+    let text = format!(
+        "a file cannot be written, {}: {}",
+        words(error),
+        path.display()
+    );
+    Failure::io(text).fix("check that the disk has room, and run the restore again")
+}

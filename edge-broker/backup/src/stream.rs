@@ -1,0 +1,241 @@
+//! Makes the stream of a backup from an open log, on a thread of its own.
+//!
+//! The thread reads as fast as the stream is taken, and has a few chunks in memory. It ends when
+//! nobody listens any more. A failure is the last part of the stream, in place of the end mark.
+
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use door::within;
+use edge_log::{DiskError, ReadError, Snapshot, SnapshotError};
+use edge_site::{Site, SiteConfig, node_id};
+use host::failure::{Exit, Failure, Refusal};
+use serde::{Deserialize, Serialize};
+use smol::channel::{Receiver, Sender, bounded};
+use smol::lock::Semaphore;
+
+use crate::capture::{Captured, capture, stopping};
+use crate::files::{self, CONFIGURATION, Chosen, Configuration};
+use crate::format::{self, Kind, PIECE_BYTES, PartWriter};
+use crate::manifest::{About, Count, Manifest};
+
+const CHUNK_BYTES: usize = 64 << 10;
+const CHUNKS_MAX: usize = 16;
+/// A part is written once its frames have this size.
+const FRAMES_BYTES: usize = 256 << 10;
+
+/// A backup whose stream nobody takes for this long is given up.
+const STALL_MAX: Duration = Duration::from_secs(15 * 60);
+/// The longest wait for a backup that was just interrupted.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for the store to finish rewriting a slice. A failing card may never do so.
+const HOLD_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// One backup runs at a time, which bounds the memory that they take.
+static RUNNING: Semaphore = Semaphore::new(1);
+
+/// The kind of backup that a command asks for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Order {
+    /// The messages of ordinary topics are left out.
+    pub state_only: bool,
+    /// Messages that the disk cannot read are left out, and do not end the backup.
+    pub skip_damaged: bool,
+}
+
+/// The question of a command to a running gateway, whose answer is the stream.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AskBackup {
+    /// The kind of backup.
+    pub order: Order,
+    /// The configuration of the gateway, by the settings that it has told the command.
+    pub configuration: Configuration,
+}
+
+impl AskBackup {
+    /// Its path on the admin socket.
+    pub const PATH: &str = "/backup";
+}
+
+/// The gateway to back up.
+pub struct Origin {
+    /// Its log.
+    pub site: Site,
+    /// Its data folder.
+    pub data: PathBuf,
+    /// The settings of its log, with which a stopped gateway's log need not have been opened.
+    pub settings: SiteConfig,
+    /// Its configuration.
+    pub configuration: Configuration,
+}
+
+/// Begins a backup, and returns the chunks of its stream for [`save`](crate::save()).
+pub fn start(origin: Origin, order: Order) -> Result<Receiver<Bytes>, Failure> {
+    let (sender, chunks) = bounded(CHUNKS_MAX);
+    let run = move || {
+        let Ok(mut parts) = PartWriter::begin(Chunks(sender)) else {
+            return;
+        };
+        if let Err(failure) = write(&origin, order, &mut parts) {
+            log::warn!("a backup has failed: {}", failure.message);
+            // The command may be gone already.
+            let _ = parts.write_json(Kind::Failure, &(failure.code, Refusal::from(failure)));
+        }
+    };
+    match std::thread::Builder::new().name("backup".into()).spawn(run) {
+        Ok(_) => Ok(chunks),
+        Err(error) => {
+            let text = format!("no thread can be started for the backup: {error}");
+            Err(Failure::new(Exit::UNAVAILABLE, text).fix("free memory, and run it again"))
+        }
+    }
+}
+
+/// The sending end of the stream.
+struct Chunks(Sender<Bytes>);
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        let sent = self.0.send(Bytes::copy_from_slice(chunk));
+        if matches!(smol::block_on(within(STALL_MAX, sent)), Some(Ok(()))) {
+            return Ok(chunk.len());
+        }
+        self.0.close();
+        Err(io::Error::other("the command has stopped reading"))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Result<(), Failure> {
+    let _turn = smol::block_on(within(TURN_WAIT_MAX, RUNNING.acquire())).ok_or_else(|| {
+        Failure::refused("another backup is running").fix("wait until it ends, or stop it")
+    })?;
+    let mut snapshot = hold(&origin.site)?;
+    let time_ms = door::wall_ms();
+    let mut captured = capture(&origin.site, order.state_only)?;
+    let log_bytes = snapshot.select(captured.index, captured.coverage.starts());
+    let files = Chosen::of(&origin.data, &origin.configuration, captured.is_sole_member)?;
+    let mut manifest = manifest(origin, &captured, &files);
+    manifest.estimated_bytes += log_bytes;
+    (manifest.about.time_ms, manifest.about.state_only) = (time_ms, order.state_only);
+    parts
+        .write_json(Kind::Manifest, &manifest)
+        .map_err(Failure::io)?;
+    for piece in std::mem::take(&mut captured.state).chunks(PIECE_BYTES) {
+        parts.write(Kind::State, piece).map_err(Failure::io)?;
+    }
+    for (name, path) in &files.paths {
+        let content = format::encode_file(name, &files::read(path)?);
+        parts.write(Kind::File, &content).map_err(Failure::io)?;
+    }
+    let count = write_frames(&mut snapshot, &mut captured, order, parts)?;
+    parts.write_json(Kind::End, &count).map_err(Failure::io)
+}
+
+/// Begins a snapshot, and waits until the store heeds it.
+fn hold(site: &Site) -> Result<Snapshot, Failure> {
+    let (snapshot, begun) = (site.snapshot().map_err(|_| stopping())?, Instant::now());
+    while !snapshot.is_in_force() && begun.elapsed() < HOLD_WAIT_MAX {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(snapshot)
+}
+
+fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
+    let (config, configuration) = (&origin.settings, &origin.configuration);
+    let node = node_id(captured.store_id);
+    let names = [&origin.site.members().site_name, &config.name, &node].map(String::clone);
+    let path = configuration.path.as_deref();
+    let path = path.filter(|_| files.paths.contains_key(CONFIGURATION));
+    let state_bytes = captured.state.len() as u64;
+    Manifest {
+        about: About {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            site: names
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .unwrap_or_default(),
+            node,
+            member: captured.member.clone(),
+            sessions: captured.sessions,
+            consumer_groups: captured.consumer_groups,
+            configuration: path.map(|path| path.to_string_lossy().into_owned()),
+            overrides: configuration.overrides.clone(),
+            lacks: files.lacks.clone(),
+            ..About::default()
+        },
+        store_id: captured.store_id,
+        owner: fs::metadata(&origin.data).map_or((0, 0), |it| (it.uid(), it.gid())),
+        slice_bytes: config.store.slice_bytes,
+        has_central: config.forwarding || captured.has_sent_to_central,
+        state_bytes,
+        estimated_bytes: state_bytes + files.bytes,
+    }
+}
+
+fn write_frames(
+    snapshot: &mut Snapshot,
+    captured: &mut Captured,
+    order: Order,
+    parts: &mut PartWriter<Chunks>,
+) -> Result<Count, Failure> {
+    let (mut part, mut is_over) = (Vec::new(), false);
+    while !is_over {
+        match snapshot.next_frame() {
+            Ok(Some(entry)) => {
+                captured.coverage.handle_frame(&entry).map_err(damaged)?;
+                format::encode_frame(&mut part, &entry);
+            }
+            Ok(None) => is_over = true,
+            Err(error) => note_error(&error, captured, order)?,
+        }
+        if part.len() >= FRAMES_BYTES || is_over && !part.is_empty() {
+            parts.write(Kind::Frames, &part).map_err(Failure::io)?;
+            part.clear();
+        }
+    }
+    let count = captured.coverage.finish(captured.damaged_places);
+    match count.is_whole() || order.skip_damaged {
+        true => Ok(count),
+        false => Err(damaged("messages are missing on the disk").fix(SKIP_FIX)),
+    }
+}
+
+const SKIP_FIX: &str = "to save all that can still be read, add --skip-damaged";
+
+/// Counts damage that the backup may pass over, and fails for everything else.
+fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> Result<(), Failure> {
+    match error {
+        SnapshotError::Overtaken(tp) => {
+            let topic = captured.topics.get(&tp.topic).map_or("", String::as_str);
+            Err(Failure::refused(format!(
+                "retention overtook the backup: the log needed the room of messages that were \
+                 not read yet, in topic {topic}"
+            ))
+            .fix("run it again to a faster destination, or with a higher --mbit")
+            .fix("or leave the messages out: --state; or raise storage.bytes_max"))
+        }
+        SnapshotError::Unreadable(ReadError::Disk(DiskError::Denied { what, remedy })) => {
+            Err(Failure::io(what).fix(remedy))
+        }
+        _ if order.skip_damaged => {
+            captured.damaged_places += 1;
+            Ok(())
+        }
+        other => Err(damaged(&other.to_string()).fix(SKIP_FIX)),
+    }
+}
+
+fn damaged(why: &str) -> Failure {
+    Failure::io(format!("the log is damaged: {why}"))
+        .fix("a running gateway repairs it within a minute if the disk takes writes: try again")
+}

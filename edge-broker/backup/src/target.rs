@@ -1,0 +1,301 @@
+//! The data folder of a restore: it has either all of the backup, or nothing of it.
+//!
+//! ```text
+//! DIR is missing   DIR.restore.partial ─ rename ─▶ DIR
+//! DIR is there     DIR/restore.partial ─ rename ─▶ DIR/restore.whole ─ name by name ─▶ DIR
+//! ```
+//! A folder that is there may be a mount point, whose parent takes no writes, so it is filled from
+//! inside. The first rename decides. If the power is cut after it, the next start moves the rest.
+
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+
+use host::failure::{Exit, Failure};
+
+use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, sync, words};
+use crate::last;
+
+/// The log is whole wherever this file is, so it goes first and comes last.
+const IDENTITY: &str = "identity";
+const LOCK: &str = "lock";
+/// The names that the first start of a gateway leaves, beside those that any start has.
+const FIRST_START: [&str; 8] = [
+    IDENTITY,
+    "checkpoint",
+    "slices",
+    "compacted",
+    "wear",
+    "ballast",
+    LAST_GOOD,
+    last::FILE,
+];
+
+/// A folder that is being restored. Dropped before [`Target::commit`], it is as it was.
+pub struct Target {
+    folder: PathBuf,
+    partial: PathBuf,
+    /// The paths that did not exist before: the folders above it, or its file `lock`.
+    made: Vec<PathBuf>,
+    /// The user and the group that root gives the files to.
+    owner: Option<(u32, u32)>,
+    /// Keeps a gateway and another restore out.
+    lock: Option<File>,
+}
+
+impl Target {
+    /// Prepares a folder that is missing or empty. A log counts as nothing if `is_unused` says so.
+    pub fn prepare(
+        folder: &Path,
+        is_unused: impl FnOnce() -> Result<bool, Failure>,
+    ) -> Result<Target, Failure> {
+        let folder = resolve(folder).map_err(|error| unusable(folder, &error))?;
+        let failure = |error| unusable(&folder, &error);
+        let is_there = folder.try_exists().map_err(failure)?;
+        if is_there {
+            finish_restore(&folder).map_err(failure)?;
+            check_empty(&folder, is_unused)?;
+        }
+        let mut target = Target {
+            partial: PathBuf::new(),
+            folder: folder.clone(),
+            made: Vec::new(),
+            owner: None,
+            lock: None,
+        };
+        match is_there {
+            true => target.begin_inside().map_err(failure)?,
+            false => target.begin_beside().map_err(failure)?,
+        }
+        Ok(target)
+    }
+
+    fn begin_inside(&mut self) -> io::Result<()> {
+        let (found, path) = (fs::metadata(&self.folder)?, self.folder.join(LOCK));
+        self.owner = Some((found.uid(), found.gid()));
+        let was_there = path.exists();
+        self.lock = Some(lock(&self.folder)?);
+        self.made.extend((!was_there).then(|| path.clone()));
+        // After a power cut the gateway has to be able to open it.
+        self.hand_over(&path)?;
+        self.make_partial(self.folder.join(PARTIAL))
+    }
+
+    fn begin_beside(&mut self) -> io::Result<()> {
+        let above = self.folder.ancestors().skip(1);
+        let missing: Vec<_> = above.take_while(|it| !it.exists()).collect();
+        let nearest = self.folder.ancestors().nth(missing.len() + 1);
+        let nearest = fs::metadata(nearest.ok_or(ErrorKind::NotFound)?)?;
+        self.owner = (nearest.uid() != 0).then(|| (nearest.uid(), nearest.gid()));
+        self.made = missing.into_iter().map(Path::to_owned).collect();
+        let partial = self.folder.with_added_extension(PARTIAL);
+        if let Ok(earlier) = File::open(&partial) {
+            lock_file(earlier)?;
+        }
+        self.make_partial(partial)?;
+        self.lock = Some(lock_file(File::open(&self.partial)?)?);
+        Ok(())
+    }
+
+    fn make_partial(&mut self, path: PathBuf) -> io::Result<()> {
+        remove(&path)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path)?;
+        self.partial = path;
+        Ok(())
+    }
+
+    /// The data folder, by its whole name.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// The folder that is written until the commit.
+    pub fn partial(&self) -> &Path {
+        &self.partial
+    }
+
+    /// Takes the owner that the backup names, unless the folder or the one above it has decided.
+    /// Returns the user who will own the files.
+    pub(crate) fn choose_owner(&mut self, of_backup: (u32, u32)) -> u32 {
+        let (user, _) = *self.owner.get_or_insert(of_backup);
+        let own = rustix::process::geteuid();
+        if own.is_root() { user } else { own.as_raw() }
+    }
+
+    /// Makes everything durable, gives it to its owner, and puts it in its place.
+    pub fn commit(mut self) -> Result<(), Failure> {
+        self.place().map_err(|error| unusable(&self.folder, &error))
+    }
+
+    fn place(&mut self) -> io::Result<()> {
+        let mut left = vec![self.partial.clone()];
+        while let Some(path) = left.pop() {
+            if fs::symlink_metadata(&path)?.is_dir() {
+                left.extend(entries(&path)?);
+            }
+            self.hand_over(&path)?;
+            sync(&path)?;
+        }
+        if self.partial.starts_with(&self.folder) {
+            sync(&self.folder)?;
+            fs::rename(&self.partial, self.folder.join(WHOLE))?;
+            self.made.clear();
+            return move_whole(&self.folder);
+        }
+        self.made.iter().try_for_each(|it| self.hand_over(it))?;
+        fs::rename(&self.partial, &self.folder)?;
+        let made = std::mem::take(&mut self.made).len();
+        self.folder
+            .ancestors()
+            .skip(1)
+            .take(made + 1)
+            .try_for_each(sync)
+    }
+
+    fn hand_over(&self, path: &Path) -> io::Result<()> {
+        let Some((user, group)) = self.owner.filter(|_| rustix::process::geteuid().is_root())
+        else {
+            return Ok(());
+        };
+        match lchown(path, Some(user), Some(group)) {
+            // In a user namespace the owner may have no number.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
+            done => done,
+        }
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        // The next restore removes what cannot be removed now.
+        let _ = remove(&self.partial);
+        for path in &self.made {
+            let _ = fs::remove_dir(path).or_else(|_| fs::remove_file(path));
+        }
+    }
+}
+
+/// Finishes a restore that was interrupted after its commit, and removes one that was interrupted
+/// before. Returns whether the folder has another log now. Call it before the log is opened.
+pub fn finish_restore(data: &Path) -> io::Result<bool> {
+    let (partial, is_whole) = (data.join(PARTIAL), data.join(WHOLE).exists());
+    if !is_whole && !partial.exists() {
+        return Ok(false);
+    }
+    let _lock = match lock(data) {
+        // Another process is at work here, which the caller notices when it wants the lock itself.
+        Err(error) if error.kind() == ErrorKind::ResourceBusy || !is_whole => return Ok(false),
+        locked => locked?,
+    };
+    if let Err(error) = remove(&partial) {
+        let (partial, why) = (partial.display(), words(&error));
+        log::warn!("an interrupted restore has left {partial}, {why}; delete that folder");
+    }
+    if is_whole {
+        move_whole(data)?;
+    }
+    Ok(is_whole)
+}
+
+/// Moves the restored names into the data folder. It can be repeated wherever it has stopped.
+fn move_whole(data: &Path) -> io::Result<()> {
+    let whole = data.join(WHOLE);
+    sync(data)?;
+    if whole.join(IDENTITY).exists() {
+        let paths = entries(&whole)?;
+        let names = paths.iter().filter_map(|path| path.file_name());
+        let mut others: Vec<_> = names.filter(|it| *it != IDENTITY && *it != LOCK).collect();
+        others.sort_unstable();
+        remove(&data.join(IDENTITY))?;
+        sync(data)?;
+        others.iter().try_for_each(|it| remove(&data.join(it)))?;
+        for names in [&others[..], &[IDENTITY.as_ref()]] {
+            sync(data).and_then(|()| sync(&whole))?;
+            for name in names {
+                fs::rename(whole.join(name), data.join(name))?;
+            }
+        }
+    }
+    sync(data).and_then(|()| sync(&whole))?;
+    remove(&whole)?;
+    sync(data)
+}
+
+/// Fails unless the folder has nothing that anybody could miss.
+fn check_empty(
+    folder: &Path,
+    is_unused: impl FnOnce() -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let paths = entries(folder).map_err(|error| unusable(folder, &error))?;
+    let has_log = match folder.join(IDENTITY).exists() {
+        true => !is_unused()?,
+        false => entries(&folder.join("slices")).is_ok_and(|slices| !slices.is_empty()),
+    };
+    let is_known = |name: &str| {
+        let name = name.trim_end_matches(".tmp").trim_end_matches(".new");
+        FIRST_START.contains(&name) || RUNTIME_NAMES.contains(&name) || name == PARTIAL
+    };
+    let mut names = paths.iter().filter_map(|path| path.file_name());
+    let what = match names.find(|name| !name.to_str().is_some_and(is_known)) {
+        _ if has_log => "the log of a gateway".into(),
+        Some(name) => name.to_string_lossy(),
+        None => return Ok(()),
+    };
+    let folder = folder.display();
+    let text = format!("the data folder is not empty, it has {what}: {folder}");
+    Err(Failure::refused(text)
+        .fix("name an empty or a new folder: --data DIR")
+        .fix(format!(
+            "or delete all that is in it, for good: find {folder}/ -mindepth 1 -delete"
+        )))
+}
+
+/// The whole name of a folder, also if it is a link to one that is missing.
+fn resolve(folder: &Path) -> io::Result<PathBuf> {
+    let whole: PathBuf = std::path::absolute(folder)?.components().collect();
+    match (fs::read_link(&whole), whole.parent()) {
+        (Ok(target), Some(parent)) if !whole.try_exists()? => Ok(parent.join(target)),
+        _ => Ok(whole),
+    }
+}
+
+/// Takes the lock that a gateway holds while it runs.
+fn lock(data: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    let options = options.create(true).truncate(false).write(true);
+    lock_file(options.open(data.join(LOCK))?)
+}
+
+fn lock_file(file: File) -> io::Result<File> {
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(ErrorKind::ResourceBusy.into()),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
+/// Removes a file or a folder, if there is one.
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        _ => fs::remove_file(path),
+    }
+}
+
+fn unusable(folder: &Path, error: &io::Error) -> Failure {
+    let folder = folder.display();
+    if error.kind() == ErrorKind::ResourceBusy {
+        let text = format!("a gateway or another restore is running in {folder}");
+        return Failure::new(Exit::LOCKED, text).fix("stop it, and run this again");
+    }
+    let why = words(error);
+    Failure::io(format!(
+        "the data folder cannot be written, {why}: {folder}"
+    ))
+    .fix("run this as the gateway's user or as root, or name another folder: --data DIR")
+}
