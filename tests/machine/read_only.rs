@@ -49,7 +49,7 @@ fn serves(gateway: &Gateway, stored: usize) {
     let status = gateway.run(&["status"]);
     assert_eq!(status.status.code(), Some(2), "not storing");
     let said = String::from_utf8_lossy(&status.stdout).into_owned();
-    let parts = ["storage.readonly", "read-only", "copy the data folder"];
+    let parts = ["storage.readonly", "read-only", "make a backup"];
     assert_contains_all(&said, &parts);
 }
 

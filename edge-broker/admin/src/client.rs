@@ -130,6 +130,12 @@ impl Lines {
         }
     }
 
+    /// The next bytes of an answer that has no lines; none when it has ended or broken off.
+    pub async fn next_chunk(&mut self) -> Option<Bytes> {
+        let frame = self.body.frame().await?.ok()?;
+        Some(frame.into_data().unwrap_or_default())
+    }
+
     /// Whether the next line needs no waiting.
     pub fn more_is_here(&self) -> bool {
         self.buffer.contains(&b'\n')

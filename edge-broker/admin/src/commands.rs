@@ -2,6 +2,7 @@
 //!
 //! Each does one thing at the site and answers with plain data or a refusal with a remedy.
 
+pub mod backup;
 pub mod clients;
 mod connections;
 pub mod devices;

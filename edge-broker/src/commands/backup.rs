@@ -1,23 +1,223 @@
-//! `backup` and `restore`.
+//! `backup` and `restore`: opens their files, finds the gateway, and prints the outcome.
 
+mod interrupt;
+mod progress;
+mod text;
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal, Read};
+use std::path::Path;
 use std::process::ExitCode;
 
+use admin::api::{Setting, SettingSource, path};
+use admin::client::Gateway;
+use backup::{AskBackup, Configuration, Named, Order, Origin, Output, Restored, Summary, Target};
+use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
+use host::machine;
 
+use self::interrupt::Interrupt;
+use self::progress::Progress;
+use super::tell;
 use crate::cli::backup::{BackupArgs, RestoreArgs};
+use crate::cli::{Common, ServeArgs};
+use crate::config::{Config, Disk, Source, site_config};
+use crate::serve::offline;
 
-/// Runs the command.
-pub fn run(_: &BackupArgs) -> Result<ExitCode, Failure> {
-    Err(Failure::new(
-        Exit::SOFTWARE,
-        "this command is not built yet",
-    ))
+/// Writes a backup, or checks one.
+pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
+    if args.check {
+        let input = open(&args.file)?;
+        let mut progress = Progress::new("checking");
+        let contents = backup::check(input, &mut |done, of| progress.show(done, of))?;
+        drop(progress);
+        return args.common.answer(&contents, text::checked);
+    }
+    let (data, mut output) = (args.common.data_folder()?, create(args)?);
+    let interrupt = Interrupt::removes(output.partial());
+    let summary = write(args, &data, &mut output)?;
+    interrupt.disarm();
+    output.finish()?;
+    tell("warning: the backup holds keys and passwords, so keep it secret\n");
+    if summary.count.is_whole()
+        && let Err(error) = backup::last::write(&data, &summary)
+    {
+        let why = error.kind();
+        tell(&format!(
+            "note: status will not show this backup, its time cannot be saved: {why}\n"
+        ));
+    }
+    if !is_standard(&args.file) {
+        return args.common.answer(&summary, text::summary);
+    }
+    tell(&match args.common.json {
+        true => {
+            escape_as(&serde_json::json!(summary).to_string(), Syntax::Json).into_owned() + "\n"
+        }
+        false => text::summary(&summary),
+    });
+    Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the command.
-pub fn restore(_: &RestoreArgs) -> Result<ExitCode, Failure> {
-    Err(Failure::new(
-        Exit::SOFTWARE,
-        "this command is not built yet",
-    ))
+/// Restores a backup, and says what is left to do.
+pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
+    let (input, data) = (open(&args.file)?, args.common.data_folder()?);
+    let mut target = Target::prepare(&data, || is_unused(&data))?;
+    let interrupt = Interrupt::removes(Some(target.partial()));
+    let mut progress = Progress::new("restoring");
+    let show = &mut |done, of| progress.show(done, of);
+    let restored = backup::restore(input, &mut target, args.as_new, show)?;
+    interrupt.disarm();
+    target.commit()?;
+    drop(progress);
+    let config = restored_config(&restored, &args.common);
+    warn_about_room(&restored, config.as_ref());
+    let place = Source::find(args.common.config.as_deref());
+    let next = |it: &Restored| text::restored(it, config.as_ref(), &place);
+    args.common.answer(&restored, next)
+}
+
+fn is_standard(file: &Path) -> bool {
+    file.as_os_str() == "-"
+}
+
+fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
+    if !is_standard(file) {
+        let opened = File::open(file).map_err(|error| {
+            let (why, file) = (door::why_unreadable(&error), file.display());
+            Failure::io(format!("the backup cannot be read, {why}: {file}"))
+                .fix("name a file that edge-broker backup has written, and that you may read")
+        })?;
+        return Ok(Box::new(BufReader::new(opened)));
+    }
+    if io::stdin().is_terminal() {
+        return Err(
+            Failure::usage("standard input is a terminal, and no backup")
+                .fix("name the file, or add: < FILE"),
+        );
+    }
+    Ok(Box::new(io::stdin().lock()))
+}
+
+fn create(args: &BackupArgs) -> Result<Output, Failure> {
+    let mut output = match is_standard(&args.file) {
+        true if io::stdout().is_terminal() => {
+            return Err(Failure::usage("a backup is not written to a terminal")
+                .fix("name a file, or add: > FILE")
+                .fix("with ssh or docker exec, leave out -t"));
+        }
+        true => Output::standard()?,
+        false => Output::file(&args.file)?,
+    };
+    if let Some(mbit) = args.mbit {
+        output.limit(mbit);
+    }
+    Ok(output)
+}
+
+/// Has the running gateway make the backup, or else reads its folder.
+fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary, Failure> {
+    let order = Order {
+        state_only: args.state,
+        skip_damaged: args.skip_damaged,
+    };
+    let mut progress = Progress::new("backing up");
+    let show = &mut |done, of| progress.show(done, of);
+    let gateway = Gateway::at(data.to_owned());
+    match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {
+        Ok(settings) => {
+            let configuration = configuration(&settings);
+            let ask = AskBackup {
+                order,
+                configuration,
+            };
+            let mut answer = smol::block_on(gateway.lines(AskBackup::PATH, &ask))?;
+            backup::save(|| smol::block_on(answer.next_chunk()), output, show)
+        }
+        Err(failure) if failure.code == Exit::NO_GATEWAY => offline::read_log(data, async |site| {
+            let chunks = backup::start(origin(&args.common, data, site)?, order)?;
+            backup::save(|| chunks.recv_blocking().ok(), output, show)
+        }),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// A stopped gateway, with the configuration that it would start with.
+fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin, Failure> {
+    let source = Source::find(common.config.as_deref());
+    let config = common.load().or_else(|failure| {
+        // A wrong file is saved as it is, and must not keep the messages from being saved.
+        source.read_leniently().ok_or(failure)?;
+        tell("warning: the configuration has mistakes, so the files that it names are not known\n");
+        let defaults = Config::from_text("", &Source::BuiltIn, &ServeArgs::default());
+        defaults.map_err(Failure::from)
+    })?;
+    Ok(Origin {
+        site: site.clone(),
+        data: data.to_owned(),
+        settings: site_config(&config, &disk(data)),
+        configuration: Configuration {
+            path: text::path_of(&source).map(Path::to_owned),
+            ..configuration(&config.settings())
+        },
+    })
+}
+
+/// The keys that name a file, and those that are not set by the file.
+fn configuration(settings: &[Setting]) -> Configuration {
+    let named = |setting: &Setting| Named {
+        key: setting.key.clone(),
+        value: (setting.value.as_str()).map_or_else(|| setting.value.to_string(), str::to_owned),
+    };
+    let has_path = |it: &&Setting| it.value.as_str().is_some_and(|path| !path.is_empty());
+    let files = settings.iter().filter(|it| it.key.ends_with("_file"));
+    let overrides = settings.iter().filter(|it| {
+        let is_written = matches!(
+            it.source,
+            SettingSource::Default | SettingSource::File { .. }
+        );
+        !is_written && it.key != "storage.dir"
+    });
+    Configuration {
+        path: None,
+        files: files.filter(has_path).map(named).collect(),
+        overrides: overrides.map(named).collect(),
+    }
+}
+
+fn disk(data: &Path) -> Disk {
+    Disk {
+        bytes: machine::filesystem(data).unwrap_or_default().0,
+        medium: machine::medium(data),
+    }
+}
+
+fn is_unused(data: &Path) -> Result<bool, Failure> {
+    let read = offline::read_log(data, async |site| Ok(backup::is_unused(site)));
+    read.map_err(|failure| match failure.code {
+        Exit::LOCKED => {
+            let text = format!("a gateway is running in {}", data.display());
+            Failure::new(Exit::LOCKED, text).fix("stop it first: sudo systemctl stop edge-broker")
+        }
+        _ => failure,
+    })
+}
+
+/// The configuration of the backup, as this machine would read it; none if it has mistakes here.
+fn restored_config(restored: &Restored, common: &Common) -> Option<Config> {
+    let path = restored.configuration.clone();
+    let source = path.map_or(Source::BuiltIn, Source::File);
+    let flags = ServeArgs {
+        common: Common::default(),
+        ..common.flags()
+    };
+    Config::from_text(&source.read().ok()?, &source, &flags).ok()
+}
+
+/// On a smaller card the default limit is smaller, and the first start would delete messages.
+fn warn_about_room(restored: &Restored, config: Option<&Config>) {
+    let limit = config.map(|it| site_config(it, &disk(&restored.data)).store.bytes_max);
+    if let Some(limit) = limit.filter(|limit| restored.backup.summary.bytes > limit / 4 * 3) {
+        tell(&text::too_large(restored.backup.summary.bytes, limit));
+    }
 }

@@ -36,9 +36,9 @@ const FAILING_FIX: &str = "check the card and its power supply; replace the card
 
 const READ_ONLY: &str = "the filesystem is read-only; what is there is served";
 
-const READ_ONLY_FIX: &str = "copy the data folder to another disk now: the system does this when a \
-                             card fails; then replace the card, or check the filesystem (fsck) \
-                             before it is mounted for writing";
+const READ_ONLY_FIX: &str = "make a backup on another disk now (edge-broker backup FILE): the \
+                             system does this when a card fails; then replace the card, or check \
+                             the filesystem (fsck) before it is mounted for writing";
 
 /// A disk that is full or read-only is asked again this often.
 const FULL_RETRY_MS: u64 = 1000;

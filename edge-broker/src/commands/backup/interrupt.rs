@@ -1,0 +1,46 @@
+//! Removes the half of a backup or of a restore when a signal ends the command.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use door::lock;
+use host::signals::{Request, Signals};
+
+/// The exit code that a shell gives a command which Ctrl-C has ended.
+const INTERRUPTED: i32 = 130;
+/// The command may still be adding files to a folder while it is removed.
+const TRIES_MAX: usize = 10;
+
+/// A file or a folder that goes if the command is told to end.
+pub struct Interrupt(Arc<Mutex<Option<PathBuf>>>);
+
+impl Interrupt {
+    /// Watches for signals. If that is not possible, the next run removes what this one leaves.
+    pub fn removes(path: Option<&Path>) -> Interrupt {
+        let shared = Arc::new(Mutex::new(path.map(Path::to_owned)));
+        if let Some(signals) = path.and_then(|_| Signals::catch().ok()) {
+            signals.stop_in_order();
+            let shared = shared.clone();
+            std::thread::spawn(move || watch(signals, &shared));
+        }
+        Interrupt(shared)
+    }
+
+    /// The work is complete and about to be put in place, which a signal no longer interrupts.
+    pub fn disarm(self) {
+        lock(&self.0).take();
+    }
+}
+
+fn watch(mut signals: Signals, path: &Mutex<Option<PathBuf>>) {
+    while smol::block_on(signals.next()) != Request::Stop {}
+    // The lock is held until the end, so that nothing half removed is put in place.
+    let path = lock(path);
+    if let Some(path) = &*path {
+        for _ in (0..TRIES_MAX).take_while(|_| path.exists()) {
+            let _ = fs::remove_file(path).or_else(|_| fs::remove_dir_all(path));
+        }
+        std::process::exit(INTERRUPTED);
+    }
+}

@@ -1,0 +1,219 @@
+//! The words about a backup and a restore. A backup may be anybody's, so all of it is escaped.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use backup::{About, Contents, Named, Restored, Summary};
+use door::escape;
+use host::table::{Table, counted};
+use host::units::{show_bytes, show_count, show_time};
+
+use crate::config::{Config, Source};
+use crate::import::shell_word;
+
+/// The most lines of one list. `--json` has them all.
+const LINES_MAX: usize = 20;
+
+/// Lines below a name, which stands before the first one.
+fn block(name: &str, lines: impl IntoIterator<Item = String>) -> String {
+    let mut lines: Vec<String> = lines.into_iter().collect();
+    if lines.len() > LINES_MAX {
+        let more = lines.split_off(LINES_MAX).len();
+        lines.push(format!("and {more} more, which --json lists"));
+    }
+    let names = std::iter::once(name).chain(std::iter::repeat(""));
+    let named = names.zip(lines);
+    named
+        .map(|(name, line)| format!("{name:<9} {}\n", escape(&line)))
+        .collect()
+}
+
+/// The gateway of a backup, what it holds, and what it lacks.
+pub fn summary(summary: &Summary) -> String {
+    let (about, count) = (&summary.about, &summary.count);
+    let (site, node, version) = (&about.site, &about.node, &about.version);
+    let made = format!("made {} by edge-broker {version}", show_time(about.time_ms));
+    let size = show_bytes(summary.bytes);
+    let messages = match about.state_only {
+        true => "no messages (--state)".to_owned(),
+        false => counted(count.messages, "message"),
+    };
+    let sessions = counted(about.sessions, "session");
+    let groups = counted(about.consumer_groups, "consumer group");
+    let mut holds = vec![
+        format!("{messages}, {sessions}, {groups}"),
+        "all topics, retained messages, users, devices and the ledger".to_owned(),
+    ];
+    holds.extend((about.configuration.iter()).map(|path| format!("the configuration {path}")));
+    let member = about.member.iter().map(|name| {
+        format!("{name} is in a site, and is not restored but replaced: site join --replaces")
+    });
+    block(
+        "backup",
+        [format!("site {site}, node {node}, {size}"), made],
+    ) + &block("holds", holds)
+        + &block("lacks", lacks(summary))
+        + &block("note", member)
+}
+
+fn lacks(summary: &Summary) -> Vec<String> {
+    let (
+        About {
+            lacks, overrides, ..
+        },
+        count,
+    ) = (&summary.about, &summary.count);
+    let damage = (!count.is_whole()).then(|| {
+        let places = counted(count.damaged_places.max(1), "place");
+        let messages = counted(count.lost_messages, "message");
+        format!("what the disk could not read in {places}: at least {messages}")
+    });
+    let file = |Named { key, value }: &Named| format!("the file {value} ({key})");
+    let set = |Named { key, value }: &Named| format!("{key} = {value} (a flag or a variable)");
+    let named = lacks.iter().map(file).chain(overrides.iter().map(set));
+    damage.into_iter().chain(named).collect()
+}
+
+/// The same for a backup that was read to its end, with its topics and files.
+pub fn checked(contents: &Contents) -> String {
+    let topics = Table::of(&contents.topics)
+        .left("TOPIC", |it| &it.name)
+        .right("MESSAGES", |it| show_count(it.messages));
+    let head = summary(&contents.summary)
+        + &block("files", contents.files.iter().cloned())
+        + &block("waiting", waiting(contents));
+    format!("{head}\n{topics}\nThe backup is intact.\n")
+}
+
+/// The messages that each uplink lacked, by topic.
+fn waiting(contents: &Contents) -> Vec<String> {
+    let mut topics = BTreeMap::<_, (u64, Vec<_>)>::new();
+    for it in &contents.waiting {
+        let (messages, starts) = topics.entry((&it.uplink, &it.topic)).or_default();
+        *messages = messages.saturating_add(it.messages);
+        starts.push(it.from_offset);
+    }
+    let lines = topics.iter().map(|((uplink, topic), (messages, starts))| {
+        let place = match starts[..] {
+            [from] => format!("from offset {from} on"),
+            _ => format!("in {} partitions", starts.len()),
+        };
+        format!(
+            "{} of {topic} for {uplink}, {place}",
+            counted(*messages, "message")
+        )
+    });
+    lines.collect()
+}
+
+/// The outcome of a restore, and the steps before the start. `config` is the backup's own, and
+/// `place` the one that this machine reads.
+pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) -> String {
+    let (data, node, owner) = (restored.data.display(), &restored.node, restored.owner);
+    let identity = match restored.as_new {
+        true => format!("a new gateway, node {node}"),
+        false => format!("the same gateway, node {node}: its old card must stay off"),
+    };
+    let lines = [
+        format!("into {data}, for user {owner}"),
+        identity,
+        format!(
+            "next offsets are {} further on",
+            show_count(restored.offset_jump.unsigned_abs())
+        ),
+    ];
+    let mut waited = waiting(&restored.backup);
+    if !waited.is_empty() {
+        waited.insert(0, fate_of_waiting(restored).to_owned());
+    }
+    let steps = steps(restored, config, place).concat();
+    let head = summary(&restored.backup.summary) + &block("restored", lines);
+    let next = (!steps.is_empty()).then(|| format!("\nBefore you start the gateway:\n{steps}"));
+    head + &block("waiting", waited) + &next.unwrap_or_default()
+}
+
+fn fate_of_waiting(restored: &Restored) -> &'static str {
+    match (restored.as_new, restored.backup.summary.about.state_only) {
+        (true, _) => "these are left to the gateway of the backup, and are not sent from here:",
+        (false, true) => "these are not in the backup, so the ledger counts them as lost:",
+        (false, false) => {
+            "these are sent now; if the old gateway sent them too, they arrive again:"
+        }
+    }
+}
+
+fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<String> {
+    let (about, data) = (&restored.backup.summary.about, shell_word(&restored.data));
+    let step = |what: &str| format!("- {what}\n");
+    let command = |what: &str, line: &str| format!("- {what}:\n    {line}\n");
+    let (mut steps, mut flags) = (Vec::new(), format!("--data {data}"));
+    if let Some(file) = restored.configuration.as_deref().map(shell_word) {
+        let to = path_of(place).unwrap_or(Path::new("/etc/edge-broker/edge-broker.toml"));
+        let line = format!("install -D -m 644 {file} {}", shell_word(to));
+        steps.push(command(
+            "Put the configuration in place (or start with --config)",
+            &line,
+        ));
+        flags += &format!(" --config {file}");
+    }
+    if config.is_some_and(|it| !is_same(&it.storage.dir, &restored.data)) {
+        steps.push(step(&format!(
+            "Set storage.dir to {data}, or start with --data {data}."
+        )));
+    }
+    if !about.lacks.is_empty() || !about.overrides.is_empty() {
+        steps.push(step("Bring the files and settings that the backup lacks."));
+    }
+    let has_kafka_backlog = restored.backup.waiting.iter().any(|it| it.is_kafka);
+    if restored.as_new {
+        steps.push(step(
+            "Give it its own site.name, client ids and logins at the uplinks.",
+        ));
+        let has_tls = restored
+            .backup
+            .files
+            .iter()
+            .any(|it| it.starts_with("tls/"));
+        let line = format!("edge-broker certificate --data {data}");
+        steps.extend(has_tls.then(|| command("Make a certificate with its own names", &line)));
+    } else if has_kafka_backlog && !about.state_only {
+        let line = format!("edge-broker verify --adopt {flags}{}", central_flag(about));
+        steps.push(command(
+            "Find out what Kafka has, so that it gets nothing twice",
+            &line,
+        ));
+    }
+    steps
+}
+
+/// The flag that names central, if the old gateway had it from a flag or a variable.
+fn central_flag(about: &About) -> String {
+    let given = about
+        .overrides
+        .iter()
+        .find(|it| it.key == "central.bootstrap");
+    let servers = given.and_then(|it| serde_json::from_str::<Vec<String>>(&it.value).ok());
+    let word = servers.map(|servers| shell_word(Path::new(&servers.join(","))));
+    word.map_or(String::new(), |word| format!(" --central {word}"))
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    one.canonicalize().ok() == other.canonicalize().ok()
+}
+
+/// The file of a configuration.
+pub fn path_of(source: &Source) -> Option<&Path> {
+    match source {
+        Source::File(path) | Source::Variable(path) | Source::System(path) => Some(path),
+        Source::BuiltIn => None,
+    }
+}
+
+/// The warning about a backup that nearly fills the log, or more.
+pub fn too_large(bytes: u64, limit: u64) -> String {
+    let (bytes, limit) = (show_bytes(bytes), show_bytes(limit));
+    format!(
+        "warning: the backup has {bytes}, and the log may take {limit} here, so the first start \
+         may delete the oldest messages; to keep them, raise storage.bytes_max first\n"
+    )
+}
