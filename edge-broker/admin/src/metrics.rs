@@ -137,8 +137,12 @@ impl Page<'_> {
         self.table("info", help, std::iter::once((info.concat(), 1.0)));
         let help = "Exit code of status: 0 OK, 1 DEGRADED, 2 NOT STORING";
         self.gauge("verdict", help, u64::from(report.verdict.degree.code()));
-        let help = "Time until the log is full, while the messages that it must keep grow";
-        self.gauge("room_seconds", help, report.disk.room_s);
+        let help = "Time until the log is full; infinite while no growth is known";
+        let room_s = report
+            .disk
+            .room_s
+            .map_or(f64::INFINITY, |room_s| room_s as f64);
+        self.float("room_seconds", help, Some(room_s));
         let help = "End of a listener's certificate, in seconds since 1970";
         let end = |one: &Certificate| (label("listener", &one.listener), one.end_ms as f64 / 1e3);
         let ends = report.certificates.iter().map(end);
@@ -445,7 +449,7 @@ mod tests {
     #[test]
     fn what_is_not_known_is_left_out() {
         let mut report = Report::default();
-        assert!(!text(&report).contains("room_seconds"));
+        assert!(text(&report).contains("edge_room_seconds inf\n"));
         assert!(!text(&report).contains("central_reachable"));
         assert!(!text(&report).contains("ack_p50"));
         report.forward = Some(Forward {
