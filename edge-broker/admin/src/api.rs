@@ -44,6 +44,13 @@ pub mod path {
     pub const PUBLISH: &str = "/publish";
     /// [`crate::tail::Query`] → lines of [`crate::record::Streamed`].
     pub const TAIL: &str = "/tail";
+    /// [`crate::messages::export::AskExport`] → lines of [`crate::messages::Message`] and of
+    /// [`crate::messages::export::News`].
+    pub const EXPORT: &str = "/messages/export";
+    /// [`crate::messages::import::Prepare`] → [`crate::messages::import::Prepared`].
+    pub const PREPARE_IMPORT: &str = "/messages/prepare";
+    /// [`crate::messages::import::Store`] → the number of messages that are stored by now.
+    pub const IMPORT: &str = "/messages/import";
     /// [`super::Named`] → [`super::Named`].
     pub const RETRY: &str = "/central/retry";
     /// [`super::AskLetters`] → [`super::AboutLetters`].

@@ -270,10 +270,26 @@ fn partition(topic: &Topic, asked: Option<u32>, key: Option<&[u8]>) -> Result<u3
     }
 }
 
+/// Refuses to read a topic that holds secrets.
+pub fn check_not_secret(topic: Option<&str>) -> Result<(), Refused> {
+    let (what, fix) = match topic {
+        Some(device_door::registry::TOPIC) => ("keys of devices", "edge-broker device list"),
+        Some(::users::USERS) => ("passwords, hashed or not,", "edge-broker user list"),
+        _ => return Ok(()),
+    };
+    let text = format!("{what} are shown to nobody");
+    Err(Refused::new(hyper::StatusCode::FORBIDDEN, text).fix(fix))
+}
+
 /// No such topic, and the nearest one there is.
 pub fn unknown_topic(app: &App, name: &str) -> Refused {
+    no_such_topic(&app.site, name)
+}
+
+/// The same for a log without a running gateway.
+pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
     let refused = Refused::not_found(format!("no such topic: {name}"));
-    let topics = app.site.topics();
+    let topics = site.topics();
     let known = topics
         .iter()
         .filter(|topic| !topic.is_internal())

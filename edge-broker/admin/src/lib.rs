@@ -15,6 +15,7 @@ pub mod client;
 mod commands;
 mod dashboard;
 mod http;
+pub mod messages;
 mod metrics;
 mod parts;
 pub mod record;

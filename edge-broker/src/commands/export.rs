@@ -1,23 +1,221 @@
-//! `export` and `import messages`.
+//! `export`: the messages of a running or a stopped gateway, as JSON lines or CSV.
+//!
+//! `import` takes such files back. It opens them with `input`, and reads them with `rows`.
 
+mod csv;
+mod import;
+mod input;
+mod json;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::fs::File;
+use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
+use std::os::fd::AsFd;
 use std::process::ExitCode;
 
+use admin::api::path;
+use admin::client::Lines;
+use admin::messages::Message;
+use admin::messages::export::{AskExport, News, chunks};
+use door::{Syntax, escape, escape_as};
+use edge_site::Site;
 use host::failure::{Exit, Failure};
+use host::table::counted;
+use host::times;
+use host::units::show_time;
+use smol::stream::StreamExt;
 
-use crate::cli::export::{ExportArgs, ImportMessagesArgs};
+pub use self::import::run as import;
+use super::progress::Progress;
+use super::{ended, tell};
+use crate::cli::export::{ExportArgs, FileFormat};
+use crate::serve::offline;
 
-/// Runs the command.
-pub fn run(_: &ExportArgs) -> Result<ExitCode, Failure> {
-    Err(Failure::new(
-        Exit::SOFTWARE,
-        "this command is not built yet",
-    ))
+/// Writes the messages to standard output, and everything else to standard error.
+pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
+    let ask = question(args)?;
+    let mut output = Output::new(args.format);
+    match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &ask)) {
+        Ok(lines) => smol::block_on(of_gateway(lines, &mut output))?,
+        Err(failure) if failure.code == Exit::NO_GATEWAY => {
+            let work = async |site: &Site| of_folder(site, ask.clone(), &mut output).await;
+            offline::read_log(&args.common.data_folder()?, work)?;
+        }
+        Err(failure) => return Err(failure),
+    }
+    output.finish(&ask)
 }
 
-/// Runs the command.
-pub fn import(_: &ImportMessagesArgs) -> Result<ExitCode, Failure> {
-    Err(Failure::new(
-        Exit::SOFTWARE,
-        "this command is not built yet",
-    ))
+fn question(args: &ExportArgs) -> Result<AskExport, Failure> {
+    if let Some(filter) = &args.mqtt {
+        door::check_filter(filter).map_err(|what| Failure::usage(format!("--mqtt: {what}")))?;
+    }
+    if let Some(topic) = args.topic.as_ref().filter(|name| name.contains('/')) {
+        let text = format!("the name of a topic has no slash: {topic}");
+        return Err(Failure::usage(text).fix("put --mqtt before an MQTT topic or filter"));
+    }
+    if args.common.json && args.format == FileFormat::Csv {
+        return Err(Failure::usage("--json cannot be used with --format csv"));
+    }
+    let now_ms = door::wall_ms();
+    let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
+    let ask = AskExport {
+        topic: args.topic.clone(),
+        mqtt: args.mqtt.clone(),
+        since_ms: time("--since", args.since.as_deref())?,
+        until_ms: time("--until", args.until.as_deref())?,
+        unsent: args.unsent,
+    };
+    match (ask.since_ms, ask.until_ms) {
+        (Some(since_ms), Some(until_ms)) if since_ms >= until_ms => {
+            let text = format!("--until has to be later than --since:{}", period(&ask));
+            Err(Failure::usage(text).fix("for one whole day, give the next day to --until"))
+        }
+        _ => Ok(ask),
+    }
+}
+
+/// The times as they were understood.
+fn period(ask: &AskExport) -> String {
+    let part = |word, ms: Option<i64>| Some(format!(" {word} {}", show_time(ms?)));
+    let parts = [part("since", ask.since_ms), part("until", ask.until_ms)];
+    parts.into_iter().flatten().collect()
+}
+
+async fn of_gateway(mut lines: Lines, output: &mut Output) -> Result<(), Failure> {
+    // A gateway that goes away leaves the export without its last line, which `finish` reports.
+    while output.error.is_none()
+        && let Ok(Some(line)) = lines.next().await
+    {
+        output.take(&line);
+    }
+    Ok(())
+}
+
+async fn of_folder(site: &Site, ask: AskExport, output: &mut Output) -> Result<(), Failure> {
+    let mut chunks = Box::pin(chunks(site, ask).await?);
+    tell("no gateway is running, so the data folder is read\n");
+    for lost in &site.open_report().lost {
+        output.take_news(News::Missing(lost.clone()));
+    }
+    while output.error.is_none()
+        && let Some(chunk) = chunks.next().await
+    {
+        let lines = chunk.split(|byte| *byte == b'\n');
+        for line in lines.filter(|line| !line.is_empty()) {
+            output.take(line);
+        }
+    }
+    Ok(())
+}
+
+/// Turns the lines of the gateway into those of the file, and keeps the result.
+struct Output {
+    format: FileFormat,
+    out: BufWriter<StdoutLock<'static>>,
+    progress: Progress,
+    messages: u64,
+    is_over: bool,
+    has_gaps: bool,
+    /// The first error of standard output.
+    error: Option<io::Error>,
+}
+
+impl Output {
+    fn new(format: FileFormat) -> Output {
+        Output {
+            format,
+            out: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
+            progress: Progress::new(),
+            messages: 0,
+            is_over: false,
+            has_gaps: false,
+            error: None,
+        }
+    }
+
+    fn take(&mut self, line: &[u8]) {
+        if line.starts_with(b"{\"topic\"") {
+            let written = self.write(line);
+            self.error = self.error.take().or(written.err());
+        } else if let Ok(news) = serde_json::from_slice(line) {
+            self.take_news(news);
+        }
+    }
+
+    fn write(&mut self, line: &[u8]) -> io::Result<()> {
+        if self.messages == 0 {
+            self.write_heading()?;
+        }
+        self.messages += 1;
+        match self.format {
+            FileFormat::Jsonl => {
+                let line = String::from_utf8_lossy(line);
+                writeln!(self.out, "{}", escape_as(&line, Syntax::Json))
+            }
+            FileFormat::Csv => {
+                let message: Message = serde_json::from_slice(line)?;
+                self.out.write_all(csv::row(&message).as_bytes())
+            }
+        }
+    }
+
+    fn write_heading(&mut self) -> io::Result<()> {
+        match self.format {
+            FileFormat::Jsonl => Ok(()),
+            FileFormat::Csv => self.out.write_all(csv::HEADING.as_bytes()),
+        }
+    }
+
+    fn take_news(&mut self, news: News) {
+        match news {
+            // On one terminal, progress would stand in the middle of the messages.
+            News::Percent(_) if io::stdout().is_terminal() => {}
+            News::Percent(percent) => {
+                let messages = counted(self.messages, "message");
+                self.progress.show(&format!("{percent} %, {messages}"));
+            }
+            News::Remark(text) => self.progress.say(&escape(&text)),
+            News::Missing(text) => {
+                self.has_gaps = true;
+                self.progress.say(&format!("missing: {}", escape(&text)));
+            }
+            News::End {} => self.is_over = true,
+        }
+    }
+
+    /// A file is synced, because it may be on a stick that is pulled out next.
+    fn flush(&mut self) -> io::Result<()> {
+        self.error.take().map_or(Ok(()), Err)?;
+        if self.messages == 0 {
+            self.write_heading()?;
+        }
+        self.out.flush()?;
+        let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        match file.metadata()?.is_file() {
+            true => file.sync_all(),
+            false => Ok(()),
+        }
+    }
+
+    fn finish(mut self, ask: &AskExport) -> Result<ExitCode, Failure> {
+        let flushed = self.flush();
+        self.progress.clear();
+        if let Err(error) = flushed {
+            return ended(&error).map_err(|failure| failure.fix("the export is not complete"));
+        }
+        let messages = counted(self.messages, "message");
+        if !self.is_over {
+            let text =
+                format!("the export is not complete: the gateway went away after {messages}");
+            return Err(Failure::new(Exit::NO_GATEWAY, text).fix("run it again"));
+        }
+        tell(&format!("exported {messages}{}\n", period(ask)));
+        match self.has_gaps {
+            true => Err(Failure::io("messages are missing: see the lines above")),
+            false => Ok(ExitCode::SUCCESS),
+        }
+    }
 }

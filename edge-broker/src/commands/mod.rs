@@ -19,6 +19,7 @@ mod format;
 pub mod group;
 pub mod import;
 pub mod ledger;
+mod progress;
 pub mod publish;
 pub mod referee;
 pub mod reload;

@@ -2,27 +2,21 @@
 
 mod text;
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
 
 use admin::api::path;
 use admin::verify::{AskVerify, Verification, Verifier, VerifyLine};
 use cloud_sync::verify::Progress;
-use door::{escape, lock};
+use door::escape;
 use host::failure::{Exit, Failure};
 use host::table::counted;
 use host::times;
 use host::units::show_bytes;
 
-use super::tell;
+use super::progress::Progress as Display;
 use crate::cli::{ServeArgs, VerifyArgs};
 use crate::config::Config;
 use crate::serve::offline;
-
-/// A file or a pipe gets a line of progress so often.
-const LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 /// Verifies, and ends with 1 if a record is missing or there twice.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
@@ -57,7 +51,7 @@ async fn ask_gateway(
     while let Some(line) = lines.next().await? {
         match serde_json::from_slice(&line) {
             Ok(VerifyLine::Done(done)) => return Ok(done),
-            Ok(VerifyLine::Progress(uplink, progress)) => display.show(&uplink, progress),
+            Ok(VerifyLine::Progress(uplink, progress)) => show(display, &uplink, progress),
             // A newer gateway may have news that this program does not know.
             Err(_) => {}
         }
@@ -79,52 +73,22 @@ fn adopt(args: &VerifyArgs, ask: AskVerify, display: &Display) -> Result<Verific
         let verifier = Verifier::new(site, &config.uplinks, ask)?
             .adopting()
             .await?;
-        Ok(Box::pin(verifier.run(&|uplink, news| display.show(uplink, news))).await)
+        Ok(Box::pin(verifier.run(&|uplink, news| show(display, uplink, news))).await)
     })
 }
 
-/// Progress on standard error: one line that is overwritten on a terminal, and else a few lines.
-struct Display {
-    is_terminal: bool,
-    logged_at: Mutex<Instant>,
-}
-
-impl Display {
-    fn new() -> Self {
-        Self {
-            is_terminal: std::io::stderr().is_terminal(),
-            logged_at: Mutex::new(Instant::now()),
+fn show(display: &Display, uplink: &str, progress: Progress) {
+    let uplink = escape(uplink);
+    let text = match progress {
+        Progress::Estimated { records, bytes } => {
+            let (records, bytes) = (counted(records, "message"), show_bytes(bytes));
+            return display.say(&format!(
+                "{uplink}: reading back {records}, roughly {bytes}"
+            ));
         }
-    }
-
-    fn show(&self, uplink: &str, progress: Progress) {
-        let uplink = escape(uplink);
-        let text = match progress {
-            Progress::Estimated { records, bytes } => {
-                self.clear();
-                let (records, bytes) = (counted(records, "message"), show_bytes(bytes));
-                return tell(&format!(
-                    "{uplink}: reading back {records}, roughly {bytes}\n"
-                ));
-            }
-            Progress::Surveying { done, of } => format!("{done} of {of} partitions looked up"),
-            Progress::Reading { percent, bytes } => {
-                format!("{percent} %, {} read", show_bytes(bytes))
-            }
-            _ => return,
-        };
-        let mut logged_at = lock(&self.logged_at);
-        if self.is_terminal {
-            tell(&format!("\r\x1b[K{uplink}: {text}"));
-        } else if logged_at.elapsed() >= LOGGED_EVERY {
-            *logged_at = Instant::now();
-            tell(&format!("{uplink}: {text}\n"));
-        }
-    }
-
-    fn clear(&self) {
-        if self.is_terminal {
-            tell("\r\x1b[K");
-        }
-    }
+        Progress::Surveying { done, of } => format!("{done} of {of} partitions looked up"),
+        Progress::Reading { percent, bytes } => format!("{percent} %, {} read", show_bytes(bytes)),
+        _ => return,
+    };
+    display.show(&format!("{uplink}: {text}"));
 }

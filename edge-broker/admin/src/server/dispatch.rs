@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use ::users::USERS;
-use device_door::registry;
 use edge_site::ReadError;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -14,6 +12,7 @@ use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
 use crate::check::{AskCheck, Checked, CheckedSite, choose};
 use crate::commands::{self, clients, devices, import, users};
 use crate::http::{Body, Refused, body, ok, parse, respond, streamed};
+use crate::messages::{self, export::AskExport};
 use crate::tail::{Query, Tail, TailError};
 use crate::verify::{AskVerify, Verifier};
 
@@ -25,7 +24,11 @@ pub async fn command(
     name: &str,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refused> {
-    let body = body(request, BODY_BYTES_MAX).await?;
+    let bytes_max = match name {
+        path::IMPORT => messages::import::BODY_BYTES_MAX,
+        _ => BODY_BYTES_MAX,
+    };
+    let body = body(request, bytes_max).await?;
     match name {
         path::ADD_DEVICE => ok(&devices::add(app, parse(&body)?).await?),
         path::DEVICES => ok(&devices::list(app).await?),
@@ -64,6 +67,9 @@ pub async fn command(
         path::PROMOTE => ok(&app.membership.promote().await?),
         path::RELOAD => ok(&app.reload(parse(&body)?).await?),
         path::TAIL => tail(app, parse(&body)?).await,
+        path::EXPORT => export(app, parse(&body)?).await,
+        path::PREPARE_IMPORT => ok(&messages::import::prepare(app, parse(&body)?).await?),
+        path::IMPORT => ok(&messages::import::store(&app.site, body).await?),
         path::WATCH => Ok(watch(app, parse(&body)?)),
         _ => Err(unknown(name)),
     }
@@ -104,6 +110,11 @@ fn join(app: &App, order: JoinSite) -> Response<Body> {
     respond(StatusCode::OK, JSON_LINES, streamed(lines))
 }
 
+async fn export(app: &App, ask: AskExport) -> Result<Response<Body>, Refused> {
+    let chunks = messages::export::chunks(&app.site, ask).await?;
+    Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
+}
+
 /// Frames of a device as they come, a line for each.
 fn watch(app: &App, what: ByName) -> Response<Body> {
     let lines = app.devices.watch(what.name).map(|line| line + "\n");
@@ -112,15 +123,7 @@ fn watch(app: &App, what: ByName) -> Response<Body> {
 
 /// Lines as they are read; the next read starts when the socket took the last one.
 async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
-    let secret = match query.topic.as_deref() {
-        Some(registry::TOPIC) => Some(("keys of devices", "edge-broker device list")),
-        Some(USERS) => Some(("passwords, hashed or not,", "edge-broker user list")),
-        _ => None,
-    };
-    if let Some((what, fix)) = secret {
-        let text = format!("{what} are shown to nobody");
-        return Err(Refused::new(StatusCode::FORBIDDEN, text).fix(fix));
-    }
+    commands::check_not_secret(query.topic.as_deref())?;
     let tail = Tail::open(app.site.clone(), query)
         .await
         .map_err(|error| match error {

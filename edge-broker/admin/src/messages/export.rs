@@ -1,0 +1,285 @@
+//! Reads the messages of an export, one partition after the other, as lines of JSON.
+//!
+//! The end of every partition is taken at one moment, when the export begins. Transactions that are
+//! aborted or still open then are left out. Unlike `tail` it never waits, so it also reads a log
+//! that nobody writes to. Memory is one read and one chunk.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use edge_site::state::State;
+use edge_site::{
+    Committed, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked, is_internal,
+    next_readable, read_up_to_damage,
+};
+use host::failure::Failure;
+use serde::{Deserialize, Serialize};
+use smol::stream::{self, Stream};
+
+use super::Message;
+use crate::commands::{check_not_secret, no_such_topic};
+use crate::http::Refused;
+use crate::record::Blob;
+
+/// Asked of the store at one time.
+const READ_BYTES_MAX: usize = 256 << 10;
+
+/// A chunk ends behind the line that makes it this long.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+
+/// The messages to export.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AskExport {
+    /// One topic; none = all but the gateway's own.
+    pub topic: Option<String>,
+    /// Only messages whose MQTT topic fits this filter.
+    pub mqtt: Option<String>,
+    /// Only messages of this time or later.
+    pub since_ms: Option<i64>,
+    /// Only messages before this time.
+    pub until_ms: Option<i64>,
+    /// Only messages that an uplink lacks.
+    pub unsent: bool,
+}
+
+/// A line of an export that is no [`Message`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum News {
+    /// The share of the records that has been looked at.
+    Percent(u64),
+    /// A fact that explains the result.
+    Remark(String),
+    /// Messages that belong into the export are not in it.
+    Missing(String),
+    /// The export is over. Without this line it was cut off.
+    End {},
+}
+
+/// The rest of one partition.
+struct Part {
+    topic: String,
+    tp: TopicPartition,
+    next: i64,
+    committed: Committed,
+    /// About how many records it had at the beginning, and how many were looked at since.
+    records: u64,
+    seen: u64,
+}
+
+struct Export {
+    site: Site,
+    ask: Arc<AskExport>,
+    parts: VecDeque<Part>,
+    /// The records of all parts, and of those that are done.
+    records: u64,
+    done: u64,
+    /// Lines that the next chunk begins with; none after the end.
+    first: Option<Vec<u8>>,
+}
+
+/// Chunks of whole lines. The next one is read when the last one was taken.
+pub async fn chunks(
+    site: &Site,
+    ask: AskExport,
+) -> Result<impl Stream<Item = Vec<u8>> + Send + use<>, Failure> {
+    check_not_secret(ask.topic.as_deref()).map_err(failure)?;
+    if let Some(name) = &ask.topic
+        && site.topics().get(name).is_none()
+    {
+        return Err(failure(no_such_topic(site, name)));
+    }
+    let ask = Arc::new(ask);
+    let asked = Arc::clone(&ask);
+    let found = site.ask(move |state| (plan(state, &asked), state.applied_index));
+    let ((parts, mut first), applied_index) = found.await.map_err(Failure::refused)?;
+    write_absent(site, applied_index, &mut first).await;
+    let export = Export {
+        site: site.clone(),
+        ask,
+        records: parts.iter().map(|part| part.records).sum(),
+        parts,
+        done: 0,
+        first: Some(first),
+    };
+    Ok(stream::unfold(export, |mut export| async move {
+        Some((export.next_chunk().await?, export))
+    }))
+}
+
+/// A command that reads the log itself has no use for a status of HTTP.
+fn failure(Refused(_, refusal): Refused) -> Failure {
+    Failure {
+        fixes: refusal.fix,
+        ..Failure::refused(refusal.error)
+    }
+}
+
+/// The partitions to read, and remarks about them.
+fn plan(state: &State, ask: &AskExport) -> (VecDeque<Part>, Vec<u8>) {
+    let (mut parts, mut remarks) = (Vec::new(), Vec::new());
+    let mut remark = |text| write_line(&mut remarks, &News::Remark(text));
+    for (&id, topic) in &state.topics {
+        let name = topic.name.to_string();
+        let named = ask.topic.as_ref();
+        if !named.map_or(!is_internal(&name), |named| *named == name) {
+            continue;
+        }
+        for (partition, marks) in (0..).zip(&topic.partitions) {
+            let topic = id;
+            let tp = TopicPartition { topic, partition };
+            let next = match ask.unsent {
+                true => state.first_waiting(tp),
+                false => Some(marks.start),
+            };
+            let Some(next) = next.map(|next| next.clamp(marks.start, marks.end)) else {
+                remark(format!("{name} is not forwarded, so nothing of it waits"));
+                break;
+            };
+            if state.stable_end(tp) < marks.end {
+                remark(format!("an open transaction in {name} is left out"));
+            }
+            parts.push(Part {
+                topic: name.clone(),
+                tp,
+                next,
+                committed: Committed::for_good(state, tp),
+                records: marks.records_between(next, marks.end),
+                seen: 0,
+            });
+        }
+    }
+    parts.sort_by(|one, other| one.topic.cmp(&other.topic));
+    (parts.into(), remarks)
+}
+
+/// Names the messages that are on this disk, but in no partition yet.
+async fn write_absent(site: &Site, applied_index: u64, out: &mut Vec<u8>) {
+    let status = site.status().await;
+    let mut missing = |text: &str| write_line(out, &News::Missing(text.to_owned()));
+    if status.members.iter().any(|one| one.is_self && one.spools) {
+        missing("messages wait in the spool, and can be exported once the site has a leader");
+    }
+    if applied_index < status.last_index.min(site.open_report().last_index) {
+        missing(
+            "the newest writes are not known to be committed, or come from a newer version; start \
+             the gateway, or export at another gateway of its site",
+        );
+    }
+}
+
+impl Export {
+    async fn next_chunk(&mut self) -> Option<Vec<u8>> {
+        let mut out = self.first.take()?;
+        let Some(mut part) = self.parts.pop_front() else {
+            write_line(&mut out, &News::End {});
+            return Some(out);
+        };
+        let mut batches = self.read(&mut part, &mut out).await;
+        if let Some(behind) = part.committed.sift(&mut batches) {
+            let ask = Arc::clone(&self.ask);
+            // This takes milliseconds, which the executor needs for the clients.
+            let written = smol::unblock(move || {
+                part.write(&ask, &batches, behind, &mut out);
+                (part, out)
+            });
+            (part, out) = written.await;
+        }
+        let seen = self.done + part.seen.min(part.records);
+        write_line(&mut out, &News::Percent(seen * 100 / self.records.max(1)));
+        match part.next < part.committed.end {
+            true => self.parts.push_front(part),
+            false => self.done += part.records,
+        }
+        self.first = Some(Vec::new());
+        Some(out)
+    }
+
+    /// The next batches. If there are none, the part has moved on, and `out` says what it passed.
+    async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Vec<RecordBatch> {
+        let (site, tp, end) = (&self.site, part.tp, part.committed.end);
+        // Without an answer, all records are looked at.
+        if let Some(ms) = self.ask.since_ms.filter(|_| part.seen == 0)
+            && let Ok(found) = site.offset_for_timestamp(tp, ms).await
+        {
+            let skipped = (found.unwrap_or(end).min(end) - part.next).max(0);
+            (part.next, part.seen) = (part.next + skipped, skipped.max(1).cast_unsigned());
+        }
+        if part.next >= end {
+            return Vec::new();
+        }
+        let read = |at, bytes_max| site.read(tp, at, bytes_max);
+        let (next, why) = match read_up_to_damage(&read, part.next, READ_BYTES_MAX).await {
+            Ok(batches) => {
+                part.next = if batches.is_empty() { end } else { part.next };
+                return batches;
+            }
+            Err(ReadError::OffsetOutOfRange { start, .. }) if start > part.next => {
+                (start.min(end), "deleted while the export ran".to_owned())
+            }
+            Err(ReadError::Storage(_)) => {
+                let next = next_readable(&read, part.next, end).await;
+                (next, "damaged on the disk".to_owned())
+            }
+            Err(error) => (end, error.to_string()),
+        };
+        part.pass(next, &why, out);
+        Vec::new()
+    }
+}
+
+impl Part {
+    /// Writes the messages that are asked for, and goes on at `behind`. Once the chunk is full, the
+    /// rest is read again.
+    fn write(&mut self, ask: &AskExport, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
+        for batch in batches {
+            for (offset, record) in Unpacked::new(batch, self.next).records() {
+                self.next = offset;
+                if out.len() >= CHUNK_BYTES_MAX {
+                    return;
+                }
+                let Ok(record) = record else {
+                    self.pass(batch.next_offset(), "their batch cannot be decoded", out);
+                    break;
+                };
+                (self.next, self.seen) = (offset + 1, self.seen + 1);
+                if ask.wants(&record) {
+                    let (place, ms) = ((self.tp.partition, offset), record.timestamp_ms);
+                    let message = Message::exact(&self.topic, place, ms, record.parts(), Blob::new);
+                    write_line(out, &message);
+                }
+            }
+        }
+        self.next = self.next.max(behind);
+    }
+
+    /// Goes on at `next`, and says which offsets are left out.
+    fn pass(&mut self, next: i64, why: &str, out: &mut Vec<u8>) {
+        let (name, partition, first) = (&self.topic, self.tp.partition, self.next);
+        let text = format!("{name}[{partition}]@{first} to {}: {why}", next - 1);
+        write_line(out, &News::Missing(text));
+        self.next = next;
+    }
+}
+
+impl AskExport {
+    /// Clients choose timestamps, so these need not rise with the offsets.
+    fn wants(&self, record: &RecordView<'_>) -> bool {
+        let fits = |filter: &String| {
+            let named = record.headers().find(|(name, _)| *name == b"mqtt.topic");
+            let topic = named.and_then(|(_, topic)| topic);
+            topic.is_some_and(|topic| door::fits(filter.as_bytes(), topic, |_| ()))
+        };
+        self.since_ms.is_none_or(|ms| record.timestamp_ms >= ms)
+            && self.until_ms.is_none_or(|ms| record.timestamp_ms < ms)
+            && self.mqtt.as_ref().is_none_or(fits)
+    }
+}
+
+fn write_line(out: &mut Vec<u8>, line: &impl Serialize) {
+    // Plain data cannot fail to be JSON.
+    if serde_json::to_writer(&mut *out, line).is_ok() {
+        out.push(b'\n');
+    }
+}

@@ -1,0 +1,203 @@
+//! Stores the messages of a file, each of them once.
+//!
+//! The command first says what the whole file needs ([`Prepare`]), and then sends the messages in
+//! parts ([`Store`]). Each part is one append, together with the number of its last message in the
+//! log's table of writers. So the log always knows how far a file has come, and a second run goes
+//! on from there. The messages are stored as batches of a Kafka client, whose headers no reader
+//! trusts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use edge_site::state::{Writer, Written};
+use edge_site::{
+    AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
+};
+use kafka_wire::{BatchBuilder, partition_for_key};
+use serde::{Deserialize, Serialize};
+
+use super::Message;
+use crate::App;
+use crate::commands::{no_such_topic, refuse_append, refuse_topic};
+use crate::http::{Refused, parse};
+
+/// Largest body of a [`Store`]: the largest message, in JSON.
+pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
+
+/// Largest batch of several messages.
+const BATCH_BYTES_MAX: usize = 128 << 10;
+
+/// Only one part is stored at a time, so two runs with one file cannot both store it.
+static TURN: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
+
+/// The needs of a file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prepare {
+    /// A hash of all its messages.
+    pub digest: u64,
+    /// The needs by the names of the topics.
+    pub topics: BTreeMap<String, Needs>,
+    /// No topic is created.
+    pub dry_run: bool,
+}
+
+/// The needs of the messages for one topic, each with the number of a line that has it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Needs {
+    /// The bytes of the largest message.
+    pub largest: (usize, u64),
+    /// The highest partition that has to be kept.
+    pub partition: (u32, u64),
+    /// The first line without a key.
+    pub keyless: Option<u64>,
+}
+
+/// The answer to [`Prepare`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prepared {
+    /// The name of this file in these topics. A topic that was deleted and made again changes it.
+    pub id: u64,
+    /// The messages that all earlier runs have stored.
+    pub stored: u64,
+    /// The topics that did not exist.
+    pub created: Vec<String>,
+}
+
+/// The next messages of a file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Store {
+    /// As in [`Prepared`].
+    pub id: u64,
+    /// The messages that are stored before these.
+    pub stored: u64,
+    /// Messages go to their own partitions, and not to those of their keys.
+    pub keep_partitions: bool,
+    /// Less than a megabyte of messages, or a single one.
+    pub messages: Vec<Message>,
+}
+
+/// Checks that the topics take all messages of the file, and creates those that are missing.
+pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refused> {
+    let (table, mut id, mut created) = (app.site.topics(), file.digest, Vec::new());
+    let mut take = |topic: &Topic, needs| {
+        id ^= topic.id.as_u64_pair().1;
+        check(topic, needs)
+    };
+    for (name, needs) in &file.topics {
+        match table.get(name) {
+            _ if is_internal(name) => return Err(own_topic(name)),
+            Some(topic) => take(topic, needs)?,
+            None => created.push(name.clone()),
+        }
+    }
+    for name in created.iter().filter(|_| !file.dry_run) {
+        let settings = app.bridge.route_settings(name).unwrap_or_default();
+        let made = app.site.ensure_topic_with(name, &settings).await;
+        let create = format!("create the topic first: edge-broker topic create {name}");
+        let topic = made.map_err(|error| refuse_topic(app, error).fix(create))?;
+        take(&topic, &file.topics[name])?;
+    }
+    let stored = match file.dry_run && !created.is_empty() {
+        true => 0,
+        false => stored(&app.site, id).await?,
+    };
+    Ok(Prepared {
+        id,
+        stored,
+        created,
+    })
+}
+
+fn own_topic(name: &str) -> Refused {
+    Refused::conflict(format!("only the gateway writes to this topic: {name}"))
+        .fix("store the messages in another one: --topic NAME")
+}
+
+fn check(topic: &Topic, needs: &Needs) -> Result<(), Refused> {
+    let (name, bytes_max) = (&topic.name, topic.config.max_message_bytes as usize);
+    let refused = |line, text| Refused::bad_request(format!("line {line}, {text}"));
+    if let (bytes, line) = needs.largest
+        && bytes > bytes_max
+    {
+        let text = format!("value: {name} takes messages up to {bytes_max} bytes, not {bytes}");
+        let fix = format!("edge-broker topic set {name} max.message.bytes={bytes}");
+        return Err(refused(line, text).fix(fix));
+    }
+    if let (partition, line) = needs.partition
+        && partition >= topic.partitions
+    {
+        let text = format!("partition: {name} has no partition {partition}");
+        let fix = "leave --keep-partitions out, or name a topic with more partitions by --topic";
+        return Err(refused(line, text).fix(fix));
+    }
+    match needs.keyless {
+        Some(line) if topic.config.cleanup_policy.compacts() => {
+            let text = format!("key: {name} is compacted, so every message needs a key");
+            Err(refused(line, text).fix("give it a key, or name another topic by --topic"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The name of a file in the table of writers. The table keeps four files under each of these 256
+/// names, so imports cannot crowd the devices out.
+fn writer_name(id: u64) -> String {
+    format!("import {}", id >> 56)
+}
+
+async fn stored(site: &Site, id: u64) -> Result<u64, Refused> {
+    let writer = Writer::Device(writer_name(id), id);
+    let next = site.ask(move |state| state.writers.get(&writer).map_or(0, Written::next));
+    Ok(next.await.map_err(Refused::unavailable)?.cast_unsigned())
+}
+
+/// Stores all messages of the [`Store`] in a body, or none. Returns how many are stored by now.
+pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
+    let (_turn, handle) = (TURN.lock().await, site.clone());
+    // This takes milliseconds, which the executor needs for the clients.
+    let packed = smol::unblock(move || {
+        let part: Store = parse(&body)?;
+        let batches = batches(&handle, &part)?;
+        Ok::<_, Refused>((part.id, part.stored, part.messages.len(), batches))
+    });
+    let (id, before, count, batches) = packed.await?;
+    if stored(site, id).await? != before {
+        return Err(Refused::conflict("another import of this file is running"));
+    }
+    let after = before + count as u64;
+    let Some(&(tp, _)) = batches.first() else {
+        return Ok(after);
+    };
+    let mark = Change::numbered((0, tp), (&writer_name(id), id), after.cast_signed() - 1);
+    let mut request = AppendRequest::batches(batches, AckLevel::Disk);
+    request.changes.push(mark);
+    let appended = async { site.append(request).await?.await };
+    appended.await.map_err(|refused| refuse_append(&refused))?;
+    Ok(after)
+}
+
+/// The batches of a part. Those of one partition are in the order of their messages.
+fn batches(site: &Site, part: &Store) -> Result<Vec<(TopicPartition, RecordBatch)>, Refused> {
+    let (table, mut open, mut done) = (site.topics(), BTreeMap::new(), Vec::new());
+    let compression = site.current_config().compression;
+    for message in &part.messages {
+        let topic = table.get(&message.topic).filter(|it| !it.is_internal());
+        let topic: &Arc<Topic> = topic.ok_or_else(|| no_such_topic(site, &message.topic))?;
+        let record = message.record();
+        let record = record.ok_or_else(|| Refused::bad_request("hex digits are wrong"))?;
+        let tp = topic.partition(match &record.key {
+            Some(key) if !part.keep_partitions => partition_for_key(key, topic.partitions),
+            _ => message.partition % topic.partitions,
+        });
+        let new = || BatchBuilder::new(compression);
+        let builder = open.entry(tp).or_insert_with(new);
+        let bytes_max = BATCH_BYTES_MAX.min(topic.config.max_message_bytes as usize);
+        if !builder.is_empty() && builder.bytes_estimate() + record.bytes() > bytes_max {
+            done.push((tp, builder.build(0, -1)));
+        }
+        builder.push(&record);
+    }
+    let rest = open.into_iter();
+    done.extend(rest.map(|(tp, mut builder)| (tp, builder.build(0, -1))));
+    Ok(done)
+}

@@ -1,0 +1,248 @@
+//! A message as a row of CSV (RFC 4180), both ways. Pure.
+//!
+//! CSV has only text, so a column of its own says whether a key or a value is `text`, `hex` or
+//! `null`. A text that a spreadsheet would take for a formula gets an apostrophe in front. So does
+//! such a text behind apostrophes of its own, which makes the change reversible.
+
+use std::borrow::Cow;
+
+use admin::messages::Message;
+use admin::record::{Blob, hex};
+use door::{Syntax, escape_as};
+use edge_site::{Header, Record};
+use host::times::parse_date;
+use host::units::show_time;
+use routes::TOPIC_HEADER;
+
+use super::json;
+use super::rows::{Mistake, Row};
+
+/// The first line. The value is not the last column, so a file that is cut within it is noticed.
+pub const HEADING: &str =
+    "time,topic,partition,offset,mqtt_topic,key,value,key_encoding,value_encoding,headers\r\n";
+
+/// The times of the years 0 to 9999. Others are written as milliseconds.
+const DATED_MS: std::ops::Range<i64> = -62_167_219_200_000..253_402_300_800_000;
+
+/// The row of a message, with its line end.
+pub fn row(message: &Message) -> String {
+    let time = match message.timestamp_ms {
+        ms if DATED_MS.contains(&ms) => show_time(ms),
+        ms => ms.to_string(),
+    };
+    let mut headers = message.headers.iter();
+    let named = headers.find(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
+    let mqtt_topic = match named.map(|(_, topic)| encoded(topic.as_ref())) {
+        Some((topic, "text")) => topic,
+        _ => Cow::Borrowed(""),
+    };
+    let (key, value) = (message.key.as_ref(), message.value.as_ref());
+    let ((key, key_encoding), (value, value_encoding)) = (encoded(key), encoded(value));
+    let headers = serde_json::to_string(&message.headers).unwrap_or_default();
+    let cells = [
+        &*time,
+        &guarded(&message.topic),
+        &message.partition.to_string(),
+        &message.offset.to_string(),
+        &mqtt_topic,
+        &key,
+        &value,
+        key_encoding,
+        value_encoding,
+        &escape_as(&headers, Syntax::Json),
+    ]
+    .map(quoted)
+    .join(",");
+    cells + "\r\n"
+}
+
+/// The cell of a key or a value, and its encoding. `0x` keeps a spreadsheet from seeing a number.
+fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
+    match blob {
+        None => ("".into(), "null"),
+        Some(Blob::Text(text)) if is_printable(text) => (guarded(text), "text"),
+        Some(Blob::Text(text)) => (format!("0x{}", hex(text.as_bytes())).into(), "hex"),
+        Some(Blob::Hex { hex }) => (format!("0x{hex}").into(), "hex"),
+    }
+}
+
+/// Whether a text has no control characters but tabs and line ends.
+fn is_printable(text: &str) -> bool {
+    let is_control = |letter: char| letter.is_control() && letter != '\t';
+    !text.lines().any(|line| line.contains(is_control))
+}
+
+fn guarded(text: &str) -> Cow<'_, str> {
+    match is_formula(text) {
+        true => format!("'{text}").into(),
+        false => text.into(),
+    }
+}
+
+fn unguarded(cell: &str) -> &str {
+    let text = cell.strip_prefix('\'');
+    text.filter(|text| is_formula(text)).unwrap_or(cell)
+}
+
+/// Whether a spreadsheet may compute the text, if its apostrophes are left aside.
+fn is_formula(text: &str) -> bool {
+    const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    let text = text.trim_start_matches('\'');
+    let is_number = text.strip_prefix('-').is_some_and(|rest| {
+        let is_digit = |first: char| first.is_ascii_digit() || first == '.';
+        rest.starts_with(is_digit) && rest.trim_end().parse::<f64>().is_ok()
+    });
+    text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(SIGNS) && !is_number
+}
+
+fn quoted(cell: &str) -> Cow<'_, str> {
+    match cell.contains([',', ';', '"', '\t', '\r', '\n']) {
+        true => format!("\"{}\"", cell.replace('"', "\"\"")).into(),
+        false => cell.into(),
+    }
+}
+
+/// The names of the columns of a file, in their order.
+pub struct Columns(Vec<String>);
+
+impl Columns {
+    /// The columns, if these cells are a heading. `Value Encoding` counts as `value_encoding`.
+    pub fn of(cells: &[String]) -> Option<Columns> {
+        let name = |cell: &String| {
+            let words: Vec<&str> = cell
+                .split(['_', '-'])
+                .flat_map(str::split_whitespace)
+                .collect();
+            words.join("_").to_lowercase()
+        };
+        let columns = Columns(cells.iter().map(name).collect());
+        let has = |name: &str| columns.0.iter().any(|it| it == name);
+        (has("value") && (has("time") || has("timestamp_ms"))).then_some(columns)
+    }
+
+    /// The names that mean nothing here, or a mistake if a known one is there twice.
+    pub fn unknown(&self) -> Result<Vec<String>, Mistake> {
+        let is_known = |name: &str| {
+            name == "timestamp_ms" || HEADING.trim_end().split(',').any(|known| known == name)
+        };
+        let mut names = self.0.iter().enumerate();
+        match names.find(|(at, name)| is_known(name) && self.0[..*at].contains(name)) {
+            Some((_, name)) => Err(Mistake::new(name, "there are two such columns; remove one")),
+            None => Ok(self.0.iter().filter(|it| !is_known(it)).cloned().collect()),
+        }
+    }
+
+    /// Whether the cells are the heading once more, as in files that were joined.
+    pub fn is_repeated_by(&self, cells: &[String]) -> bool {
+        let is_short = cells.iter().all(|cell| cell.len() < 100);
+        is_short
+            && cells.len() == self.0.len()
+            && Columns::of(cells).is_some_and(|it| it.0 == self.0)
+    }
+
+    /// The message of a row.
+    pub fn read(&self, cells: &[String]) -> Result<Row, Mistake> {
+        self.check_count(cells)?;
+        let cell = |name: &str| Some(&*cells[self.0.iter().position(|it| it == name)?]);
+        let word = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
+        let bytes = |name: &str| {
+            let column = format!("{name}_encoding");
+            decoded(name, cell(name).unwrap_or_default(), word(&column))
+        };
+        let mut record = Record {
+            timestamp_ms: timestamp_ms(word("time"), word("timestamp_ms"))?,
+            key: bytes("key")?.map(Into::into),
+            value: bytes("value")?.map(Into::into),
+            headers: word("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
+        };
+        if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
+            add_mqtt_topic(&mut record, unguarded(topic))?;
+        }
+        let number = |text: &str| {
+            let wrong = |_| Mistake::of("partition", "it takes a number from 0 on", text);
+            text.parse().map_err(wrong)
+        };
+        Ok(Row {
+            topic: word("topic").map(|topic| unguarded(topic).to_owned()),
+            partition: word("partition").map(number).transpose()?,
+            record,
+        })
+    }
+
+    /// Spreadsheets add empty columns at the end, so only those may be more or fewer.
+    fn check_count(&self, cells: &[String]) -> Result<(), Mistake> {
+        let count = self.0.iter().rposition(|name| !name.is_empty());
+        let count = count.map_or(0, |last| last + 1);
+        if let Some(name) = self.0[..count].get(cells.len()) {
+            return Err(Mistake::new(
+                name,
+                "the row ends before this column; is the file cut?",
+            ));
+        }
+        match cells[count..].iter().find(|cell| !cell.trim().is_empty()) {
+            Some(cell) => {
+                let text = "it has more cells than the heading; put quotes around a cell with the \
+                            separator in it";
+                Err(Mistake::of("row", text, cell))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// A number under `time` that is no distant time could be seconds, or a spreadsheet's days.
+fn timestamp_ms(time: Option<&str>, ms: Option<&str>) -> Result<i64, Mistake> {
+    if let Some(ms) = ms {
+        let text = "it takes whole milliseconds since 1970";
+        return ms
+            .parse()
+            .map_err(|_| Mistake::of("timestamp_ms", text, ms));
+    }
+    let time = time.unwrap_or_default();
+    let distant = || time.parse().ok().filter(|ms| !DATED_MS.contains(ms));
+    let text = "it takes a time with the year first, such as 2026-11-21T09:12:03.120Z";
+    let found = parse_date(time).or_else(distant);
+    found.ok_or_else(|| Mistake::of("time", text, time))
+}
+
+/// Without an encoding a cell is text, and an empty key is none.
+fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>, Mistake> {
+    match encoding.map(str::to_lowercase).as_deref() {
+        None if cell.is_empty() && name == "key" => Ok(None),
+        None | Some("text") => Ok(Some(unguarded(cell).into())),
+        Some("null") if cell.trim().is_empty() => Ok(None),
+        Some("null") => {
+            let text = format!("{name}_encoding is null, so it has to be empty");
+            Err(Mistake::of(name, &text, cell))
+        }
+        Some("hex") => {
+            let digits = cell.trim();
+            let digits = digits.strip_prefix("0x").or(digits.strip_prefix("0X"));
+            let text = format!("{name}_encoding is hex, so it takes 0x and pairs of digits");
+            let bytes = digits.and_then(|hex| Blob::Hex { hex: hex.into() }.bytes());
+            bytes
+                .map(Some)
+                .ok_or_else(|| Mistake::of(name, &text, cell))
+        }
+        Some(other) => {
+            let column = format!("{name}_encoding");
+            Err(Mistake::of(&column, "it takes text, hex or null", other))
+        }
+    }
+}
+
+/// The column `mqtt_topic` repeats a header, or stands for it.
+fn add_mqtt_topic(record: &mut Record, topic: &str) -> Result<(), Mistake> {
+    match record.headers.iter().find(|it| it.key == TOPIC_HEADER) {
+        Some(header) if header.value.as_deref() == Some(topic.as_bytes()) => Ok(()),
+        Some(_) => {
+            let text = "it differs from mqtt.topic in the column headers; change both";
+            Err(Mistake::of("mqtt_topic", text, topic))
+        }
+        None => {
+            let (key, value) = (TOPIC_HEADER.into(), Some(topic.to_owned().into()));
+            record.headers.insert(0, Header { key, value });
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! `import messages`: checks a whole file, and then stores the messages that the gateway lacks.
+//!
+//! A file is known by a hash of its messages, so it stays the same file in the other format or with
+//! other line ends. The gateway counts how many messages of it all runs have stored. After a whole
+//! run that is a multiple of their number, and `--again` goes on counting from there.
+
+use std::fs::File;
+use std::hash::Hasher;
+use std::io::{BufReader, Seek};
+use std::process::ExitCode;
+
+use admin::api::path;
+use admin::client::Gateway;
+use admin::messages::Message;
+use admin::messages::import::{Prepare, Prepared, Store};
+use admin::record::Blob;
+use door::escape;
+use edge_site::{MESSAGE_BYTES, Record, check_topic_name};
+use host::failure::Failure;
+use host::table::counted;
+use host::units::{show_count, show_time};
+use serde::Serialize;
+use siphasher::sip::SipHasher13;
+
+use super::input;
+use super::rows::{Mistake, Row, Rows};
+use crate::cli::export::ImportMessagesArgs;
+use crate::commands::progress::Progress;
+
+/// One request has at most so many bytes of messages, or a single larger one.
+const PART_BYTES_MAX: usize = 512 << 10;
+
+/// A file names at most so many topics.
+const TOPICS_MAX: usize = 10_000;
+
+/// The progress is updated once in so many messages.
+const PROGRESS_STEP: u64 = 1000;
+
+/// The result of a run.
+#[derive(Debug, Default, Serialize)]
+struct Summary {
+    /// All messages of the file.
+    messages: u64,
+    /// Those that this run has stored, or would store.
+    stored: u64,
+    /// Those that an earlier run has stored.
+    skipped: u64,
+    /// The earliest and the latest timestamp.
+    first_ms: Option<i64>,
+    last_ms: Option<i64>,
+    topics: Vec<String>,
+    created: Vec<String>,
+    dry_run: bool,
+}
+
+/// Imports a file.
+pub fn run(args: &ImportMessagesArgs) -> Result<ExitCode, Failure> {
+    if let Some(name) = &args.topic {
+        check_topic_name(name).map_err(|error| Failure::usage(format!("--topic: {error}")))?;
+    }
+    let gateway = args.common.gateway()?;
+    // A missing gateway is reported before a long file is read.
+    let _: Prepared = gateway.ask(path::PREPARE_IMPORT, &Prepare::default())?;
+    let import = Import {
+        args,
+        gateway,
+        file: input::open(&args.file, &args.common.data_folder()?)?,
+        progress: Progress::new(),
+    };
+    let summary = import.run();
+    import.progress.clear();
+    args.common.answer(&summary?, Summary::text)
+}
+
+struct Import<'a> {
+    args: &'a ImportMessagesArgs,
+    gateway: Gateway,
+    file: File,
+    progress: Progress,
+}
+
+impl Import<'_> {
+    fn run(&self) -> Result<Summary, Failure> {
+        let untouched = |failure: Failure| failure.fix("no message was stored");
+        let (needs, mut summary) = self.check().map_err(untouched)?;
+        let prepared = self.gateway.ask(path::PREPARE_IMPORT, &needs);
+        let prepared: Prepared = prepared.map_err(untouched)?;
+        summary.skipped = match prepared.stored.checked_rem(summary.messages) {
+            Some(0) if prepared.stored > 0 && !self.args.again => summary.messages,
+            rest => rest.unwrap_or(0),
+        };
+        summary.stored = summary.messages - summary.skipped;
+        if summary.stored > 0 && !self.args.dry_run {
+            let messages = counted(summary.stored, "message");
+            let text = "if this is interrupted, the same command stores the rest";
+            self.progress.say(&format!("storing {messages}; {text}"));
+            let mut part = Store {
+                id: prepared.id,
+                stored: prepared.stored,
+                keep_partitions: self.args.keep_partitions,
+                messages: Vec::new(),
+            };
+            self.store(&mut part, &summary, needs.digest)
+                .map_err(|failure| {
+                    let stored = show_count(summary.skipped + part.stored - prepared.stored);
+                    let all = counted(summary.messages, "message");
+                    failure.fix(format!(
+                        "at least {stored} of {all} are stored; run it again for the rest"
+                    ))
+                })?;
+        }
+        summary.created = prepared.created;
+        Ok(summary)
+    }
+
+    fn messages(&self) -> Result<Messages<'_>, Failure> {
+        let mut file = &self.file;
+        file.rewind().map_err(Failure::io)?;
+        Ok(Messages {
+            args: self.args,
+            rows: Rows::new(BufReader::with_capacity(64 << 10, file)),
+            digest: SipHasher13::new(),
+            bytes: Vec::new(),
+            count: 0,
+        })
+    }
+
+    /// Reads the whole file, and finds what it needs of the gateway.
+    fn check(&self) -> Result<(Prepare, Summary), Failure> {
+        let (mut file, mut summary) = (Prepare::default(), Summary::default());
+        let mut messages = self.messages()?;
+        while let Some(found) = messages.next()? {
+            let (line, ms) = (found.line, found.record.timestamp_ms);
+            summary.first_ms = Some(summary.first_ms.unwrap_or(ms).min(ms));
+            summary.last_ms = summary.last_ms.max(Some(ms));
+            let needs = file.topics.entry(found.topic).or_default();
+            needs.largest = needs.largest.max((found.record.bytes(), line));
+            if self.args.keep_partitions {
+                needs.partition = needs.partition.max((found.partition, line));
+            }
+            needs.keyless = needs.keyless.or(found.record.key.is_none().then_some(line));
+            if file.topics.len() > TOPICS_MAX {
+                return Err(Mistake::new("topic", "a file names at most 10,000 topics").at(line));
+            }
+            if messages.count.is_multiple_of(PROGRESS_STEP) {
+                let checked = counted(messages.count, "message");
+                self.progress.show(&format!("{checked} checked"));
+            }
+        }
+        self.say_left_aside(&messages.rows);
+        (file.digest, file.dry_run) = (messages.digest.finish(), self.args.dry_run);
+        (summary.messages, summary.dry_run) = (messages.count, self.args.dry_run);
+        summary.topics = file.topics.keys().cloned().collect();
+        Ok((file, summary))
+    }
+
+    fn say_left_aside<R>(&self, rows: &Rows<R>) {
+        if rows.title_lines > 0 {
+            let lines = counted(rows.title_lines, "line");
+            self.progress
+                .say(&format!("warning: ignored above the heading: {lines}"));
+        }
+        for name in &rows.unknown {
+            let name = escape(name);
+            self.progress
+                .say(&format!("warning: an unknown field is ignored: {name:.60}"));
+        }
+    }
+
+    /// Reads the file again, and sends one part after the other.
+    fn store(&self, part: &mut Store, summary: &Summary, digest: u64) -> Result<(), Failure> {
+        let (mut messages, mut bytes) = (self.messages()?, 0);
+        while messages.count < summary.messages
+            && let Some(found) = messages.next()?
+        {
+            if messages.count <= summary.skipped {
+                continue;
+            }
+            let (record, place) = (&found.record, (found.partition, 0));
+            if bytes + record.bytes() > PART_BYTES_MAX && bytes > 0 {
+                self.send(part)?;
+                let percent = messages.count * 100 / summary.messages;
+                self.progress.show(&format!("{percent} % stored"));
+                bytes = 0;
+            }
+            bytes += record.bytes();
+            let (ms, parts) = (record.timestamp_ms, record.parts());
+            let message = Message::exact(&found.topic, place, ms, parts, Blob::compact);
+            part.messages.push(message);
+        }
+        if messages.digest.finish() != digest {
+            let text = "the file changed during the import, so another run would begin anew";
+            return Err(Failure::io(text));
+        }
+        self.send(part)
+    }
+
+    fn send(&self, part: &mut Store) -> Result<(), Failure> {
+        part.stored = self.gateway.ask(path::IMPORT, part)?;
+        part.messages.clear();
+        Ok(())
+    }
+}
+
+/// A message with its place in the file and in the log.
+struct Found {
+    line: u64,
+    topic: String,
+    partition: u32,
+    record: Record,
+}
+
+/// The messages of a file from its beginning, and the hash of those that were read.
+struct Messages<'a> {
+    args: &'a ImportMessagesArgs,
+    rows: Rows<BufReader<&'a File>>,
+    digest: SipHasher13,
+    bytes: Vec<u8>,
+    count: u64,
+}
+
+impl Messages<'_> {
+    fn next(&mut self) -> Result<Option<Found>, Failure> {
+        let Some((line, row)) = self.rows.next()? else {
+            return Ok(None);
+        };
+        let found = self.place(line, row).map_err(|mistake| mistake.at(line))?;
+        // These bytes name a file in the log, so they have to stay the same in every version.
+        self.bytes.clear();
+        self.bytes.extend(found.topic.bytes().chain([0]));
+        self.bytes.extend(found.record.timestamp_ms.to_le_bytes());
+        found.record.parts().put(&mut self.bytes);
+        self.digest.write(&self.bytes);
+        self.count += 1;
+        Ok(Some(found))
+    }
+
+    fn place(&self, line: u64, row: Row) -> Result<Found, Mistake> {
+        let missing = || Mistake::new("topic", "it is missing; name one by --topic");
+        let topic = self.args.topic.clone().or(row.topic).ok_or_else(missing)?;
+        if check_topic_name(&topic).is_err() {
+            let text = "it takes up to 249 letters, digits, '.', '_' and '-', and no MQTT topic";
+            return Err(Mistake::of("topic", text, &topic));
+        }
+        if self.args.keep_partitions && row.partition.is_none() {
+            let text = "it is missing, and --keep-partitions needs it";
+            return Err(Mistake::new("partition", text));
+        }
+        if row.record.bytes() > *MESSAGE_BYTES.end() as usize {
+            return Err(Mistake::new("value", "a message has at most 8 MiB"));
+        }
+        Ok(Found {
+            line,
+            topic,
+            partition: row.partition.unwrap_or(0),
+            record: row.record,
+        })
+    }
+}
+
+impl Summary {
+    fn text(&self) -> String {
+        let (Some(first_ms), Some(last_ms)) = (self.first_ms, self.last_ms) else {
+            return "the file has no messages\n".to_owned();
+        };
+        let (store, create) = match self.dry_run {
+            true => ("would store", "would create"),
+            false => ("stored", "created"),
+        };
+        let (messages, topics) = (counted(self.stored, "message"), self.topics.join(", "));
+        let mut text = format!("{store} {messages} in {topics}\n");
+        let (first, last) = (show_time(first_ms), show_time(last_ms));
+        text += &format!("the times in the file go from {first} to {last}\n");
+        if !self.created.is_empty() {
+            text += &format!(
+                "{create} with default settings: {}\n",
+                self.created.join(", ")
+            );
+        }
+        if self.skipped > 0 {
+            let skipped = counted(self.skipped, "message");
+            text += &format!("skipped {skipped} that an earlier run has stored\n");
+        }
+        text + match self.stored {
+            0 => "to store them once more, add --again\n",
+            _ => "subscribers and uplinks get them as new messages; retention counts from now\n",
+        }
+    }
+}

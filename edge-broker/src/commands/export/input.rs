@@ -1,0 +1,99 @@
+//! Opens the input of an import as a file of UTF-8 that can be read twice.
+//!
+//! A pipe is copied to a file without a name first. So is UTF-16, which Windows PowerShell writes
+//! for `>`.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use host::failure::Failure;
+
+/// The first bytes of files that are packed, and the way to their content.
+const PACKED: [(&[u8], &str); 3] = [
+    (b"\x1f\x8b", "zcat FILE | edge-broker import messages -"),
+    (
+        b"\x28\xb5\x2f\xfd",
+        "zstdcat FILE | edge-broker import messages -",
+    ),
+    (
+        b"PK\x03\x04",
+        "unzip it, or save the spreadsheet as CSV in UTF-8",
+    ),
+];
+
+/// Opens a file, or standard input for `-`. A copy goes to `$TMPDIR`, or else to the data folder.
+pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
+    let unreadable = |error| Failure::io(format!("cannot read {}: {error}", path.display()));
+    let is_stdin = path == Path::new("-");
+    let file = match is_stdin {
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    };
+    let file = file.map_err(unreadable)?;
+    let is_regular = !is_stdin && file.metadata().is_ok_and(|found| found.is_file());
+    let mut reader = BufReader::new(file);
+    let first = reader.fill_buf().map_err(unreadable)?;
+    if let Some((_, fix)) = PACKED.iter().find(|(magic, _)| first.starts_with(magic)) {
+        let text = format!("this file is packed, and no text: {}", path.display());
+        return Err(Failure::refused(text).fix(*fix));
+    }
+    let unit: Option<fn([u8; 2]) -> u16> = match first {
+        [0xff, 0xfe, ..] | [1..=255, 0, ..] => Some(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=255, ..] => Some(u16::from_be_bytes),
+        _ if is_regular => return Ok(reader.into_inner()),
+        _ => None,
+    };
+    let folder = std::env::var_os("TMPDIR").map_or_else(|| data.to_owned(), PathBuf::from);
+    copy(reader, unit, &folder).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => unreadable(error).fix("save it as UTF-8"),
+        _ => {
+            let text = format!("cannot copy the input to {}: {error}", folder.display());
+            Failure::io(text).fix("name a file in UTF-8, or set TMPDIR to a folder with room")
+        }
+    })
+}
+
+fn copy(
+    mut from: impl BufRead,
+    unit: Option<fn([u8; 2]) -> u16>,
+    folder: &Path,
+) -> io::Result<File> {
+    let path = folder.join(format!("edge-broker-import-{}", std::process::id()));
+    let mut options = File::options();
+    let file = (options.read(true).write(true).create_new(true).mode(0o600)).open(&path)?;
+    fs::remove_file(&path)?;
+    let mut to = BufWriter::new(&file);
+    match unit {
+        Some(unit) => copy_utf16(from, unit, &mut to)?,
+        None => drop(io::copy(&mut from, &mut to)?),
+    }
+    to.flush()?;
+    drop(to);
+    Ok(file)
+}
+
+fn copy_utf16(
+    mut from: impl BufRead,
+    unit: fn([u8; 2]) -> u16,
+    to: &mut impl Write,
+) -> io::Result<()> {
+    let wrong = || io::Error::new(io::ErrorKind::InvalidData, "it is cut or wrong UTF-16");
+    let mut ended = Ok(());
+    let units = std::iter::from_fn(|| {
+        let mut pair = [0; 2];
+        ended = match from.fill_buf() {
+            Ok([]) => return None,
+            Ok(_) => from.read_exact(&mut pair).map_err(|_| wrong()),
+            Err(error) => Err(error),
+        };
+        ended.is_ok().then(|| unit(pair))
+    });
+    for letter in char::decode_utf16(units) {
+        let letter = letter.map_err(|_| wrong())?;
+        to.write_all(letter.encode_utf8(&mut [0; 4]).as_bytes())?;
+    }
+    ended
+}

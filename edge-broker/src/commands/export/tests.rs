@@ -1,0 +1,142 @@
+//! The two formats, written and read again, also as other programs save them.
+
+use admin::messages::Message;
+use admin::record::Blob;
+use edge_site::{Header, Record};
+
+use super::csv;
+use super::rows::{Row, Rows};
+
+fn read(file: &[u8]) -> Result<Vec<Row>, String> {
+    // A tiny buffer puts every line end at a border.
+    let mut rows = Rows::new(std::io::BufReader::with_capacity(3, file));
+    let rows = std::iter::from_fn(|| rows.next().transpose());
+    rows.map(|row| row.map(|(_, row)| row).map_err(|it| it.message))
+        .collect()
+}
+
+fn message(record: &Record) -> Message {
+    Message::exact("-t", (3, 7), record.timestamp_ms, record.parts(), Blob::new)
+}
+
+fn any_bytes(random: &mut fastrand::Rng) -> bytes::Bytes {
+    let pieces = "'|=|-|+|@|1|.|e|0x|,|;|\"| |\t|\n|\r|\0|\u{1b}|ä|\u{feff}|null|mqtt.topic";
+    let mut pieces: Vec<&[u8]> = pieces.split('|').map(str::as_bytes).collect();
+    pieces.push(b"\xff");
+    let chosen = (0..random.usize(..4)).map(|_| pieces[random.usize(..pieces.len())]);
+    chosen.collect::<Vec<_>>().concat().into()
+}
+
+#[test]
+fn every_record_comes_back_exactly_from_both_formats() {
+    let random = &mut fastrand::Rng::with_seed(30);
+    let nullable = |random: &mut fastrand::Rng| (random.u8(..5) > 0).then(|| any_bytes(random));
+    for _ in 0..5_000 {
+        let header = |random: &mut fastrand::Rng| Header {
+            key: any_bytes(random),
+            value: nullable(random),
+        };
+        let record = Record {
+            timestamp_ms: random.i64(..) >> random.u32(..64),
+            key: nullable(random),
+            value: nullable(random),
+            headers: (0..random.u8(..4)).map(|_| header(random)).collect(),
+        };
+        let table = format!("{}{}", csv::HEADING, csv::row(&message(&record)));
+        let line = serde_json::to_string(&message(&record)).unwrap();
+        let row = Row {
+            topic: Some("-t".into()),
+            partition: Some(3),
+            record,
+        };
+        for file in [table, line] {
+            assert_eq!(read(file.as_bytes()), Ok(vec![row.clone()]), "{file:?}");
+        }
+    }
+}
+
+#[test]
+fn a_formula_is_guarded_and_a_negative_number_is_not() {
+    let cell = |value: &'static str| {
+        let value = Some(value.into());
+        let row = csv::row(&message(&Record {
+            value,
+            ..Record::default()
+        }));
+        row.split(',').nth(6).unwrap().to_owned()
+    };
+    for number in ["-5", "-0.25", "-.5", "-1.5e-3", "21.5", "'quoted'", "a=b"] {
+        assert_eq!(cell(number), number);
+    }
+    for formula in [
+        "=1+1", "+49", "-1+2", "-inf", "-", "@SUM(A1)", " =A1", "'=A1", "＝A1",
+    ] {
+        assert_eq!(cell(formula), format!("'{formula}"));
+    }
+    assert_eq!(cell("\u{1b}[2J"), "0x1b5b324a");
+}
+
+#[test]
+fn a_table_reads_the_same_however_it_was_saved() {
+    let clean = "time,key,value\n2026-11-21T09:12:03Z,a,\"1,5\"\n2026-11-21T09:12:04Z,,x\n";
+    let expected = read(clean.as_bytes()).unwrap();
+    assert_eq!(expected[0].record.value.as_deref(), Some(&b"1,5"[..]));
+    assert_eq!(expected[1].record.key, None);
+    for saved in [
+        format!("\u{feff}{}", clean.replace('\n', "\r\n")),
+        clean.replace('\n', "\r"),
+        clean.trim_end().to_owned(),
+        format!(
+            "sep=;\n{}",
+            clean.replace(',', ";").replace("\"1;5\"", "1,5")
+        ),
+        format!("Press 7,,\n\n{clean},,\n\n\u{1a}"),
+        clean.replace('\n', ",,\n").replace("time,key", "Time ,KEY"),
+        clean.replace("\"\n", "\"\n\u{feff}time,key,value\n"),
+        clean.replace("T09:12:03Z", " 10:12:03+01:00"),
+    ] {
+        assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&expected), "{saved:?}");
+    }
+}
+
+#[test]
+fn a_mistake_is_named_by_its_line_and_field() {
+    let table = "time,value,value_encoding,headers\n2026-11-21,\"two\nlines\",,\n\n";
+    for (row, error) in [
+        ("21.11.2026,x,,", "line 5, time: "),
+        ("1795252323,x,,", "line 5, time: "),
+        ("2026-11-21,00ff,hex,", "line 5, value: "),
+        ("2026-11-21,x,null,", "line 5, value: "),
+        ("2026-11-21,x,base64,", "line 5, value_encoding: "),
+        ("2026-11-21,x,,a=b", "line 5, headers: "),
+        ("2026-11-21,cut", "line 5, value_encoding: "),
+        ("2026-11-21,\"cut\n", "line 5, cell 2: "),
+        ("2026-11-21,1,,,5", "line 5, row: "),
+    ] {
+        let found = read(format!("{table}{row}").as_bytes()).unwrap_err();
+        assert!(found.starts_with(error), "{row}: {found}");
+    }
+    for (line, error) in [
+        (&br#"{"timestamp_ms":1}"#[..], "line 2, value: "),
+        (
+            br#"{"timestamp_ms":"1","value":""}"#,
+            "line 2, timestamp_ms: ",
+        ),
+        (br#"{"timestamp_ms":1,"value":21.5}"#, "line 2, value: "),
+        (
+            br#"{"timestamp_ms":1,"value":"","key":{"hex":"f"}}"#,
+            "line 2, key: ",
+        ),
+        (
+            br#"{"timestamp_ms":1,"value":"","headers":{}}"#,
+            "line 2, headers: ",
+        ),
+        (br#"{"timestamp_ms":1,"#, "line 2, end: "),
+        (b"[1]", "line 2, start: "),
+        (b"{\"value\":\"\xe4\"}", "line 2, byte 11: "),
+    ] {
+        let found = read(&[b"\n", line].concat()).unwrap_err();
+        assert!(found.starts_with(error), "{error}: {found}");
+    }
+    assert!(read(b"a,b\n1,2\n").unwrap_err().contains("neither JSON"));
+}
