@@ -15,7 +15,7 @@ use host::units::show_time;
 use routes::TOPIC_HEADER;
 
 use super::json;
-use super::rows::{Mistake, Row};
+use super::rows::{Mistake, Row, whole};
 
 /// The first line. The value is not the last column, so a file that is cut within it is noticed.
 pub const HEADING: &str =
@@ -159,8 +159,8 @@ impl Columns {
             add_mqtt_topic(&mut record, unguarded(topic))?;
         }
         let number = |text: &str| {
-            let wrong = |_| Mistake::of("partition", "it takes a number from 0 on", text);
-            text.parse().map_err(wrong)
+            let wrong = || Mistake::of("partition", "it takes a number from 0 on", text);
+            whole(text).ok_or_else(wrong)
         };
         Ok(Row {
             topic: word("topic").map(|topic| unguarded(topic).to_owned()),
@@ -194,9 +194,7 @@ impl Columns {
 fn timestamp_ms(time: Option<&str>, ms: Option<&str>) -> Result<i64, Mistake> {
     if let Some(ms) = ms {
         let text = "it takes whole milliseconds since 1970";
-        return ms
-            .parse()
-            .map_err(|_| Mistake::of("timestamp_ms", text, ms));
+        return whole(ms).ok_or_else(|| Mistake::of("timestamp_ms", text, ms));
     }
     let time = time.unwrap_or_default();
     let distant = || time.parse().ok().filter(|ms| !DATED_MS.contains(ms));

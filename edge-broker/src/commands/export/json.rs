@@ -5,7 +5,7 @@ use edge_site::{Header, Record};
 use serde_json::error::Category;
 use serde_json::{Map, Value};
 
-use super::rows::{Mistake, Row};
+use super::rows::{Mistake, Row, whole};
 
 const PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
 
@@ -15,7 +15,7 @@ pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
     let mut take = |name| fields.remove(name);
     let missing = |name| Mistake::new(name, "it is missing; every message needs this field");
     let time = take("timestamp_ms").ok_or_else(|| missing("timestamp_ms"))?;
-    let whole = || {
+    let no_time = || {
         wrong(
             "timestamp_ms",
             "it takes whole milliseconds since 1970",
@@ -23,7 +23,7 @@ pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
         )
     };
     let record = Record {
-        timestamp_ms: time.as_i64().ok_or_else(whole)?,
+        timestamp_ms: number(&time).ok_or_else(no_time)?,
         key: bytes("key", take("key").unwrap_or_default())?.map(Into::into),
         value: bytes("value", take("value").ok_or_else(|| missing("value"))?)?.map(Into::into),
         headers: headers(take("headers").unwrap_or_default())?,
@@ -33,12 +33,11 @@ pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
         Value::String(topic) => Some(topic),
         other => return Err(wrong("topic", "it takes a string", &other)),
     };
-    let number = |value: Value| {
-        let number = value.as_u64().and_then(|number| number.try_into().ok());
-        number.ok_or_else(|| wrong("partition", "it takes a number from 0 on", &value))
+    let checked = |value: Value| {
+        number(&value).ok_or_else(|| wrong("partition", "it takes a number from 0 on", &value))
     };
     let partition = take("partition").filter(|it| !it.is_null());
-    let partition = partition.map(number).transpose()?;
+    let partition = partition.map(checked).transpose()?;
     take("offset");
     let row = Row {
         topic,
@@ -46,6 +45,14 @@ pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
         record,
     };
     Ok((row, fields.into_iter().map(|(name, _)| name).collect()))
+}
+
+/// A whole number, also in quotes.
+fn number<T: std::str::FromStr>(value: &Value) -> Option<T> {
+    match value {
+        Value::String(text) => whole(text),
+        other => whole(&other.to_string()),
+    }
 }
 
 fn not_json(error: &serde_json::Error) -> Mistake {

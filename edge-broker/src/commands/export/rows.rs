@@ -57,6 +57,13 @@ impl Mistake {
     }
 }
 
+/// A whole number, also as pandas writes it when its column has a gap: `3.0`.
+pub fn whole<T: std::str::FromStr>(text: &str) -> Option<T> {
+    let (number, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let is_whole = fraction.bytes().all(|digit| digit == b'0');
+    number.parse().ok().filter(|_| is_whole)
+}
+
 enum Format {
     Json,
     Csv(Box<csv_core::Reader>, Columns),

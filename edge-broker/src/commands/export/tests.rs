@@ -100,6 +100,17 @@ fn a_table_reads_the_same_however_it_was_saved() {
 }
 
 #[test]
+fn a_whole_number_may_have_a_point_or_quotes() {
+    let expected = read(br#"{"timestamp_ms":5,"partition":3,"value":"x"}"#).unwrap();
+    for saved in [
+        r#"{"timestamp_ms":"5","partition":3.0,"value":"x"}"#,
+        "timestamp_ms,partition,value\n5.0,3.00,x",
+    ] {
+        assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&expected), "{saved}");
+    }
+}
+
+#[test]
 fn a_mistake_is_named_by_its_line_and_field() {
     let table = "time,value,value_encoding,headers\n2026-11-21,\"two\nlines\",,\n\n";
     for (row, error) in [
@@ -119,7 +130,7 @@ fn a_mistake_is_named_by_its_line_and_field() {
     for (line, error) in [
         (&br#"{"timestamp_ms":1}"#[..], "line 2, value: "),
         (
-            br#"{"timestamp_ms":"1","value":""}"#,
+            br#"{"timestamp_ms":1.5,"value":""}"#,
             "line 2, timestamp_ms: ",
         ),
         (br#"{"timestamp_ms":1,"value":21.5}"#, "line 2, value: "),
