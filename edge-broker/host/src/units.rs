@@ -7,9 +7,6 @@ use std::time::Duration;
 pub use door::parse_address;
 pub use settings::parse_duration_ms;
 
-/// The form that [`parse_duration_ms`] takes, for error texts.
-pub const DURATION_FORM: &str = "a time such as 30s, 10m, 2h or 1d (ms s m h d w)";
-
 /// 16777216 → `17 MB`: decimal, for people. Two digits below ten (`4.1 MB`), else whole.
 pub fn show_bytes(bytes: u64) -> String {
     const STEPS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];

@@ -62,7 +62,7 @@ pub struct VerifyArgs {
     pub common: Common,
     /// Name of one topic on this gateway [default: all that are forwarded]
     pub topic: Option<String>,
-    /// Start this long ago, e.g. 30s, 10m, 2h, 1d
+    /// Start this long ago or at this time, e.g. 10m, 1d, 2026-11-21T09:12 (UTC without a zone)
     #[arg(long, value_name = "TIME", default_value = "1h")]
     pub since: String,
     /// Name of one uplink [default: all]
