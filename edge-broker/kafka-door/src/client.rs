@@ -241,6 +241,13 @@ impl Client {
         }))
     }
 
+    /// Counts the records of a batch that it sent.
+    pub fn count_produced(&self, records: u32) {
+        if let Some(listed) = &self.listed {
+            listed.count_in(records.into());
+        }
+    }
+
     /// Puts the client on the list of those that left, or that were refused before their login.
     pub fn note_end(&self, reason: &dyn fmt::Display) {
         let user = match &self.access {

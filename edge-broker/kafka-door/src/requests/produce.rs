@@ -190,6 +190,7 @@ async fn send(
     let (topic, site) = (topic.as_ref().map_err(|code| *code)?, client.site());
     let batch = parse(topic, part.records.unwrap_or_default())?;
     check_request(client, version, request, &batch)?;
+    client.count_produced(batch.record_count());
     if batch.compression() != Compression::None {
         // Decompressing takes its time, and other clients have theirs.
         smol::future::yield_now().await;
@@ -203,8 +204,6 @@ async fn send(
         NO_ACKS => AckLevel::Memory,
         _ => AckLevel::Disk,
     };
-    let records = u64::from(batch.record_count());
-    client.listed.iter().for_each(|it| it.count_in(records));
     let append = AppendRequest::batches(vec![(tp, batch)], level);
     Ok(Sent {
         tp,
