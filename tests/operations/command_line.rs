@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -153,6 +154,9 @@ fn the_health_check_fails_only_for_a_gateway_that_is_gone() {
     assert_eq!(ended(run("status --alive", &variables), 0).0, "alive\n");
     let wrong = [variables[0], ("NO__KEY", "1")];
     assert_eq!(json_of(run("status --alive --json", &wrong))["alive"], true);
+    // As on a disk that was too full for the socket.
+    fs::remove_file(folder.path().join("admin.sock")).unwrap();
+    ended(run("status --alive", &variables), 0);
     gateway.kill9();
     let (_, why) = ended(run("status --alive", &variables), 1);
     assert_contains(&why, "no gateway answers");
@@ -186,6 +190,35 @@ fn the_ledger_is_narrowed_by_topic_and_time() {
     let (_, warning) = ended(gateway.run(&["ledger", "--topic", "pres"]), 0);
     assert_contains(&warning, "no such topic: pres; did you mean press?");
     ended(gateway.run(&["ledger", "--since", "lately"]), 64);
+}
+
+#[test]
+fn topic_delete_says_how_many_messages_each_uplink_lacks() {
+    let (folder, away) = (scratch(), reserved_address());
+    let hub = format!("[[uplink]]\nname = 'hub'\nmqtt = 'mqtt://{away}'\nstart = 'oldest'");
+    let setup = Setup::on(folder.path()).config(&hub);
+    let gateway = setup.central(&away.to_string()).start();
+    gateway.command("publish a/b 1");
+    gateway.command("publish a/b 2");
+    let (mut keyboard, port) = serial_line();
+    let no_control = rustix::fs::OFlags::NOCTTY.bits().cast_signed();
+    let mut options = fs::OpenOptions::new();
+    let terminal = options.read(true).custom_flags(no_control).open(port);
+    let mut delete = program();
+    delete
+        .args(["topic", "delete", "mqtt", "--data"])
+        .arg(folder.path());
+    delete.stdin(terminal.unwrap());
+    writeln!(keyboard, "n").unwrap();
+    let (done, question) = ended(delete.output().unwrap(), 0);
+    assert_contains_all(
+        &question,
+        &["central lacks 2 of them", "hub lacks 2 of them"],
+    );
+    assert_eq!(
+        (&*done, gateway.log("mqtt").len()),
+        ("nothing was done\n", 2)
+    );
 }
 
 /// The entry of `clients --gone` that has these fields, and these words in its reason.
@@ -414,6 +447,6 @@ fn man_shows_a_page_for_each_command_with_its_examples() {
     );
     assert_contains(
         &man("edge-broker-topic-delete"),
-        "edge-broker topic delete [",
+        "edge-broker topic delete [OPTIONS] <NAME>",
     );
 }

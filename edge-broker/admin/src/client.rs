@@ -2,6 +2,9 @@
 //!
 //! Finds the gateway by its data folder; turns every refusal into a failure with its remedy.
 
+use std::io::Error;
+use std::io::ErrorKind::{ConnectionRefused, NotFound};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,10 +53,18 @@ impl Gateway {
 
     /// Whether the gateway answers within the limit, and its tasks run.
     pub fn health(&self, limit: Duration) -> Result<(), Failure> {
-        let answer = smol::block_on(door::within(limit, self.send(Method::GET, "/health", &())));
+        let ask = async {
+            // A gateway runs without its socket if the disk is full and no other folder takes it.
+            let is_absent = |error: Error| matches!(error.kind(), NotFound | ConnectionRefused);
+            if socket::connect(&self.data).await.is_err_and(is_absent) && is_held(&self.data) {
+                return Ok(());
+            }
+            self.send(Method::GET, "/health", &()).await.map(drop)
+        };
+        let answer = smol::block_on(door::within(limit, ask));
         let seconds = limit.as_secs();
         let late = || broken(format!("it has been silent for {seconds} s"));
-        answer.ok_or_else(late)?.map(drop)
+        answer.ok_or_else(late)?
     }
 
     /// Asks for a stream of lines.
@@ -171,6 +182,17 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
     }
 }
 
+/// Whether a process holds the lock of a data folder. To try the lock could make a start fail.
+fn is_held(data: &Path) -> bool {
+    let locks = std::fs::read_to_string("/proc/locks").unwrap_or_default();
+    // Only the inode is compared, because btrfs and overlays show another device there.
+    std::fs::metadata(data.join("lock")).is_ok_and(|file| {
+        let inode = format!(":{} ", file.ino());
+        let mut locks = locks.lines();
+        locks.any(|lock| lock.contains("FLOCK") && lock.contains(&inode))
+    })
+}
+
 /// Whether systemd runs this machine, and has a unit for the gateway.
 fn has_service() -> bool {
     let has_unit = |top: &str| {
@@ -182,7 +204,7 @@ fn has_service() -> bool {
 }
 
 /// On the folder of the service, `serve` would make files as root that the service cannot use.
-fn no_gateway(data: &Path, error: &std::io::Error, has_service: bool) -> Failure {
+fn no_gateway(data: &Path, error: &Error, has_service: bool) -> Failure {
     const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
     let text = format!("no gateway answers in {}", data.display());
     let failure = Failure::new(Exit::NO_GATEWAY, text);
@@ -222,7 +244,7 @@ mod tests {
     #[test]
     fn a_gateway_of_the_package_is_started_by_systemd() {
         let advice = |data: &str, has_service| {
-            let error = std::io::ErrorKind::NotFound.into();
+            let error = NotFound.into();
             no_gateway(Path::new(data), &error, has_service).to_string()
         };
         let names = |text: String| (text.contains("systemctl start"), text.contains("serve"));
