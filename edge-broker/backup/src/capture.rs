@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use edge_site::state::State;
-use edge_site::{Level, Site, TopicId, is_internal};
+use edge_site::{Level, Site, TopicId};
 use host::failure::{Exit, Failure};
 
 use crate::coverage::Coverage;
@@ -57,18 +57,17 @@ impl Captured {
             sessions: sessions as u64,
             consumer_groups: state.coordinated.groups.len() as u64,
             damaged_places: 0,
-            is_unused: sessions == 0 && members.is_empty() && has_no_topics(state),
+            is_unused: sessions == 0 && members.is_empty() && was_never_written(state),
             is_complete: state.voters.is_empty() || state.voters.contains(&store_id),
             level: state.level,
         }
     }
 }
 
-/// Whether there are only internal topics, and nothing was ever written to them.
-fn has_no_topics(state: &State) -> bool {
-    state.topics.values().all(|topic| {
-        is_internal(&topic.name) && topic.partitions.iter().all(|marks| marks.end == 0)
-    })
+/// Whether no topic ever had a message. A first start creates the topics of its configuration.
+fn was_never_written(state: &State) -> bool {
+    let mut partitions = state.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.all(|marks| marks.end == 0)
 }
 
 /// Takes the state as it is now. Blocks.
@@ -111,7 +110,7 @@ fn with_last_entries(site: &Site, state: &[u8]) -> Result<State, Failure> {
     }
 }
 
-/// Whether a log has no more than its first start gave it: no topic, user, message or session.
+/// Whether a log has no more than its first start gave it: no user, message, session or group.
 pub fn is_unused(site: &Site) -> bool {
     let opened = site.open_report();
     let is_intact = opened.lost.is_empty() && opened.previous_store_id.is_none();

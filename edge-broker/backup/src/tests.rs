@@ -131,7 +131,7 @@ fn sizes_and_numbers_that_no_gateway_has_are_refused() {
 
 #[test]
 fn a_later_restore_of_the_same_backup_jumps_further() {
-    let (made_ms, jumps) = (1_800_000_000_000, crate::restore::jumps);
+    let (made_ms, jumps) = (1_800_000_000_000, restore::jumps);
     assert_eq!(jumps(made_ms, made_ms + 59_000), 1);
     assert_eq!(jumps(made_ms, made_ms + 3_600_000), 61);
     assert_eq!([jumps(made_ms, 0), jumps(0, made_ms)], [1, 1]);
