@@ -15,7 +15,19 @@ use rustix::fs::Mode;
 use crate::config::Config;
 
 /// The names that a gateway has in its folder, beside those of its store.
-const OTHER_NAMES: [&str; 6] = ["lock", "joining", "before", "site", "tls", "admin.path"];
+const OTHER_NAMES: [&str; 11] = [
+    "lock",
+    "joining",
+    "before",
+    "site",
+    "tls",
+    "admin.path",
+    "backup.toml",
+    "last-backup.json",
+    "last-good.toml",
+    "trial.json",
+    "data-folder.json",
+];
 
 /// The permissions of the group and of everybody else.
 const OTHERS: u32 = 0o077;

@@ -52,6 +52,7 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     logger::start(&config.log);
     logger::log_panics();
     config.storage.dir = folder::create(&config.storage.dir)?;
+    folder::finish_restore(&config.storage.dir)?;
     folder::finish_joining(&config.storage.dir)?;
     match smol::block_on(serve(args, choice, signals, begun))? {
         End::Restart => Err(restart()),

@@ -19,6 +19,21 @@ use crate::container;
 /// says how many format levels earlier.
 const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
+/// Completes a restore that a power cut has interrupted, or removes what it has left.
+pub fn finish_restore(data: &Path) -> Result<(), Failure> {
+    let is_restored = backup::finish_restore(data).map_err(|error| {
+        let data = data.display();
+        Failure::io(format!(
+            "the restored log cannot take its place in {data}: {error}"
+        ))
+        .fix("check the disk; the next start goes on, nothing is lost")
+    })?;
+    if is_restored {
+        log::info!("a restore that was interrupted is complete now");
+    }
+    Ok(())
+}
+
 /// A gateway that joined a site has its log beside its own: now they change places.
 pub fn finish_joining(data: &Path) -> Result<(), Failure> {
     let joined = swap::finish(data).map_err(|error| {
