@@ -242,6 +242,7 @@ fn of_process(app: &App) -> Report {
             trusted: machine::clock_trusted(),
         },
         doors: app.current().doors.clone(),
+        backup: backup::last::read(&app.facts.data),
         ..Report::default()
     }
 }

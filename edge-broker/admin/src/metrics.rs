@@ -156,6 +156,9 @@ impl Page<'_> {
         let help = "1 while the configuration file has the settings that run";
         let is_current = report.config.as_ref().map(|it| u64::from(it.is_current));
         self.gauge("config_current", help, is_current);
+        let help = "Seconds since the last complete backup began";
+        let age_s = report.backup.map(|it| it.age_ms(report.time_ms) / 1000);
+        self.gauge("backup_age_seconds", help, age_s);
         let help = "MQTT clients connected";
         self.gauge("devices_connected", help, mqtt.connected);
         let help = "Sessions kept for MQTT clients";

@@ -39,6 +39,9 @@ pub struct Report {
     /// The configuration file, and the last reload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<crate::api::ConfigState>,
+    /// The last complete backup; none if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<backup::LastBackup>,
     /// Clients and messages of the MQTT door.
     pub devices: Devices,
     /// Devices with `firmware-client`.

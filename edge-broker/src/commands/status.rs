@@ -180,7 +180,22 @@ fn lines(report: &Report) -> Vec<(&'static str, String)> {
         lines.extend(report.link.iter().map(|it| ("link", link(it))));
     }
     lines.extend(memory(report).map(|line| ("memory", line)));
+    lines.extend(backup(report).map(|line| ("backup", line)));
     lines
+}
+
+fn backup(report: &Report) -> Option<String> {
+    let last = report.backup?;
+    let (age, size) = (
+        show_age(last.age_ms(report.time_ms)),
+        show_bytes(last.bytes),
+    );
+    let kind = if last.state_only {
+        ", without messages"
+    } else {
+        ""
+    };
+    Some(format!("{age} ago, {size}{kind}"))
 }
 
 fn devices(report: &Report) -> String {

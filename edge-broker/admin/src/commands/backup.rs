@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ::backup::{AskBackup, Origin};
+use edge_site::SiteConfig;
 use hyper::{Response, StatusCode};
 
 use crate::App;
@@ -18,7 +19,7 @@ pub fn backup(app: &App, ask: AskBackup) -> Result<Response<Body>, Refused> {
     let origin = Origin {
         site: app.site.clone(),
         data: app.facts.data.clone(),
-        settings: app.site.config().clone(),
+        settings: SiteConfig::clone(&app.site.current_config()),
         configuration,
     };
     let chunks = streamed(::backup::start(origin, ask.order)?);

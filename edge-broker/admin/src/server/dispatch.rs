@@ -61,6 +61,7 @@ pub async fn command(
         path::LETTERS => ok(&commands::letters(app, parse(&body)?).await?),
         path::CHECK => ok(&check(app, parse(&body)?).await?),
         path::VERIFY => verify(app, parse(&body)?),
+        backup::AskBackup::PATH => commands::backup::backup(app, parse(&body)?),
         path::INVITE => ok(&app.membership.invite(&parse(&body)?).await?),
         path::JOIN => Ok(join(app, parse(&body)?)),
         path::REMOVE_GATEWAY => ok(&remove_gateway(app, parse(&body)?).await?),

@@ -55,6 +55,8 @@ fn in_trouble() -> Report {
             socket: "/var/lib/edge-broker/admin.sock".into(),
         },
         certificates: Vec::new(),
+        config: None,
+        backup: None,
         device_door: DeviceStats::default(),
         serial_lines: Vec::new(),
         devices: Devices {
