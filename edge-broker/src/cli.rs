@@ -276,7 +276,7 @@ pub struct TailArgs {
         allow_hyphen_values = true
     )]
     pub offset: Option<i64>,
-    /// Start this long ago, e.g. 30s, 10m, 2h, 1d
+    /// Start this long ago or at this time, e.g. 10m, 1d, 2026-11-21T09:12 (UTC without a zone)
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
     /// Stop after this many messages
