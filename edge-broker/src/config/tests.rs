@@ -7,6 +7,7 @@ use host::machine::Medium;
 use settings::Kind;
 
 use super::check::check;
+use super::schema::SECTIONS;
 use super::*;
 
 const SAMPLE: &str = include_str!("../../../configs/edge-broker.toml");
