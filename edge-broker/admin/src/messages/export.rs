@@ -120,14 +120,9 @@ fn failure(Refused(_, refusal): Refused) -> Failure {
 fn plan(state: &State, ask: &AskExport) -> (VecDeque<Part>, Vec<u8>) {
     let (mut parts, mut remarks) = (Vec::new(), Vec::new());
     let mut remark = |text| write_line(&mut remarks, &News::Remark(text));
-    for (&id, topic) in &state.topics {
-        let name = topic.name.to_string();
-        let named = ask.topic.as_ref();
-        if !named.map_or(!is_internal(&name), |named| *named == name) {
-            continue;
-        }
-        for (partition, marks) in (0..).zip(&topic.partitions) {
-            let topic = id;
+    for (&topic, stored) in state.topics.iter().filter(|(_, it)| ask.takes(&it.name)) {
+        let name = stored.name.to_string();
+        for (partition, marks) in (0..).zip(&stored.partitions) {
             let tp = TopicPartition { topic, partition };
             let next = match ask.unsent {
                 true => state.first_waiting(tp),
@@ -264,6 +259,11 @@ impl Part {
 }
 
 impl AskExport {
+    fn takes(&self, topic: &str) -> bool {
+        let named = self.topic.as_ref();
+        named.map_or(!is_internal(topic), |named| named == topic)
+    }
+
     /// Clients choose timestamps, so these need not rise with the offsets.
     fn wants(&self, record: &RecordView<'_>) -> bool {
         let fits = |filter: &String| {

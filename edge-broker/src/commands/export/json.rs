@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::rows::{Mistake, Row, whole};
 
+const MILLISECONDS: &str = "it takes whole milliseconds since 1970";
 const PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
 
 /// The message of a line, and the names of its fields that mean nothing here.
@@ -15,13 +16,7 @@ pub fn read(line: &str) -> Result<(Row, Vec<String>), Mistake> {
     let mut take = |name| fields.remove(name);
     let missing = |name| Mistake::new(name, "it is missing; every message needs this field");
     let time = take("timestamp_ms").ok_or_else(|| missing("timestamp_ms"))?;
-    let no_time = || {
-        wrong(
-            "timestamp_ms",
-            "it takes whole milliseconds since 1970",
-            &time,
-        )
-    };
+    let no_time = || wrong("timestamp_ms", MILLISECONDS, &time);
     let record = Record {
         timestamp_ms: number(&time).ok_or_else(no_time)?,
         key: bytes("key", take("key").unwrap_or_default())?.map(Into::into),
