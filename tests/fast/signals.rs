@@ -36,7 +36,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
     says("alarm config.rejected");
     says("gateway.toml:2: log.level cannot be \"loud\"");
     assert!(is_rejected());
-    reload("");
+    reload("# The defaults.");
     says("log levels are info");
     // The line is written before the alarm is cleared.
     wait_until("the end of the alarm", PATIENCE, || !is_rejected());

@@ -1,0 +1,239 @@
+//! Every row of the settings table, changed in a gateway that runs.
+
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::json;
+use test_support::gateway::{ask_on, make_certificates};
+use test_support::tools::stdout_of;
+
+use super::*;
+
+/// The rows that need a restart, as the manual has them.
+fn needs_restart(key: &str) -> bool {
+    let follows = [
+        "storage.bytes_max",
+        "storage.when_full",
+        "storage.wear_gb_per_day",
+    ];
+    let sections = ["site.", "storage.", "memory.", "admin.socket"];
+    sections.iter().any(|it| key.starts_with(it)) && !follows.contains(&key)
+}
+
+/// A file that has a table of each kind, and a value for each key that may be left out.
+fn whole_file(plant: &Plant) -> String {
+    let (tls, server) = (plant.path("data/tls"), reserved_address());
+    let own = format!(
+        "cert_file = {:?}\nkey_file = {:?}\n",
+        tls.join("server.crt"),
+        tls.join("server.key")
+    );
+    let door = format!(
+        "{own}client_ca_file = {:?}\ntls_record_bytes_max = 1024\n",
+        tls.join("ca.crt")
+    );
+    let client = format!("{own}ca_file = {:?}\n", tls.join("ca.crt"));
+    let login = format!("user = 'u'\npassword_file = {:?}\n", plant.path("secret"));
+    let kafka = |section| {
+        format!(
+            "[{section}.tls]\nenabled = true\n{client}[{section}.sasl]\nmechanism = 'PLAIN'\n{login}"
+        )
+    };
+    [
+        format!("[admin]\nhttp = '127.0.0.1:0'\n{own}"),
+        format!("[[mqtt.listener]]\naddress = '127.0.0.1:0'\n{door}"),
+        format!("[[kafka.listener]]\naddress = '127.0.0.1:0'\n{door}"),
+        "[site]\nname = 'north'\n[[device.serial]]\n".to_owned(),
+        route("a/+", "a") + "forward = true\npriority = 'normal'\nwhen_full = 'inherit'\n",
+        format!("[central]\nbootstrap = ['{server}']\n{}", kafka("central")),
+        format!(
+            "[[uplink]]\nname = 'k'\nkafka = '{server}'\n{}",
+            kafka("uplink")
+        ),
+        format!("[[uplink]]\nname = 'm'\nmqtt = 'mqtts://{server}'\n{login}{MQTT_UPLINK}"),
+        format!(
+            "[uplink.tls]\n{client}[[uplink.out]]\nfilter = 'o/+'\n[[uplink.in]]\nfilter = 'i/+'\n"
+        ),
+    ]
+    .concat()
+}
+
+const MQTT_UPLINK: &str = "keep_alive_s = 60\nsession_expiry_s = 60\ntry_private = true\n\
+                           in_flight_max = 9\nmessages_per_s_max = 0\ntopic_levels_max = 0\n\
+                           topic_bytes_max = 0\nretain = true\nstate_local_only = false\n\
+                           version = 'auto'\nstate_topic = 'state'\n";
+
+/// Other values of a key, of which one has to be valid.
+fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
+    let path = |name: &str| json!(plant.path(name));
+    let texts = |texts: &[&str]| texts.iter().map(|it| json!(it)).collect();
+    let server = reserved_address;
+    match (name, value) {
+        (_, Value::Bool(is)) => vec![json!(!is)],
+        (_, Value::Number(it)) => [1, -1]
+            .map(|step| json!(it.as_f64().unwrap() as i64 + step))
+            .into(),
+        ("bootstrap" | "kafka", _) => vec![json!([server()])],
+        ("mqtt", _) => vec![json!([format!("mqtts://{}", server())])],
+        ("addresses", _) => vec![json!([1]), json!([server()])],
+        (_, Value::Array(_)) => vec![json!(["other"])],
+        ("modules", _) => vec![json!({ "door": "warn" })],
+        ("address" | "advertised" | "listener" | "listen" | "http", _) => vec![json!(server())],
+        ("socket" | "path" | "dir", _) => vec![path("other")],
+        ("key_file", _) => vec![path("data/tls/../tls/server.key")],
+        ("password_file" | "acl_file" | "sas_key_file", _) => vec![path("empty"), path("key")],
+        ("cert_file" | "pinned_cert_file", _) => vec![path("data/tls/../tls/server.crt")],
+        _ if name.ends_with("_file") => vec![path("data/tls/../tls/ca.crt")],
+        _ if name.contains("bytes") => texts(&["9MiB", "200MiB", "100KiB"]),
+        ("wear_gb_per_day", _) => vec![json!(5)],
+        ("ack", _) => texts(&["memory"]),
+        ("allow_anonymous" | "list_gateways", _) => texts(&["no"]),
+        ("cleanup.policy", _) => texts(&["compact"]),
+        ("client_certificate", _) => texts(&["optional"]),
+        ("client_identity", _) => texts(&["san"]),
+        ("compression" | "referee" | "seal", _) => texts(&["none"]),
+        ("filter", _) => texts(&["other/+"]),
+        ("format", _) => texts(&["text"]),
+        ("guarantee", _) => texts(&["at-least-once"]),
+        ("level", _) => texts(&["warn"]),
+        ("mechanism", _) => texts(&["SCRAM-SHA-256"]),
+        ("not_permitted", _) => texts(&["ignore"]),
+        ("on_rejected", _) => texts(&["park"]),
+        ("priority", _) => texts(&["high"]),
+        ("profile", _) => texts(&["aws-iot"]),
+        ("socket_mode", _) => texts(&["0600"]),
+        ("start", _) => texts(&["oldest"]),
+        ("tls_version_min" | "version_min", _) => texts(&["1.3"]),
+        ("version", _) => texts(&["5"]),
+        ("when_full", _) => texts(&["refuse"]),
+        _ => texts(&["other", "other/", "{topic}.other"]),
+    }
+}
+
+/// Changes the other keys that a row cannot be changed without.
+fn make_way(name: &str, table: &mut Value, is_enabled: bool) {
+    let mut clear = |names: &[&str]| names.iter().for_each(|name| table[name] = json!(""));
+    match name {
+        "pinned_cert_file" => clear(&["ca_file"]),
+        "enabled" => clear(&["ca_file", "cert_file", "key_file"]),
+        "socket" if is_enabled => *table = json!({ "socket": table["socket"] }),
+        "sas_key_file" => {
+            clear(&["password_file"]);
+            table["profile"] = json!("azure-iot-hub");
+        }
+        _ => {}
+    }
+}
+
+/// The path of each key, with the JSON pointer of its table and its name.
+fn rows(path: &str, pointer: &str, table: &Value, found: &mut Vec<(String, String, String)>) {
+    for (name, value) in table.as_object().unwrap() {
+        let (key, below) = (format!("{path}{name}"), format!("{pointer}/{name}"));
+        match value {
+            Value::Object(_) if name != "modules" => rows(&format!("{key}."), &below, value, found),
+            Value::Array(items) if items.first().is_some_and(Value::is_object) => {
+                for (at, item) in items.iter().enumerate() {
+                    rows(
+                        &format!("{key}[{at}]."),
+                        &format!("{below}/{at}"),
+                        item,
+                        found,
+                    );
+                }
+            }
+            _ => found.push((key, pointer.to_owned(), name.clone())),
+        }
+    }
+}
+
+/// The keys of a table as TOML, with inline tables.
+fn as_toml(table: &Value, separator: &str) -> String {
+    fn inline(value: &Value) -> String {
+        match value {
+            Value::Object(_) => format!("{{ {} }}", as_toml(value, ", ")),
+            Value::Array(items) => {
+                format!("[{}]", Vec::from_iter(items.iter().map(inline)).join(", "))
+            }
+            plain => plain.to_string(),
+        }
+    }
+    let keys = table.as_object().unwrap().iter();
+    Vec::from_iter(keys.map(|(name, value)| format!("{name:?} = {}", inline(value))))
+        .join(separator)
+}
+
+/// Gives one row another value, and returns the answer of the reload that took it.
+fn try_row(
+    plant: &Plant,
+    gateway: &Gateway,
+    whole: &Value,
+    row: &(String, String, String),
+) -> Result<Value, String> {
+    let (key, pointer, name) = row;
+    let mut refusals = String::new();
+    for value in candidates(name, &whole.pointer(pointer).unwrap()[name], plant) {
+        let mut changed = whole.clone();
+        let table = changed.pointer_mut(pointer).unwrap();
+        table[name] = value;
+        make_way(name, table, key.starts_with("mqtt."));
+        fs::write(plant.file(), as_toml(&changed, "\n")).unwrap();
+        let (code, said) = reload(gateway, &["--json"]);
+        if code != 78 {
+            assert_eq!(
+                code,
+                i32::from(needs_restart(key) && key != "storage.dir"),
+                "{key}: {said}"
+            );
+            return Ok(serde_json::from_str(&said).unwrap());
+        }
+        refusals += &said[said.find("refusal").unwrap()..];
+    }
+    Err(format!("{key}: {refusals}"))
+}
+
+#[test]
+fn every_row_of_the_settings_applies_now_or_says_that_it_needs_a_restart() {
+    let plant = Plant::new();
+    make_certificates(&plant.path("data"), &[]);
+    for (name, text) in [("secret", "s"), ("key", "a2V5"), ("empty", "")] {
+        fs::write(plant.path(name), text).unwrap();
+        fs::set_permissions(plant.path(name), fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    fs::write(plant.file(), whole_file(&plant)).unwrap();
+    let (file, gateway) = (plant.file(), plant.setup().start());
+    let check = ["check-config", file.to_str().unwrap(), "--effective"];
+    let text = stdout_of(test_support::gateway::program().args(check));
+    let left_out = text
+        .lines()
+        .filter(|it| it.starts_with("# ") && it.contains(" = "));
+    assert_eq!(Vec::from_iter(left_out), [""; 0]);
+    let whole = ask_on(&plant.path("data"), &[&check[..], &["--json"]].concat());
+    let (whole, mut all) = (serde_json::from_str(&whole).unwrap(), Vec::new());
+    rows("", "", &whole, &mut all);
+    let marked = all.iter().filter(|row| needs_restart(&row.0)).count();
+    assert_eq!(text.matches("(restart)").count(), marked);
+
+    let mut untried = Vec::new();
+    for row @ (key, _, name) in &all {
+        let Ok(answer) = try_row(&plant, &gateway, &whole, row).map_err(|it| untried.push(it))
+        else {
+            continue;
+        };
+        // An uplink with another name is another uplink.
+        let told = key
+            .strip_suffix(".name")
+            .filter(|it| it.starts_with("uplink"))
+            .unwrap_or(key);
+        let mut changes = answer["changes"].as_array().unwrap().iter();
+        match changes.find(|change| change["key"] == told) {
+            Some(change) => assert_eq!(change["needs_restart"], needs_restart(key), "{key}"),
+            None if name == "dir" => assert_contains(&answer["notes"].to_string(), "--data wins"),
+            None => untried.push(format!("{key} is not in {answer}")),
+        }
+    }
+    assert!(untried.is_empty(), "{}", untried.join("\n"));
+    gateway.assert_no_panic();
+    test_support::proved!(
+        "{} rows of the settings were changed by a reload",
+        all.len()
+    );
+}
