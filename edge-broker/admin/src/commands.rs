@@ -136,9 +136,9 @@ fn decided_by_route(app: &App, topic: &str, setting: &str, said: &RouteSetting) 
     let place = format!("the route with filter {filter:?} in {}", app.facts.config);
     Refused::conflict(text)
         .fix(format!(
-            "change it there, then restart the gateway: {place}"
+            "change it there, then run edge-broker reload: {place}"
         ))
-        .fix("or remove that key there: after a restart, edge-broker topic set can change it")
+        .fix("or remove that key there: after a reload, edge-broker topic set can change it")
 }
 
 /// Deletes a topic, but none of the gateway's own.

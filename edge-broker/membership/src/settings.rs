@@ -4,7 +4,7 @@ settings::settings! {
     /// `[site]`
     pub struct SiteSettings {
         name: String = String::new(), Name,
-            r#"shown in status, replaces {site}; a-z 0-9 -; "" = node id"#;
+            r#"shown in status, replaces {site}; a-z 0-9 -; "" = node id"#, needs restart;
         listen: String = ":4883".into(), Address,
             "UDP address for the other gateways of the site; open as soon as there are others",
             needs restart;

@@ -300,7 +300,7 @@ States:
 
 /// `edge-broker uplink forget --help`.
 pub const UPLINK_FORGET: &str = "\
-First remove its section from the configuration of every gateway of the site, and restart them. If
+First remove its section from the configuration of every gateway of the site, and reload them. If
 you add an uplink of the same name later, it starts anew.
 
 Example:

@@ -117,7 +117,7 @@ fn told_server(made: &Made, is_renewed: bool) -> String {
         ),
         false => format!(
             "made {cert}, until {until}\nfor {names}\n\nCopy this file to each client: {ca}\n\n\
-             Put this into the configuration, and restart the gateway:"
+             Put this into the configuration, and run edge-broker reload:"
         ),
     };
     let trial = format!(

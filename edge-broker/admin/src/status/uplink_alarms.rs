@@ -69,7 +69,7 @@ fn why_stopped(phase: CursorPhase) -> Option<(String, &'static str)> {
         ),
         CursorPhase::AwaitsLeader => (
             "the leader has not added it to the log".into(),
-            "give every gateway of the site the same uplinks, and restart them",
+            "give every gateway of the site the same uplinks, and reload them",
         ),
         CursorPhase::NoRoom => (
             format!("the log has {CURSORS_MAX} uplinks already"),
