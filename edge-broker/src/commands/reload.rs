@@ -1,5 +1,6 @@
 //! `reload`: has the gateway apply its configuration file, and prints what has changed.
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use admin::api::{AskReload, ConfigState, KeyChange, Outcome, Reloaded, path};
@@ -10,6 +11,7 @@ use host::units::show_age;
 use serde_json::Value;
 
 use crate::cli::reload::ReloadArgs;
+use crate::config::Source;
 
 /// Runs the command.
 pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
@@ -19,7 +21,8 @@ pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
         None if args.dry_run => AskReload::DryRun,
         None => AskReload::Apply,
     };
-    let answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &ask)?;
+    let mut answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &ask)?;
+    answer.notes.extend(other_file(args, &answer.source));
     args.common.answer(&answer, |it| shown(it, args.dry_run))?;
     match (answer.outcome, answer.refusal) {
         (_, Some(_)) if args.common.json => Ok(Exit::CONFIG.into()),
@@ -31,6 +34,16 @@ pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
         (Outcome::Pending, _) => Ok(Exit::DEGRADED.into()),
         _ => Ok(ExitCode::SUCCESS),
     }
+}
+
+/// `--config` only leads to the gateway, which reads the file that it was started with.
+fn other_file(args: &ReloadArgs, source: &str) -> Option<String> {
+    let (named, own) = (args.common.config.as_ref()?, Path::new(source));
+    // A relative path starts at the gateway's working directory.
+    let is_unknown = own.is_relative() && source != Source::BuiltIn.to_string();
+    let is_same = is_unknown || own.canonicalize().ok() == named.canonicalize().ok();
+    let named = named.display();
+    (!is_same).then(|| format!("the gateway was not started with {named}, and has not read it"))
 }
 
 fn shown(answer: &Reloaded, is_dry_run: bool) -> String {
