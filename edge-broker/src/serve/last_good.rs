@@ -126,17 +126,22 @@ fn obstacle(config: &Config) -> Option<Failure> {
     (!problems.is_empty()).then(|| Refused { problems }.into())
 }
 
-/// Reads the file. A power cut in an editor may leave it empty, and that is valid TOML.
+/// The refusal of an empty file. It is valid TOML, but an editor or a power cut may have left it.
+pub fn is_empty(source: &Source) -> Failure {
+    let fix = "write it again; for the defaults, a comment in it is enough";
+    Failure::new(Exit::CONFIG, format!("{source} is empty")).fix(fix)
+}
+
+/// Reads the file, which must not be empty if there is a last good one to take its place.
 fn load(source: &Source, args: &ServeArgs) -> Result<Config, Failure> {
     let config = Config::load(args)?;
-    let is_empty = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
+    let has_no_text = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
     let has_copy = || {
         let copy = despite_mistakes(source, args).1.join(FILE);
         fs::metadata(copy).is_ok_and(|found| found.len() > 0)
     };
-    if args.last_good && is_empty && has_copy() {
-        let fix = "write it again; for the defaults, a comment in it is enough";
-        return Err(Failure::new(Exit::CONFIG, format!("{source} is empty")).fix(fix));
+    if args.last_good && has_no_text && has_copy() {
+        return Err(is_empty(source));
     }
     Ok(config)
 }

@@ -34,6 +34,7 @@ pub async fn start(
 ) -> Result<Gateway, Failure> {
     let config = &*status.running();
     let folder = Folder::lock(config)?;
+    status.close_trial();
     crate::private::close_data_folder(config);
     let admin = Admin::start(&config.storage.dir, &config.admin)?;
     let admin = parts.add(Stage::Admin, Arc::new(admin));

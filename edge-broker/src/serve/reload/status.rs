@@ -14,7 +14,7 @@ use smol::future::Boxed;
 
 use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
-use crate::serve::last_good::Choice;
+use crate::serve::last_good::{Choice, is_empty};
 use crate::serve::trial::Trial;
 
 /// The state of the configuration after the start or a reload.
@@ -45,15 +45,20 @@ pub struct StatusPart {
 type Seen = (u64, Option<Stamp>);
 
 impl State {
-    /// Reads the file again. One that is gone is a mistake, and is not taken for the defaults.
+    /// Reads the file again. One that is gone or empty is not taken for the defaults.
     pub fn read_file(&self, args: &ServeArgs) -> Result<Config, Failure> {
         let source = self.source_now();
         // A pipe can be read only once.
         let is_pipe = |path: &Path| path.exists() && !path.is_file() && !path.is_dir();
-        Ok(match source.path().is_some_and(is_pipe) {
-            true => Config::from_texts(self.running.texts.clone(), &source, args)?,
-            false => Config::from_text(&source.read()?, &source, args)?,
-        })
+        if source.path().is_some_and(is_pipe) {
+            let texts = self.running.texts.clone();
+            return Ok(Config::from_texts(texts, &source, args)?);
+        }
+        let text = source.read()?;
+        if text.is_empty() && !self.running.texts.file.is_empty() {
+            return Err(is_empty(&source));
+        }
+        Ok(Config::from_text(&text, &source, args)?)
     }
 
     /// The machine may have got a file since the gateway started without one.
@@ -136,6 +141,17 @@ impl StatusPart {
     /// The configuration that runs.
     pub fn running(&self) -> Arc<Config> {
         self.state.get().running.clone()
+    }
+
+    /// Records that a trial of the last process is over. So a changed file runs at the next start,
+    /// even if this one fails.
+    pub fn close_trial(&self) {
+        let state = self.state.get();
+        if let Some(mut trial) = state.trial.clone() {
+            trial.is_over = true;
+            // The reloader writes it again, and then logs a failure.
+            let _ = trial.write(&state.running.storage.dir);
+        }
     }
 
     /// The file that a reload reads.
