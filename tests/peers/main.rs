@@ -21,6 +21,7 @@ mod outage;
 mod parking;
 mod policies;
 mod referee;
+mod restore;
 mod slow_link;
 mod takeover;
 mod unanswered;

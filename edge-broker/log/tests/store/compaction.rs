@@ -1,6 +1,7 @@
 //! Compacted partitions: the newest record of a key is there, what went was older or deleted, and
 //! nothing is rewritten for nothing. By hand, and by seeds with crashes and power cuts.
 
+mod snapshot;
 mod transactions;
 
 use std::collections::BTreeMap;

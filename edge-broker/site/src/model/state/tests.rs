@@ -1,6 +1,7 @@
 //! Frames in, marks and topics out.
 
 mod cursors;
+mod restore;
 
 use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader};
 use kafka_wire::{BatchBuilder, Compression, Record};
