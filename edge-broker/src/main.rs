@@ -32,10 +32,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return cli::wrong_usage(&error),
     };
-    if !matches!(
-        cli.command,
-        Command::Serve(_) | Command::Demo(_) | Command::Referee(_)
-    ) {
+    // The demo has handlers of its own.
+    if !matches!(cli.command, Command::Demo(_)) {
         host::signals::keep_defaults_as_first_process();
     }
     run(cli).unwrap_or_else(|failure| failure.report())

@@ -15,8 +15,8 @@
 
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use signal_hook::consts::{
     SIGALRM, SIGHUP, SIGINT, SIGIO, SIGPROF, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGVTALRM,
@@ -43,16 +43,18 @@ pub const STOP: [i32; 9] = [
 /// They would end a program that does not know them.
 const HARMLESS: [i32; 3] = [SIGUSR1, SIGUSR2, SIGXFSZ];
 
+/// True until [`Signals::catch`] takes the signals over.
+static ARE_UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
+
 /// Lets signals end a command that is the first process of a container, as they end any other.
 /// The kernel gives that process only the signals that it has a handler for.
 pub fn keep_defaults_as_first_process() {
     if std::process::id() != 1 {
         return;
     }
-    let always = Arc::new(AtomicBool::new(true));
     for signal in STOP.into_iter().chain([SIGHUP]) {
         // Without the handler the command still does its work.
-        let _ = flag::register_conditional_shutdown(signal, 128 + signal, always.clone());
+        let _ = flag::register_conditional_shutdown(signal, 128 + signal, ARE_UNCAUGHT.clone());
     }
 }
 
@@ -106,6 +108,7 @@ impl Signals {
             low_level::pipe::register(signal, write.try_clone()?)?;
             came.push((signal, flag));
         }
+        ARE_UNCAUGHT.store(false, Ordering::SeqCst);
         let bell = Async::new(read)?;
         Ok(Signals {
             came,
