@@ -160,7 +160,7 @@ pub struct ServeArgs {
     /// "" = off [default: localhost:9092]
     #[arg(long, value_name = "ADDR")]
     pub kafka: Option<String>,
-    /// Read-only HTTP address for /metrics, /health, /ready and /status, "" = off
+    /// HTTP address for the dashboard, /metrics, /health, /ready and /status, "" = off
     /// [default: localhost:9883]
     #[arg(long, value_name = "ADDR")]
     pub admin: Option<String>,

@@ -168,7 +168,7 @@ pub fn print_doors(app: &App, doors: &Doors) {
     match doors.http.as_slice() {
         [] => print("http            off"),
         addresses => print(&format!(
-            "http            {}   for reading only: /health /ready /metrics /status",
+            "http            {}   the dashboard, and /health /ready /metrics /status",
             addresses.join("  ")
         )),
     }

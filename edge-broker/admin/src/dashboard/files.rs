@@ -22,7 +22,10 @@ macro_rules! files {
 }
 
 static FILES: &[(&str, &[u8])] = files!(
-    "uplot/uPlot.iife.min.js" "uplot/uPlot.min.css" "uplot/LICENSE"
+    "index.html" "icon.svg" "style.css"
+    "app.js" "api.js" "dom.js" "format.js" "parts.js" "chart.js" "list.js" "payload.js"
+    "overview.js" "clients.js" "topics.js" "messages.js" "gateway.js"
+    "uplot/uPlot.iife.min.js" "uplot/uPlot.min.css"
 );
 
 /// The files are compressed when the first one is asked for.

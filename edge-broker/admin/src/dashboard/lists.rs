@@ -13,13 +13,14 @@ use crate::App;
 use crate::api::{AskList, List, Named, Setting, SettingSource};
 use crate::commands::{self, clients, devices, users};
 use crate::http::Refused;
-use crate::report::{Report, Topic};
+use crate::report::{Report, Topic, Uplink, UplinkTopic};
 
 /// The body of a route that answers with a list.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct AskPage {
-    /// A part of the name, or a pattern with `*`. For retained messages it is an MQTT filter.
+    /// A part of the name, or a pattern with `*`. For retained messages it is an MQTT filter, and
+    /// for the details of one client or topic its name.
     pub filter: String,
     pub sort: String,
     /// Rows before the first one of the answer.
@@ -45,7 +46,7 @@ impl AskPage {
     }
 
     /// This page of a list that a command has filtered and sorted.
-    pub fn rest_of<T: Serialize>(&self, list: &List<T>) -> Value {
+    fn rest_of<T: Serialize>(&self, list: &List<T>) -> Value {
         let items = list.items.iter().skip(self.skip).take(ROWS_MAX);
         json!({ "total": list.total, "items": Vec::from_iter(items) })
     }
@@ -64,9 +65,10 @@ impl AskPage {
 /// Answers the routes that need only the running gateway.
 pub async fn answer(app: &App, name: &str, ask: &AskPage) -> Result<Value, Refused> {
     Ok(match name {
-        "clients" => ask.rest_of(&clients::clients(app, ask.as_list()).await),
+        "clients" => ask.rest_of(&clients::all(app, ask.as_list()).await),
         "sessions" => ask.rest_of(&clients::sessions(app, ask.as_list()).await),
-        "subscriptions" => ask.rest_of(&clients::subscriptions(app, ask.as_list()).await),
+        "subscriptions" => subscriptions(app, ask).await,
+        "gone" => ask.rest_of(&clients::gone(app, &ask.as_list())),
         "devices" => ask.page_of(devices::list(app).await?, |device| &device.name),
         "users" => ask.page_of(users::list(app).await?, |user| &user.name),
         "groups" => ask.page_of(users::groups(app).await?, |group| &group.name),
@@ -105,28 +107,56 @@ pub fn overview(report: &Report) -> Value {
 
 /// Parked topics come first unless a column is chosen, and the gateway's own topics last.
 pub fn topics(report: &Report, ask: &AskPage) -> Value {
-    // The report describes a topic by its first uplink, but any uplink may have parked it.
-    let taken = report.uplinks.iter().flat_map(|uplink| &uplink.topics);
-    let parked = taken.filter(|topic| topic.state == "parked");
-    let parked: BTreeMap<_, _> = parked.map(|it| (&it.name, &it.reason)).collect();
-    let figure = |topic: &Topic| match ask.sort.as_str() {
-        "size" => topic.stored_bytes as f64,
-        "rate" => topic.in_per_s,
-        "waiting" => topic.waiting.unwrap_or(0) as f64,
-        _ if parked.contains_key(&topic.name) => 1.0,
+    let worst = worst_uplinks(report);
+    let worst_of = |name: &str| worst.get(name).copied();
+    let figure = |topic: &Topic| match (ask.sort.as_str(), worst_of(&topic.name)) {
+        ("size", _) => topic.stored_bytes as f64,
+        ("rate", _) => topic.in_per_s,
+        ("waiting", worst) => worst.map_or(0, |(_, taken)| taken.waiting) as f64,
+        (_, Some((_, taken))) if taken.state == "parked" => 1.0,
         _ => -f64::from(edge_site::is_internal(&topic.name)),
     };
     let mut rows: Vec<&Topic> = report.topics.iter().collect();
     rows.sort_by(|a, b| figure(b).total_cmp(&figure(a)).then(a.name.cmp(&b.name)));
     let mut page = ask.page_of(rows, |topic| &topic.name);
     for row in page["items"].as_array_mut().into_iter().flatten() {
-        row["partitions"] = json!(row["partitions"].as_array().map(Vec::len));
         let name = row["name"].as_str().unwrap_or_default().to_owned();
-        if let Some(reason) = parked.get(&name) {
-            (row["state"], row["reason"]) = (json!("parked"), json!(reason));
+        row["partitions"] = json!(row["partitions"].as_array().map(Vec::len));
+        row["is_internal"] = json!(edge_site::is_internal(&name));
+        if let Some((uplink, taken)) = worst_of(&name) {
+            row["worst"] = json!(taken);
+            row["worst"]["uplink"] = json!(uplink.name);
         }
     }
     page
+}
+
+/// For each forwarded topic, an uplink that has parked it, or else the one that lacks most of it.
+fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
+    let rank = |taken: &UplinkTopic| (taken.state == "parked", taken.waiting);
+    let mut worst = BTreeMap::new();
+    for uplink in &report.uplinks {
+        for taken in &uplink.topics {
+            let known = worst.entry(taken.name.as_str()).or_insert((uplink, taken));
+            if rank(taken) > rank(known.1) {
+                *known = (uplink, taken);
+            }
+        }
+    }
+    worst
+}
+
+/// The subscriptions of one client.
+async fn subscriptions(app: &App, ask: &AskPage) -> Value {
+    let question = AskList {
+        pattern: ask.filter.clone(),
+        count_max: usize::MAX,
+        ..AskList::default()
+    };
+    let mut items = clients::subscriptions(app, question).await.items;
+    items.retain(|subscription| subscription.client == ask.filter);
+    let total = items.len() as u64;
+    ask.rest_of(&List { total, items })
 }
 
 async fn topic(app: &App, name: &str) -> Result<Value, Refused> {

@@ -60,9 +60,14 @@ struct Last {
 #[derive(Serialize)]
 struct Row<'t> {
     path: String,
+    /// The number of branches above it.
+    depth: usize,
     /// The number of topics below it.
     below: usize,
     last: Option<&'t Last>,
+    /// The key of the first topic at or below it.
+    #[serde(skip)]
+    first: &'t str,
 }
 
 #[derive(Default)]
@@ -202,8 +207,7 @@ impl Tree {
                 if trail.get(depth).is_none_or(|at| rows[*at].path != path) {
                     trail.truncate(depth);
                     trail.push(rows.len());
-                    let (path, below, last) = (path.to_owned(), 0, None);
-                    rows.push(Row { path, below, last });
+                    rows.push(Row::new(path, depth, key));
                 }
                 let row = &mut rows[trail[depth]];
                 match path == name {
@@ -215,7 +219,28 @@ impl Tree {
                 }
             }
         }
+        rows.iter_mut().for_each(|row| self.shorten(row, open));
         rows
+    }
+
+    /// A closed branch with a single topic becomes that topic, so that its value shows at once.
+    fn shorten<'t>(&'t self, row: &mut Row<'t>, open: &HashSet<String>) {
+        if row.below == 1 && row.last.is_none() && !open.contains(&row.path) {
+            row.path = row.first.replace(SEPARATOR, "/");
+            (row.below, row.last) = (0, self.topics.get(row.first));
+        }
+    }
+}
+
+impl<'t> Row<'t> {
+    fn new(path: &str, depth: usize, first: &'t str) -> Row<'t> {
+        Row {
+            path: path.to_owned(),
+            depth,
+            below: 0,
+            last: None,
+            first,
+        }
     }
 }
 
@@ -258,7 +283,7 @@ mod tests {
             ("", 1, false),
             ("/lead", 0, true),
             ("a", 3, true),
-            ("a/", 1, false),
+            ("a//y", 0, true),
             ("a/x", 2, false),
             ("a-b", 0, true),
         ];

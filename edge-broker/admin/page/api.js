@@ -1,0 +1,70 @@
+// Questions to the gateway, the tab's token, and the state that all pages share.
+
+/** Several gateways may share an origin behind one proxy. */
+const TOKEN = `token ${location.pathname}`
+
+/** The gateway's refusal, or the lack of an answer. */
+export class Refusal extends Error {
+	/** @param {string} message @param {string[]} fix @param {number} status 0 if nothing came. */
+	constructor(message, fix = [], status = 0) {
+		super(message)
+		this.fix = fix
+		this.status = status
+	}
+
+	/** @param {unknown} error */
+	static of(error) {
+		return error instanceof Refusal ? error : new Refusal(String(error))
+	}
+}
+
+/** @template {keyof Routes} R @param {R} route @param {object} question @returns {Promise<Routes[R]>} */
+export async function ask(route, question = {}) {
+	const request = {
+		method: 'POST',
+		headers: { 'content-type': 'application/json', 'x-edge-token': sessionStorage.getItem(TOKEN) ?? '' },
+		body: JSON.stringify(question),
+		signal: AbortSignal.timeout(route === 'status' ? 6000 : 30_000)
+	}
+	const response = await fetch(`api/${route}`, request).catch(() => null)
+	const answer = await response?.json().catch(() => null)
+	if (response?.ok && answer) return answer
+	if (answer?.error) throw new Refusal(answer.error, answer.fix, response?.status)
+	throw new Refusal('the gateway does not answer')
+}
+
+/** @param {{ ticket: string } | Record<string, string>} proof */
+export async function logIn(proof) {
+	sessionStorage.setItem(TOKEN, (await ask('login', proof)).token)
+}
+
+/** Returns whether there was a token. */
+export function forgetToken() {
+	const had = TOKEN in sessionStorage
+	sessionStorage.removeItem(TOKEN)
+	return had
+}
+
+export const shared = {
+	/** The last answer. Pages are not asked for their view before there is one. */
+	status: /** @type {Status} */ ({}),
+	/** @type {Login} */
+	login: { logged_in: false, user: null, levels: [], actions: false, takes_passwords: true },
+	/** The part of the address behind `#`, as in `#clients/away?filter=press`. */
+	place: { page: '', tab: '', query: new URLSearchParams() },
+	/** Draws the page again from what is known. */
+	draw() {},
+	/** Asks the gateway at once, and then draws. */
+	refresh() {}
+}
+
+export const mayAct = () => shared.login.actions && shared.login.levels.includes('act')
+
+/** The time since a moment of the gateway's clock, which may differ from the browser's. @param {number} ms */
+export const since = ms => shared.status.time_ms - ms
+
+/** @param {string} path @param {Record<string, string>} query */
+export function link(path, query = {}) {
+	const text = String(new URLSearchParams(Object.entries(query).filter(([, value]) => value)))
+	return `#${path}${text && '?'}${text}`
+}

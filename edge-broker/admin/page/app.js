@@ -1,0 +1,237 @@
+// The frame of all pages: navigation, the verdict, the login, and the poll every two seconds.
+
+import { Refusal, ask, forgetToken, logIn, shared } from './api.js'
+import { byId, h, render, submitted } from './dom.js'
+import { age } from './format.js'
+import * as overview from './overview.js'
+import { button, capital, field, icon, loading, problem, prose } from './parts.js'
+
+const POLL_MS = 2000
+
+/** The level that each page needs. @type {Map<string, Level | null>} */
+const PAGES = new Map([
+	['overview', null],
+	['clients', 'view'],
+	['topics', 'view'],
+	['messages', 'messages'],
+	['gateway', 'view']
+])
+
+/** @type {Record<Status['verdict']['degree'], [import('./parts.js').Tone, string]>} */
+const VERDICTS = {
+	ok: ['ok', 'All is well'],
+	degraded: ['warn', 'Needs attention'],
+	'not-storing': ['bad', 'Not storing messages']
+}
+
+/** @type {Map<string, Part>} */
+const loaded = new Map([['overview', overview]])
+/** The pages that wait for an answer. @type {Set<string>} */
+const busy = new Set()
+/** The reason why the last poll failed. @type {Refusal | null} */
+let failure = null
+/** @type {Refusal | null} */
+let loginRefusal = null
+let isLoggingIn = false
+let answeredAt = 0
+let [timer, turn] = [0, 0]
+
+/** @param {string} page */
+function isLocked(page) {
+	const level = PAGES.get(page)
+	return page === 'login' || Boolean(level && !shared.login.levels.includes(level))
+}
+
+async function poll() {
+	clearTimeout(timer)
+	const own = ++turn
+	const answer = await ask('status').catch(Refusal.of)
+	if (own !== turn) return
+	failure = answer instanceof Refusal ? answer : null
+	if (!(answer instanceof Refusal)) {
+		// A new version brings new scripts.
+		if (answeredAt && answer.status.version !== shared.status.version) return location.reload()
+		if (!answer.login.logged_in && !isLoggingIn && forgetToken()) {
+			loginRefusal = new Refusal('your login has ended', [
+				'that happens after 12 hours, at a restart, or when the user is changed'
+			])
+		}
+		Object.assign(shared, answer)
+		answeredAt = Date.now()
+		loadPage()
+	}
+	timer = setTimeout(() => document.hidden || poll(), POLL_MS)
+	draw()
+}
+
+async function loadPage() {
+	const { page } = shared.place
+	if (isLocked(page) || !shared.status.node || busy.has(page)) return
+	busy.add(page)
+	const place = shared.place
+	try {
+		if (!loaded.has(page)) loaded.set(page, (await import(`./${page}.js`)).default)
+		await loaded.get(page)?.load()
+	} catch (error) {
+		// A browser never fetches a module again that has failed.
+		if (loaded.has(page)) throw error
+		const view = () => problem(new Refusal('this page could not be fetched', ['reload it in the browser']))
+		loaded.set(page, { load: async () => {}, view, command: () => '' })
+	} finally {
+		busy.delete(page)
+	}
+	draw()
+	if (place !== shared.place) loadPage()
+}
+
+/** @param {Parameters<typeof logIn>[0]} proof */
+async function enter(proof) {
+	isLoggingIn = true
+	draw()
+	loginRefusal = (await logIn(proof).catch(Refusal.of)) ?? null
+	const page = shared.place.page
+	if (!loginRefusal && page === 'login') location.replace('#overview')
+	if (loginRefusal && !isLocked(page)) location.replace('#login')
+	await poll()
+	isLoggingIn = false
+	draw()
+}
+
+/** Loading the page anew leaves nothing of the user's in the tab. */
+async function leave() {
+	await ask('logout').catch(() => null)
+	forgetToken()
+	location.reload()
+}
+
+function navigate() {
+	const ticket = location.hash.match(/^#ticket=(.*)/)?.[1]
+	if (ticket) history.replaceState(null, '', '#overview')
+	const [path, query] = location.hash.slice(1).split('?')
+	const [name, tab = ''] = path.split('/')
+	const page = PAGES.has(name) || name === 'login' ? name : 'overview'
+	if (page !== shared.place.page) scrollTo(0, 0)
+	shared.place = { page, tab, query: new URLSearchParams(query) }
+	if (ticket) return enter({ ticket })
+	if (!answeredAt) return poll()
+	loadPage()
+	draw()
+}
+
+function header() {
+	const { status, login, place } = shared
+	const item = (/** @type {string} */ page) =>
+		h(
+			'a',
+			{ href: `#${page}`, 'aria-current': page === place.page && 'page' },
+			capital(page),
+			answeredAt > 0 && isLocked(page) && icon('lock')
+		)
+	const account = login.logged_in
+		? [h('span.muted', login.user ?? 'All rights'), button('Log out', leave)]
+		: answeredAt > 0 && h('a.button', { href: '#login' }, 'Log in')
+	return h(
+		'header',
+		h(
+			'div.bar',
+			h(
+				'div.brand',
+				h('img', { src: 'icon.svg', alt: '' }),
+				h('strong', status.site || 'edge-broker'),
+				h('span.muted', status.members?.find(one => one.is_self)?.name)
+			),
+			h('nav.pages', { 'aria-label': 'Pages' }, [...PAGES.keys()].map(item)),
+			h('div.account', account)
+		)
+	)
+}
+
+/** @returns {[import('./parts.js').Tone, string, import('./dom.js').Child]} */
+function verdict() {
+	const { status } = shared
+	if (failure) {
+		const old = answeredAt ? `The figures below are ${age(Date.now() - answeredAt)} old. ` : ''
+		const why = failure.status
+			? [capital(failure.message), '. ', prose(failure.fix.join('; '))]
+			: 'This page keeps trying.'
+		return ['idle', 'No answer from the gateway', [old, why]]
+	}
+	if (!answeredAt) return ['idle', 'Connecting…', '']
+	// The rest repeats an alarm that is listed anyway.
+	const text = capital(status.verdict.text.split(' Also: ')[0])
+	return status.node ? [...VERDICTS[status.verdict.degree], text] : ['idle', 'Starting', text]
+}
+
+function loginForm() {
+	const { login, place } = shared
+	const level = PAGES.get(place.page)
+	const onsubmit = (/** @type {Event} */ event) => (proof => isLoggingIn || enter(proof))(submitted(event))
+	const needs =
+		level &&
+		h(
+			'p',
+			login.logged_in ? 'Your user lacks the right ' : 'This page needs a user with the right ',
+			h('code', `$admin/${level}`),
+			'.'
+		)
+	const fields = [
+		field('User', { name: 'user', autocomplete: 'username', required: true }),
+		field('Password', { name: 'password', type: 'password', autocomplete: 'current-password', required: true }),
+		h('button.button.primary', { 'aria-disabled': isLoggingIn }, isLoggingIn ? 'Checking…' : 'Log in')
+	]
+	const unsafe = h(
+		'p',
+		'This connection is not encrypted, so it takes no passwords. For HTTPS, set ',
+		h('code', 'admin.cert_file'),
+		'.'
+	)
+	return h(
+		'form.card.login',
+		{ onsubmit },
+		h('h2', login.logged_in ? 'Log in as another user' : 'Log in'),
+		needs,
+		problem(loginRefusal),
+		login.takes_passwords ? fields : unsafe,
+		h(
+			'p.note',
+			'There is no default password. On the gateway, ',
+			h('code', 'edge-broker dashboard'),
+			' prints a link with all rights.'
+		)
+	)
+}
+
+function draw() {
+	const { page } = shared.place
+	const [tone, word, sentence] = verdict()
+	const part = shared.status.node && !isLocked(page) ? loaded.get(page) : undefined
+	const content = part?.view() ?? (shared.status.node && isLocked(page) ? loginForm() : !failure && loading())
+	const toAlarms =
+		page !== 'overview' && !failure && shared.status.alarms?.length > 0 && h('a', { href: '#overview' }, 'What to do')
+	document.title = `${word} · ${shared.status.site || 'edge-broker'}`
+	render(byId('app'), [
+		header(),
+		h(
+			'main',
+			h(
+				'div.verdict',
+				{ class: `${tone} ${page === 'overview' ? 'large' : ''}` },
+				icon(tone),
+				h('div', h('h1', { 'aria-live': 'polite' }, word), h('p', sentence)),
+				toAlarms
+			),
+			h('div.content', { key: page, class: failure ? 'stale' : '', 'data-page': page }, content)
+		),
+		h(
+			'footer',
+			h('span', part && ['The same in a terminal: ', h('code', part.command())]),
+			h('span', answeredAt > 0 && `edge-broker ${shared.status.version}`)
+		)
+	])
+}
+
+Object.assign(shared, { draw, refresh: poll })
+addEventListener('hashchange', navigate)
+document.addEventListener('visibilitychange', () => document.hidden || poll())
+navigate()
+draw()

@@ -1,0 +1,95 @@
+// A chart over time. Its heading shows the newest values, or those under the pointer.
+
+import { h, render } from './dom.js'
+import { stamp, time } from './format.js'
+
+const HEIGHT = 140
+const COLOURS = ['--accent', '--second']
+
+/** @param {string} name */
+const colour = name => getComputedStyle(document.body).getPropertyValue(name)
+
+/** @typedef {(value: number) => string} Format */
+
+export class Chart {
+	/** Seconds, and then the values of each line. @type {(number | null)[][]} */
+	data = [[]]
+	/** @type {uPlot | null} */
+	plot = null
+	node = document.createElement('figure')
+	caption = document.createElement('figcaption')
+	area = document.createElement('div')
+
+	/**
+	 * @param {string} title @param {string[]} names One for each line. @param {Format} format
+	 * @param {{ axis?: Format, top?: number }} scale With `top`, the axis runs from 0 to at least that.
+	 */
+	constructor(title, names, format, scale) {
+		this.about = { title, names, format, ...scale }
+		this.node.className = 'chart'
+		this.area.setAttribute('aria-hidden', 'true')
+		this.node.append(this.caption, this.area)
+		new ResizeObserver(() => requestAnimationFrame(() => this.draw())).observe(this.area)
+		matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => this.plot?.redraw(false, true))
+	}
+
+	/** @param {(number | null)[][]} data */
+	set(data) {
+		this.data = data
+		this.plot?.setData(data)
+		this.describe()
+	}
+
+	draw() {
+		const size = { width: this.area.clientWidth, height: HEIGHT }
+		if (!size.width) return
+		if (this.plot) this.plot.setSize(size)
+		else this.plot = new uPlot({ ...size, ...this.options() }, this.data, this.area)
+	}
+
+	describe() {
+		const { title, names, format } = this.about
+		const pointed = this.plot?.cursor.idx
+		const position = pointed ?? this.data[0].length - 1
+		const values = names.map((name, line) => {
+			const value = this.data[line + 1]?.[position]
+			const key = names.length > 1 && h('i', { class: line ? 'second' : 'first' })
+			return h('span', key, h('b', typeof value === 'number' ? format(value) : '–'), ` ${name}`)
+		})
+		const when = typeof pointed === 'number' && time((this.data[0][pointed] ?? 0) * 1000)
+		render(this.caption, [h('h3', title, h('span.muted', when)), h('div.values', values)])
+	}
+
+	options() {
+		const { names, format, axis = format, top } = this.about
+		const common = { stroke: () => colour('--muted'), font: '11px system-ui, sans-serif', ticks: { show: false } }
+		/** @type {(plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]} */
+		const times = (_plot, ticks, _axis, _space, step) =>
+			ticks.map(s => stamp(s * 1000).slice(...(step >= 86_400 ? [5, 10] : [11, step < 60 ? 19 : 16])))
+		/** @type {(plot: uPlot, ticks: number[]) => string[]} */
+		const values = (_plot, ticks) => ticks.map(axis)
+		/** @type {(plot: uPlot, min: number, max: number | null) => number[]} */
+		const fromZero = (_plot, _min, max) => [0, Math.max((max ?? 0) * 1.15, top ?? 0)]
+		/** @type {(plot: uPlot, min: number | null, max: number | null) => number[]} */
+		const minuteOrMore = (_plot, min, max) => [Math.min(min ?? 0, (max ?? 0) - 60), max ?? 0]
+		const line = (/** @type {string} */ _name, /** @type {number} */ position) => ({
+			stroke: () => colour(COLOURS[position]),
+			fill: top && !position ? () => colour('--fill') : undefined,
+			dash: position ? [5, 4] : undefined,
+			width: 1.6,
+			points: { size: 4, space: 40 }
+		})
+		return {
+			legend: { show: false },
+			padding: [8, 16, 0, 0],
+			cursor: { y: false, drag: { x: false, y: false } },
+			scales: { x: { range: minuteOrMore }, y: top ? { range: fromZero } : {} },
+			series: [{}, ...names.map(line)],
+			axes: [
+				{ ...common, grid: { show: false }, size: 28, gap: 8, space: 70, values: times },
+				{ ...common, grid: { stroke: () => colour('--line'), width: 1 }, size: 54, space: 32, values }
+			],
+			hooks: { setCursor: [() => this.describe()] }
+		}
+	}
+}

@@ -1,0 +1,181 @@
+// The Clients page: who is connected, who is away, who has left and why, and the serial lines.
+
+import { ask, mayAct, shared, since } from './api.js'
+import { h } from './dom.js'
+import { age, bytes, count, counted, time } from './format.js'
+import { List, Source } from './list.js'
+import { act, badge, button, capital, confirm, facts, prose, section, tabbed, table } from './parts.js'
+
+const subscriptions = new Source('view/subscriptions')
+let subscriber = ''
+
+/** @param {{ client: string }} row */
+async function loadSubscriptions({ client }) {
+	await subscriptions.load({ filter: client })
+	subscriber = client
+}
+
+/** @param {string} client */
+function filters(client) {
+	if (client !== subscriber) return '…'
+	return subscriptions.view(({ items, total }) => [
+		items.map(one => h('span.chip', one.filter, h('span.muted', ` QoS ${one.qos}`))),
+		total > items.length && ` and ${count(total - items.length)} more`,
+		!total && 'None'
+	])
+}
+
+/** An id with `*` is a pattern, so the gateway counts first. @param {string} client @param {boolean} forget */
+async function kick(client, forget) {
+	const { clients, sessions } = await ask('act/kick', { client, forget, only_count: true })
+	const many = Math.max(clients, sessions)
+	const content = [
+		h('p', h('code', client)),
+		many > 1 &&
+			h('p', h('strong', `The * in this id stands for any text, so this concerns ${counted(many, 'client')}.`)),
+		h(
+			'p',
+			forget
+				? 'Its subscriptions and the messages that wait for it are deleted.'
+				: 'Its session stays, and it may connect again.'
+		)
+	]
+	confirm(
+		forget ? 'End this session?' : 'Disconnect this client?',
+		content,
+		forget ? 'End session' : 'Disconnect',
+		async () => {
+			const done = await ask('act/kick', { client, forget, only_count: false })
+			return forget ? `${counted(done.sessions, 'session')} ended.` : `${counted(done.clients, 'client')} disconnected.`
+		}
+	)
+}
+
+const connected = new List('view/clients', {
+	noun: 'clients',
+	none: 'MQTT clients, Kafka clients and devices appear here while they are connected.',
+	key: one => `${one.door} ${one.client} ${one.address}`,
+	sort: 'id',
+	command: (pattern, sort) => `edge-broker clients${pattern} --all --sort ${sort}`,
+	columns: [
+		['Client', one => one.client || '(no id)', 'name', 'id'],
+		['Protocol', one => capital(one.protocol), 'wide'],
+		['User', one => one.user, 'wide'],
+		['Address', one => one.address, 'wide muted'],
+		['Connected', one => age(one.connected_ms), 'number wide', 'newest'],
+		['In', one => count(one.messages_in), 'number', 'in'],
+		['Out', one => count(one.messages_out), 'number', 'out'],
+		['Held', one => (typeof one.held_bytes === 'number' ? bytes(one.held_bytes) : '–'), 'number wide', 'held']
+	],
+	loadDetails: loadSubscriptions,
+	details: one => [
+		facts([
+			['Protocol', capital(one.protocol)],
+			['User', one.user ?? 'None'],
+			['Address', one.address],
+			['Connected for', age(one.connected_ms)],
+			['Subscriptions', one.door === 'mqtt' && filters(one.client)]
+		]),
+		mayAct() && one.door === 'mqtt' && button('Disconnect…', () => act(() => kick(one.client, false)))
+	]
+})
+
+/** @param {Rows['view/sessions']} one */
+function presence(one) {
+	if (one.state === 'shared')
+		return badge(one.connected ? 'ok' : 'idle', `${one.connected} of ${one.sessions} connected`)
+	return one.state === 'away' ? badge('idle', `Away for ${age(one.away_ms)}`) : badge('ok', 'Connected')
+}
+
+const sessions = new List('view/sessions', {
+	noun: 'sessions',
+	none: 'A client that asks for a lasting session is listed here, with the messages that wait while it is away.',
+	key: one => one.client,
+	command: pattern => `edge-broker sessions${pattern}`,
+	columns: [
+		['Client', one => one.client, 'name'],
+		['State', presence],
+		[
+			'Ends in',
+			one => one.state === 'away' && (one.ends_in_ms === null ? 'Never' : age(one.ends_in_ms)),
+			'number wide'
+		],
+		['Subscriptions', one => count(one.subscriptions), 'number wide'],
+		['Waiting', one => count(one.waiting) + (one.more_may_wait ? '+' : ''), 'number']
+	],
+	loadDetails: loadSubscriptions,
+	details: one => [
+		facts([['Subscriptions', one.state === 'shared' ? one.client : filters(one.client)]]),
+		mayAct() && one.state !== 'shared' && button('End session…', () => act(() => kick(one.client, true)))
+	]
+})
+
+const gone = new List('view/gone', {
+	noun: 'departures',
+	none: 'The last 500 clients that left or were refused are listed here, with the reason.',
+	key: one => `${one.time_ms} ${one.client} ${one.address}`,
+	command: pattern => `edge-broker clients${pattern} --gone`,
+	columns: [
+		['When', one => time(one.time_ms), 'muted'],
+		['Client', one => one.client || '(no id)', 'name'],
+		['User', one => one.user, 'wide'],
+		['Address', one => one.address, 'wide muted'],
+		[
+			'Reason',
+			one => [
+				one.refused && [badge('warn', one.count > 1 ? `Refused ${count(one.count)} times` : 'Refused'), ' '],
+				prose(one.reason)
+			],
+			'text'
+		]
+	]
+})
+
+const devices = new List('view/devices', {
+	noun: 'devices',
+	none: 'Microcontrollers with firmware-client are let in by: edge-broker device add NAME',
+	key: one => one.name,
+	command: () => 'edge-broker device list',
+	columns: [
+		['Device', one => one.name, 'name'],
+		['State', one => (one.connected ? badge('ok', 'Connected') : badge('idle', 'Away'))],
+		['Last heard', one => (one.heard_ms ? `${age(since(one.heard_ms))} ago` : 'Not yet')],
+		['Line', one => one.line, 'wide muted'],
+		['Topics', one => one.allow.map(filter => h('span.chip', filter)), 'wide text']
+	]
+})
+
+function serialLines() {
+	const lines = shared.status.serial_lines ?? []
+	return (
+		lines.length > 0 &&
+		section(
+			'Serial lines',
+			null,
+			h(
+				'div.card',
+				table(
+					[
+						['Port', one => one.path, 'name'],
+						[
+							'State',
+							one => [one.up ? badge('ok', 'Up') : badge('warn', 'Down'), ' ', capital(one.problem ?? '')],
+							'text'
+						]
+					],
+					lines
+				)
+			)
+		)
+	)
+}
+
+export default tabbed({
+	connected: ['Connected', connected],
+	sessions: ['Sessions', sessions],
+	gone: ['Left or refused', gone],
+	devices: [
+		'Devices',
+		{ load: () => devices.load(), command: () => devices.command(), view: () => [devices.view(), serialLines()] }
+	]
+})

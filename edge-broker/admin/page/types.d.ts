@@ -1,0 +1,216 @@
+// The answers of the gateway, as far as the page reads them. Only the type checker uses this file.
+
+type Level = 'view' | 'messages' | 'act'
+type Bytes = string | { hex: string }
+type Places = Record<string, number[]>
+type Page<T> = { total: number; items: T[] }
+
+/** A page, or one of its tabs. */
+interface Part {
+  load(): Promise<void>
+  view(): import('./dom.js').Child
+  command(): string
+}
+
+interface Login {
+  logged_in: boolean
+  user: string | null
+  levels: Level[]
+  actions: boolean
+  takes_passwords: boolean
+}
+
+interface Alarm { code: string; about: string; since_ms: number; message: string; tries: number; fix: string }
+
+interface Uplink {
+  name: string
+  protocol: string
+  addresses: string[]
+  waiting: number
+  oldest_age_ms?: number
+  forward?: { reachable: boolean; since_ms: number; guarantee: string; out_per_s: number; next_try_ms?: number }
+  link?: { month_bytes: number; month_bytes_max?: number }
+  /** Only those that are parked. */
+  topics: { name: string }[]
+  notes?: string[]
+}
+
+interface Member {
+  name: string
+  is_self: boolean
+  leads: boolean
+  votes: boolean
+  silent_ms?: number
+  behind: number
+  spools: boolean
+  may_fail: boolean
+  addresses: string[]
+}
+
+interface Status {
+  verdict: { degree: 'ok' | 'degraded' | 'not-storing'; text: string }
+  version: string
+  site: string
+  /** Empty while the gateway starts. */
+  node: string
+  up_s: number
+  time_ms: number
+  clock: { trusted: boolean }
+  doors: { kafka: string[] }
+  devices: { connected: number; sessions_away: number; refused: number; connections_refused: number }
+  device_door: { connected: number; refused: number }
+  serial_lines?: { path: string; up: boolean; problem?: string }[]
+  log: { bytes_used: number; bytes_max: number; oldest_age_ms?: number }
+  disk: { free_bytes: number; room_s?: number; written_bytes_per_day?: number; written_bytes_per_day_max: number }
+  memory: { resident_bytes?: number; bytes_max: number }
+  uplinks?: Uplink[]
+  members?: Member[]
+  letters?: { unseen: number; newest?: string }
+  alarms: Alarm[]
+  ledger: {
+    lost: number
+    shed: number
+    entries: { words: string; topic: string; uplink?: string; count: number; last_ms: number }[]
+  }
+  config?: {
+    source: string
+    is_current: boolean
+    pending?: string[]
+    trial_left_s?: number
+    last_reload?: { time_ms: number; outcome: string }
+  }
+  backup?: { time_ms: number; bytes: number; state_only: boolean }
+  totals: { in_per_s: number; alarms: number; ledger_entries: number }
+}
+
+interface Message {
+  topic: string
+  partition: number
+  offset: number
+  timestamp_ms: number
+  mqtt_topic: Bytes | null
+  key: Bytes | null
+  value: Bytes | null
+  value_bytes: number
+  headers: [Bytes, Bytes | null][]
+  header_count: number
+}
+
+interface Found<T> {
+  items: T[]
+  before: Places
+  after: Places
+  complete: boolean
+  reached_ms: number | null
+  damaged: boolean
+}
+
+interface Branch {
+  path: string
+  depth: number
+  below: number
+  last: { timestamp_ms: number; value: Bytes; value_bytes: number } | null
+}
+
+interface Check {
+  check: string
+  about?: string
+  outcome: 'ok' | 'warn' | 'fail' | 'not-checked'
+  detail: string
+  fix?: string
+}
+
+interface Rules { publish?: string[]; subscribe?: string[]; deny_publish?: string[]; deny_subscribe?: string[] }
+
+/** The routes that answer with a page of rows, and their rows. */
+interface Rows {
+  'view/clients': {
+    door: string
+    client: string
+    user?: string
+    address: string
+    protocol: string
+    connected_ms: number
+    messages_in: number
+    messages_out: number
+    held_bytes?: number
+  }
+  'view/sessions': { client: string; subscriptions: number; waiting: number; more_may_wait: boolean } & (
+    | { state: 'connected' }
+    | { state: 'away'; away_ms: number; ends_in_ms: number | null }
+    | { state: 'shared'; sessions: number; connected: number }
+  )
+  'view/subscriptions': { filter: string; qos: number }
+  'view/gone': {
+    time_ms: number
+    client: string
+    user?: string
+    address: string
+    refused: boolean
+    count: number
+    reason: string
+  }
+  'view/devices': { name: string; allow: string[]; connected: boolean; line?: string; heard_ms?: number }
+  'view/topics': {
+    name: string
+    is_internal: boolean
+    in_per_s: number
+    stored_bytes: number
+    worst?: { uplink: string; remote_topic: string; waiting: number; state: string; reason?: string; parked_ms?: number }
+    partitions: number
+  }
+  'view/routes': { filter: string; topic: string; key: string; ack: string; priority: string | null }
+  'view/consumers': { group: string; members: number; lag: number; topics: Record<string, number> }
+  'view/doors': { door: string; address: string; tls: boolean; certificate_end_s: number | null; fault: string | null }
+  'view/users': {
+    name: string
+    groups: string[]
+    rules: Rules
+    every_topic: boolean
+    locked: boolean
+    has_password: boolean
+    file?: string
+  }
+  'view/groups': { name: string; client_ids: string[]; rules: Rules; users: string[] }
+  'view/settings': { key: string; value: unknown; file?: string; line?: number; variable?: string; flag?: string }
+  'view/log': { number: number; time_ms: number; level: string; text: string }
+  'messages/retained': {
+    topic: string
+    stored_ms: number | null
+    payload_bytes: number | null
+    payload_begins: Bytes | null
+  }
+}
+
+type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
+  status: { status: Status; login: Login }
+  history: Record<'second' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
+    zero_ms: number
+  }
+  login: { token: string }
+  logout: object
+  'view/topic': {
+    name: string
+    records: number
+    settings: Record<string, string>
+    partitions: { partition: number; start: number; committed_end: number; forwarded?: number }[]
+  }
+  'view/doctor': { time_ms: number; examination: { lines: Check[] } | null }
+  'messages/search': Found<Message>
+  'messages/series': Found<[number, number]>
+  'messages/message': Message
+  'messages/tree': Page<Branch> & { complete: boolean; reached_ms: number | null; cut: boolean }
+  'act/retry': { topic: string }
+  'act/seen': object
+  'act/kick': { clients: number; sessions: number }
+  'act/clear': { count: number; cleared: number }
+  'act/publish': { topic: string }
+}
+
+declare class uPlot {
+  constructor(options: object, data: (number | null)[][], parent: HTMLElement)
+  cursor: { idx?: number | null }
+  setData(data: (number | null)[][]): void
+  setSize(size: { width: number; height: number }): void
+  redraw(rebuildPaths: boolean, recalculateAxes: boolean): void
+}
