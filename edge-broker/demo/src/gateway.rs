@@ -85,8 +85,13 @@ impl GatewaySpec {
 
     /// Starts it and waits until it answers on its admin socket.
     pub async fn start(&self) -> io::Result<(Process, Report)> {
+        self.start_with_http("").await
+    }
+
+    /// The same with an address for `admin.http`.
+    pub async fn start_with_http(&self, http: &str) -> io::Result<(Process, Report)> {
         let begun = Instant::now();
-        let mut gateway = self.spawn()?;
+        let mut gateway = self.spawn(http)?;
         loop {
             // The socket of a killed predecessor may still be there; nobody answers on it.
             if let Ok(report) = self.ask().await
@@ -105,10 +110,10 @@ impl GatewaySpec {
         }
     }
 
-    fn spawn(&self) -> io::Result<Process> {
+    fn spawn(&self, http: &str) -> io::Result<Process> {
         let mut command = Command::new(std::env::current_exe()?);
         command
-            .args(["serve", "--admin", "", "--mqtt", &self.mqtt.to_string()])
+            .args(["serve", "--admin", http, "--mqtt", &self.mqtt.to_string()])
             .arg("--config")
             .arg(self.config())
             .arg("--data")

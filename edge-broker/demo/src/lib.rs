@@ -12,6 +12,7 @@
 
 mod central;
 mod check;
+mod dashboard;
 mod disk;
 mod gateway;
 mod metrics;
@@ -76,6 +77,9 @@ pub struct DemoArgs {
     /// Keep the folder, and print the commands to inspect it
     #[arg(long)]
     keep: bool,
+    /// Keep running after the check, and print a link to the gateway's dashboard
+    #[arg(long, conflicts_with = "json")]
+    dashboard: bool,
     /// Damage the log before it is read back: the demo must then fail
     #[arg(long, hide = true)]
     tamper: bool,

@@ -264,6 +264,10 @@ impl Scenario for Pair {
         Ok(self.run.conclude(&found, &facts))
     }
 
+    fn reopen(&mut self) -> Vec<GatewaySpec> {
+        self.gateways.iter().map(|one| one.spec.clone()).collect()
+    }
+
     fn look_inside(&self) -> String {
         let folder = &self.gateways[0].spec.folder;
         let folder = folder.parent().unwrap_or(folder).display();

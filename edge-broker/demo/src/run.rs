@@ -19,11 +19,12 @@ use smol::Timer;
 
 use super::check::{Found, check};
 use super::disk::Folder;
+use super::gateway::GatewaySpec;
 use super::payloads::Payloads;
 use super::picture::Head;
 use super::report::{self, Facts};
 use super::screen::Screen;
-use super::{DemoArgs, plan, text};
+use super::{DemoArgs, dashboard, plan, text};
 
 /// Unacknowledged messages of one device.
 const OUTSTANDING_MAX: usize = 1_000;
@@ -56,6 +57,8 @@ pub trait Scenario {
     async fn finish(&mut self) -> io::Result<ExitCode>;
     /// Commands to look at what is left.
     fn look_inside(&self) -> String;
+    /// The gateways, ready to be started again after [`Scenario::finish`].
+    fn reopen(&mut self) -> Vec<GatewaySpec>;
 }
 
 /// Parts that every demo has.
@@ -68,6 +71,8 @@ pub struct Run {
     pub head: Head,
     /// The log is damaged before it is read back.
     pub tamper: bool,
+    /// The gateways go on after the check, with their dashboard.
+    shows_dashboard: bool,
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
     /// So long the script waited for something.
@@ -102,6 +107,7 @@ impl Run {
                 seed,
             },
             tamper: args.tamper,
+            shows_dashboard: args.dashboard,
             interrupted,
             started_at: Instant::now(),
             held: Duration::ZERO,
@@ -186,7 +192,16 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
         let hint = format!("{path} is in memory: set TMPDIR to a folder on a disk\n");
         demo.run().screen.say(&hint);
     }
-    let code = follow_script(&mut demo).await;
+    if demo.run().shows_dashboard {
+        let hint = "The link to the dashboard follows after the check.\n";
+        demo.run().screen.say(hint);
+    }
+    let mut code = follow_script(&mut demo).await;
+    if demo.run().shows_dashboard && code.is_ok() && !demo.run().interrupted() {
+        let (gateways, run) = (demo.reopen(), demo.run());
+        let shown = dashboard::show(&gateways, &run.head, &mut run.screen, &run.interrupted);
+        code = shown.await.and(code);
+    }
     if folder.is_kept() {
         let text = demo.look_inside();
         demo.run().screen.say(&text);

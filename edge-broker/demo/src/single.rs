@@ -204,6 +204,11 @@ impl Scenario for Single {
         Ok(self.run.conclude(&found, &facts))
     }
 
+    fn reopen(&mut self) -> Vec<GatewaySpec> {
+        self.uplink.set(State::Up);
+        vec![self.spec.clone()]
+    }
+
     fn look_inside(&self) -> String {
         let (folder, data, config) = (&self.spec.folder, self.spec.data(), self.spec.config());
         let (folder, data, config) = (folder.display(), data.display(), config.display());

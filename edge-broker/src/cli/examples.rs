@@ -38,6 +38,7 @@ Examples:
   edge-broker demo
   edge-broker demo --seconds 60 --devices 100 --rate 5000
   edge-broker demo --central kafka.example.com:9092     # forward to a real Kafka
+  edge-broker demo --dashboard                          # keep running, with a link to look at
   edge-broker demo --mqtt-uplink                        # the bridge to an MQTT broker
   edge-broker demo --site                               # two gateways with one log";
 

@@ -1,0 +1,65 @@
+//! `demo --dashboard`: after the check, the gateways and their devices go on until Ctrl-C.
+//!
+//! It comes after the script because logins and charts are in memory, and the script kills gateways.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use admin::api::{Ticket, path};
+use load_generator::{Field, Plan};
+
+use super::gateway::{ANY_PORT, GatewaySpec};
+use super::payloads::Payloads;
+use super::picture::Head;
+use super::screen::Screen;
+
+/// Devices slow down to this, so that the demo can run for days.
+const INTERVAL: Duration = Duration::from_secs(1);
+const WINDOW: usize = 100;
+const TICK: Duration = Duration::from_millis(100);
+
+/// Starts the gateways again, prints a link to the first, and waits for a signal.
+pub async fn show(
+    gateways: &[GatewaySpec],
+    head: &Head,
+    screen: &mut Screen,
+    interrupted: &AtomicBool,
+) -> io::Result<()> {
+    let mut running = Vec::new();
+    for spec in gateways {
+        let mut config = OpenOptions::new().append(true).open(spec.config())?;
+        config.write_all(b"\n[admin]\nactions = true\n")?;
+        running.push(spec.start_with_http(&ANY_PORT.to_string()).await?.0);
+    }
+    let plan = Plan {
+        devices: head.devices as u32,
+        window: WINDOW,
+        interval: INTERVAL,
+        messages_each: None,
+    };
+    let doors = gateways.iter().map(|spec| spec.mqtt).collect();
+    let _devices = Field::new(doors, plan, Arc::new(Payloads { seed: !head.seed })).start();
+    if let Some(first) = gateways.first() {
+        screen.say(&invitation(first).await?);
+    }
+    while !interrupted.load(Ordering::Relaxed) {
+        smol::Timer::after(TICK).await;
+    }
+    Ok(())
+}
+
+async fn invitation(spec: &GatewaySpec) -> io::Result<String> {
+    let gateway = spec.admin();
+    let ticket = smol::unblock(move || gateway.ask(path::TICKET, &())).await;
+    let ticket: Ticket = ticket.map_err(|failure| io::Error::other(failure.to_string()))?;
+    Ok(format!(
+        "\nThe demo goes on until Ctrl-C, with one message a second from each device. Its \
+         dashboard:\n\n  {}\n\nThe link works once, and for a minute. For another one:\n\n  \
+         edge-broker dashboard --data {}\n",
+        ticket.link(&format!("http://{}", ticket.address)),
+        spec.data().display()
+    ))
+}
