@@ -2,6 +2,7 @@
 
 mod brokers;
 mod connections;
+mod dashboard;
 mod devices;
 mod drain;
 mod handshakes;
@@ -122,6 +123,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "connections",
         about: "resident memory with ten thousand connections, half open to busy",
         run: connections::run,
+    },
+    Scenario {
+        name: "dashboard",
+        about: "messages a second with the five pages of the dashboard open, beside none",
+        run: dashboard::run,
     },
     Scenario {
         name: "sessions",

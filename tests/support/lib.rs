@@ -21,6 +21,7 @@ pub mod load;
 pub mod mosquitto;
 pub mod mqtt;
 pub mod notebook;
+pub mod page;
 pub mod process;
 pub mod raw_kafka;
 pub mod recording;

@@ -51,7 +51,8 @@ pub struct Gateway {
     pub ready_after: Duration,
     /// The process.
     pub server: Process,
-    http: SocketAddr,
+    /// Its HTTP port.
+    pub http: SocketAddr,
 }
 
 /// Starts one on a folder, which may hold data of an earlier one.

@@ -1,0 +1,96 @@
+//! The page in a headless Chromium. The steps are in the scripts beside this file.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use test_support::gateway::Gateway;
+use test_support::mqtt::Hello;
+use test_support::{proved, raise_file_limit, tools};
+
+use super::{link, with_actions};
+
+/// Stays text as a client id, a topic, a payload and a filter.
+const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1b}[2J";
+
+/// Runs a script with its input, and returns what it prints.
+fn run(script: &str, input: &Value) -> Value {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/operations/dashboard");
+    let mut node = Command::new("node");
+    node.arg(folder.join(script)).arg(input.to_string());
+    node.env("NODE_PATH", tools::installed("playwright/node_modules"));
+    serde_json::from_str(&tools::stdout_of(&mut node)).unwrap()
+}
+
+/// The alarms on the Overview at each URL, each as `CODE message fix`. It needs no login.
+pub fn overview_alarms(urls: &[String]) -> Vec<Vec<String>> {
+    serde_json::from_value(run("alarms.js", &json!(urls))).unwrap()
+}
+
+fn url(gateway: &Gateway) -> String {
+    format!("http://{}/", gateway.http())
+}
+
+#[test]
+fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
+    let gateway = with_actions();
+    let mut client = gateway.subscriber(&Hello::v5(HOSTILE).persistent(), HOSTILE, 0);
+    client.retain_acked(&format!("{HOSTILE}/x"), HOSTILE.as_bytes());
+    // MQTTX#1505 and #2012: numbers that JSON.parse would change.
+    client.publish_acked("plant/press", br#"{"id":1724442618569203714,"bar":127.0}"#);
+    client.publish_acked("plant/raw", &[0xff, 0x41]);
+    gateway.connect(&Hello::v3(&format!("{HOSTILE}2"))).leave();
+    let view = "--subscribe $admin/view";
+    let read = format!("{view} --subscribe $admin/messages --subscribe #");
+    let act = format!("{read} --publish $admin/act --publish #");
+    let input = json!({
+        "url": url(&gateway),
+        "hostile": HOSTILE,
+        "passwords": {
+            "viewer": gateway.add_user("viewer", view),
+            "reader": gateway.add_user("reader", &read),
+            "actor": gateway.add_user("actor", &act),
+        },
+    });
+    run("levels.js", &input);
+    assert_eq!(gateway.values("mqtt")[3], "from the page");
+    assert_eq!(gateway.json("retained")["total"], 0);
+    assert!(!client.is_alive());
+}
+
+#[test]
+fn the_first_view_is_small_and_polls_disturb_nothing() {
+    let gateway = Gateway::fresh();
+    let connect = |number| gateway.connect(&Hello::v3(&format!("press-{number:03}")));
+    let _clients = Vec::from_iter((0..120).map(connect));
+    let outcome = run("polls.js", &json!({ "link": link(&gateway) }));
+    let bytes = outcome["first_view_bytes"].as_u64().unwrap();
+    // A gateway that has run for an hour sends 720 points more.
+    assert!((20_000..=60_000 - 7000).contains(&bytes), "{bytes} bytes");
+    proved!("the first view of the dashboard takes {bytes} bytes on the wire");
+}
+
+#[test]
+fn the_overview_shows_an_alarm_with_its_fix() {
+    let central = test_support::reserved_address().to_string();
+    let gateway = test_support::gateway::Setup::fresh()
+        .central(&central)
+        .start();
+    gateway.command("publish --mqtt plant/press 1");
+    let alarm = test_support::gateways::raises(&gateway, "central.unreachable");
+    let lines = overview_alarms(&[url(&gateway)]).remove(0).join("\n");
+    let fix = alarm["fix"].as_str().unwrap();
+    test_support::assert_contains_all(&lines, &["central.unreachable", &central, &fix[1..]]);
+}
+
+#[test]
+fn long_ten_thousand_clients_are_shown_within_a_second() {
+    raise_file_limit();
+    let limits = "[mqtt]\nconnections_max = 11000";
+    let gateway = test_support::gateway::Setup::fresh().config(limits).start();
+    let connect = |number| gateway.connect(&Hello::v3(&format!("press-{number:05}")));
+    let _clients = Vec::from_iter((0..10_000).map(connect));
+    let ms = run("crowd.js", &json!({ "link": link(&gateway) }))["ms"].take();
+    proved!("the Clients page shows 10,000 clients after {ms} ms");
+    assert!(ms.as_u64().unwrap() <= 1000, "{ms} ms");
+}
