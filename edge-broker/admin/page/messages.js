@@ -33,6 +33,7 @@ class Search {
 	open = null
 	isPaused = false
 	isBusy = false
+	hasGap = false
 
 	constructor() {
 		const moment = (/** @type {string} */ name) => Date.parse(asked(name)) || undefined
@@ -65,7 +66,8 @@ class Search {
 		if (!answer || (this.oldest && this.isHeld)) return
 		this.after = answer.after
 		// If more came than one answer holds, the rows from before are not their neighbours.
-		if (!this.oldest || !answer.complete) [this.rows, this.oldest] = [[], answer]
+		if (!this.oldest || answer.items.length === ROWS_FOLLOWED) [this.rows, this.oldest] = [[], answer]
+		else this.hasGap ||= !answer.complete
 		this.rows.unshift(...answer.items)
 		for (const dropped of this.rows.splice(ROWS_FOLLOWED).reverse()) {
 			const offsets = (this.oldest.before[dropped.topic] ??= [])
@@ -191,10 +193,16 @@ function treeView() {
 	)
 }
 
+/** The form is made anew when a link changes the search, but not when it was sent itself. */
+const form = { query: '', key: 0 }
+
 function searchForm() {
+	const query = String(shared.place.query)
+	if (form.query !== query) Object.assign(form, { query, key: form.key + 1 })
 	/** @param {Event} event */
 	function onsubmit(event) {
 		const wanted = link('messages', submitted(event))
+		form.query = wanted.split('?')[1] ?? ''
 		if (wanted !== location.hash) return (location.hash = wanted)
 		search = new Search()
 		shared.refresh()
@@ -205,7 +213,7 @@ function searchForm() {
 	const hasMore = ['topic', 'key', 'since', 'until'].some(asked)
 	return h(
 		'form.search',
-		{ key: String(shared.place.query), role: 'search', onsubmit },
+		{ key: form.key, role: 'search', onsubmit },
 		h(
 			'div.fields',
 			input('MQTT filter', 'mqtt', { placeholder: 'plant/+/temp' }),
@@ -293,6 +301,7 @@ function found() {
 		: empty('No messages yet', 'Messages that you may read appear here as they arrive.')
 	return [
 		Boolean(refusal?.status) && problem(refusal),
+		search.hasGap && problem(new Refusal('more came than this page can follow', ['search again to see every match'])),
 		rows.length ? h('ul.found', rows.map(row)) : none,
 		(rows.length > 0 || !oldest.complete) &&
 			h(
@@ -318,7 +327,7 @@ function publish() {
 
 function view() {
 	const { isHeld } = search
-	const toggle = () => (Object.assign(search, { isPaused: !isHeld, open: null }), shared.refresh())
+	const toggle = () => (isHeld ? (search = new Search()) : (search.isPaused = true), shared.refresh())
 	const live = search.question.until_ms
 		? badge('idle', 'Past messages')
 		: isHeld

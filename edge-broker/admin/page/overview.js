@@ -31,8 +31,10 @@ export async function load() {
 	const goesOn = known.period === period && Math.abs(known.start_s - start_s) < 3
 	const before = goesOn ? columns : []
 	const more = await ask('history', { day: period === 'day', after_s: before[0]?.at(-1) }).catch(() => null)
-	if (!more || asked.period !== period || (goesOn && !more.second.length)) return
-	const added = [more.second, more.in_per_s, more.out_per_s, more.waiting, more.ack_ms, more.disk_bytes]
+	if (!more || asked.period !== period || (goesOn && !more.elapsed_s.length)) return
+	let sum = 0
+	const newSeconds = more.elapsed_s.map(elapsed => (sum += elapsed ?? 0))
+	const added = [newSeconds, more.in_per_s, more.out_per_s, more.waiting, more.ack_ms, more.disk_bytes]
 	known = asked
 	columns = added.map((values, position) => [...(before[position] ?? []), ...values].slice(-POINTS_MAX))
 	const [seconds, into, out, ...others] = columns

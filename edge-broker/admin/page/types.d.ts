@@ -184,7 +184,7 @@ interface Rows {
 
 type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   status: { status: Status; login: Login }
-  history: Record<'second' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
+  history: Record<'elapsed_s' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
     zero_ms: number
   }
   login: { token: string }

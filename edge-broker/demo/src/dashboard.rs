@@ -1,6 +1,6 @@
 //! `demo --dashboard`: after the check, the gateways and their devices go on until Ctrl-C.
 //!
-//! It comes after the script because logins and charts are in memory, and the script kills gateways.
+//! It comes last because logins and charts are in memory, and the script kills gateways.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

@@ -34,7 +34,7 @@ fn url(gateway: &Gateway) -> String {
 #[test]
 fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
     let gateway = with_actions();
-    let mut client = gateway.subscriber(&Hello::v5(HOSTILE).persistent(), HOSTILE, 0);
+    let mut client = gateway.subscriber(&Hello::v3(HOSTILE).persistent(), HOSTILE, 0);
     client.retain_acked(&format!("{HOSTILE}/x"), HOSTILE.as_bytes());
     // MQTTX#1505 and #2012: numbers that JSON.parse would change.
     client.publish_acked("plant/press", br#"{"id":1724442618569203714,"bar":127.0}"#);
@@ -65,7 +65,7 @@ fn the_first_view_is_small_and_polls_disturb_nothing() {
     let _clients = Vec::from_iter((0..120).map(connect));
     let outcome = run("polls.js", &json!({ "link": link(&gateway) }));
     let bytes = outcome["first_view_bytes"].as_u64().unwrap();
-    // A gateway that has run for an hour sends 720 points more.
+    // A gateway that has run for an hour sends 720 points more, in about 6,600 bytes.
     assert!((20_000..=60_000 - 7000).contains(&bytes), "{bytes} bytes");
     proved!("the first view of the dashboard takes {bytes} bytes on the wire");
 }

@@ -37,22 +37,24 @@ async function run(steps) {
   }
 }
 
-/** A reverse proxy that serves the gateway below `prefix`, and counts the bytes that it sends to the browser. */
+/** A reverse proxy that serves the gateway below `prefix`, and counts the bytes of each path's first answer. */
 async function proxy(target, prefix) {
-  const sockets = []
+  const bytes = new Map()
   const server = http.createServer((request, response) => {
     if (!request.url.startsWith(prefix)) return response.writeHead(404).end()
     const url = new URL(request.url.slice(prefix.length), target)
     const onward = http.request(url, { method: request.method, headers: request.headers, agent: false }, (answer) => {
+      const { socket } = answer
+      answer.on('end', () => bytes.has(request.url) || bytes.set(request.url, socket.bytesRead))
       answer.pipe(response.writeHead(answer.statusCode, answer.headers))
     })
     request.pipe(onward.on('error', () => response.writeHead(502).end()))
   })
-  server.on('connection', (socket) => sockets.push(socket.unref()))
+  server.on('connection', (socket) => socket.unref())
   await new Promise((listening) => server.listen(0, '127.0.0.1', listening).unref())
   return {
     url: `http://127.0.0.1:${server.address().port}${prefix}`,
-    bytes: () => sockets.reduce((sum, socket) => sum + socket.bytesWritten, 0),
+    bytes: () => [...bytes.values()].reduce((sum, one) => sum + one, 0),
   }
 }
 

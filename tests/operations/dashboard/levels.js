@@ -11,7 +11,7 @@ const places = (hostile) => [
   ['clients/gone', 1, `${hostile}2`],
   ['clients/devices', 1, 'No devices'],
   ['topics', 1, '_users'],
-  ['topics/routes', 1, 'No routes'],
+  ['topics/routes', 1, 'disk'],
   ['topics/groups', 1, 'No groups'],
   ['gateway', 1, 'admin.sock'],
   ['gateway/users', 1, '$admin/act'],
@@ -56,7 +56,8 @@ async function readPayloads(page, hostile) {
   await sees(page, /000000\s+ff 41\s+\.A/)
   await page.getByLabel('MQTT filter').fill('+/press')
   await page.keyboard.press('Enter')
-  await sees(page, '1 message,')
+  await page.locator('.line', { hasText: 'plant/raw' }).waitFor({ state: 'detached' })
+  assert.equal(await page.evaluate(() => document.activeElement.name), 'mqtt')
   await press(page, 'plant/press')
   assert.equal(await page.locator('.payload').textContent(), '{ 2 }id: 1724442618569203714bar: 127.0')
   await page.locator('.payload').getByText('127.0').click()

@@ -82,7 +82,7 @@ pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
 pub fn json(answer: &Value, encodings: Option<&HeaderValue>) -> Response<Body> {
     let plain = Bytes::from(answer.to_string());
     let is_worth_it = plain.len() >= COMPRESSED_BYTES_MIN && takes_gzip(encodings);
-    let gzip = is_worth_it.then(|| compress(&plain, Compression::new(2)));
+    let gzip = is_worth_it.then(|| compress(&plain, Compression::default()));
     encoded("application/json", gzip.flatten(), plain)
 }
 

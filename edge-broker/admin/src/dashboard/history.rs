@@ -28,7 +28,8 @@ pub struct Columns {
     /// The wall clock at second 0.
     zero_ms: i64,
     step_s: u64,
-    second: Vec<u64>,
+    /// The seconds since the point before; for the first, since second 0. They compress well.
+    elapsed_s: Vec<u64>,
     in_per_s: Vec<f64>,
     out_per_s: Vec<f64>,
     /// The most records that waited for all uplinks together.
@@ -75,10 +76,12 @@ impl History {
         let points = self.0[which].points.iter();
         let points = points.filter(|point| Some(point.second) > ask.after_s);
         let column = |of: fn(&Point) -> f32| points.clone().map(|it| round(of(it))).collect();
+        let mut before = 0;
+        let elapsed_s = |point: &Point| point.second - std::mem::replace(&mut before, point.second);
         Columns {
             zero_ms,
             step_s: STEPS_S[which],
-            second: points.clone().map(|point| point.second).collect(),
+            elapsed_s: points.clone().map(elapsed_s).collect(),
             in_per_s: column(|point| point.in_per_s),
             out_per_s: column(|point| point.out_per_s),
             waiting: column(|point| point.waiting),
@@ -146,11 +149,14 @@ mod tests {
         }
         let ask = |day, after_s| history.columns(&AskHistory { day, after_s }, 0);
         let (hour, day) = (ask(false, None), ask(true, None));
-        assert_eq!((hour.second.len(), hour.second[0]), (720, 172_800 - 3595));
-        assert_eq!((day.second.len(), day.second[0]), (720, 86_400 + 120));
+        assert_eq!(
+            (hour.elapsed_s.len(), hour.elapsed_s[0]),
+            (720, 172_800 - 3595)
+        );
+        assert_eq!((day.elapsed_s.len(), day.elapsed_s[0]), (720, 86_400 + 120));
         assert_eq!((hour.in_per_s[9], day.in_per_s[9]), (20.0, 20.0));
         assert_eq!((day.waiting[9], day.ack_ms[9]), (12_300.0, None));
-        assert_eq!(ask(false, Some(172_790)).second, [172_795, 172_800]);
+        assert_eq!(ask(false, Some(172_790)).elapsed_s, [172_795, 5]);
         let held: usize = history.0.iter().map(|it| it.points.capacity()).sum();
         assert!(held * size_of::<Point>() < 200_000);
     }

@@ -155,12 +155,7 @@ async fn span(app: &App, topic: &Arc<Topic>, number: u32, ask: &AskSearch) -> Op
     let partition = topic.partition(number);
     let marks = app.site.marks(partition)?;
     let (start, end) = (marks.start, marks.stable_end);
-    let place = |places: &Places| {
-        let offset = places
-            .get(&*topic.name)
-            .and_then(|it| it.get(number as usize));
-        offset.copied().unwrap_or(0)
-    };
+    let place = |places: &Places| walk::offset_in(places, topic, number);
     // If the time cannot be looked up, more is read, and each record's time decides.
     let at_time = async |ms: i64| {
         let found = app.site.offset_for_timestamp(partition, ms).await.ok()?;

@@ -1,7 +1,7 @@
 //! The tree of MQTT topics with their last values.
 //!
 //! Nothing is kept on the path of a message. The tree is made from the retained messages and the
-//! end of the log when somebody looks at it, all pages share it, and it is dropped when nobody does.
+//! end of the log when somebody looks at it, is shared by all pages, and is dropped after use.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};

@@ -288,6 +288,13 @@ impl<'s, T, F: FnMut(&Span, &RecordView<'_>) -> Option<T>> Walk<'s, F> {
     }
 }
 
+/// The offset that [`note`] has noted for a partition.
+pub fn offset_in(places: &Places, topic: &Topic, partition: u32) -> i64 {
+    let offsets = places.get(&*topic.name);
+    let offset = offsets.and_then(|offsets| offsets.get(partition as usize));
+    offset.copied().unwrap_or(0)
+}
+
 /// Notes an offset for the partition of a span. Partitions without one have 0.
 pub fn note(places: &mut Places, span: &Span, offset: i64) {
     let offsets = places.entry(span.topic.name.to_string()).or_default();
