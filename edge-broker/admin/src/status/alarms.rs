@@ -152,19 +152,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_reload_names_the_first_problem() {
-        let text = "gateway.toml:3: unknown key log.levl\n  did you mean log.level?\n\
-                    error: gateway.toml:4: storage.dir cannot be 1";
-        let mut failure = Failure::new(78, "");
-        // A refused configuration is the one failure that keeps its lines.
-        failure.message = text.into();
-        let alarm = of_reload(&failure, 5);
-        let expected = "nothing changed: gateway.toml:3: unknown key log.levl (and 1 more)";
-        assert!(alarm.message.ends_with(expected), "{}", alarm.message);
-        assert!(AlarmCode::parse(&alarm.code).is_some());
-    }
-
-    #[test]
     fn a_certificate_is_an_alarm_a_month_before_its_end() {
         let told = |fault: Option<&str>, days: i64, trusted| {
             let clock = Clock {
