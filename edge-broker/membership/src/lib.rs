@@ -48,7 +48,7 @@ use self::invitations::Invitations;
 use self::lanes::Lanes;
 use self::log_transfer::LogTransfers;
 use self::protocol::COPY_NOTICE;
-pub use self::referee::name as referee_name;
+pub use self::referee::{name as referee_name, probe as probe_referee};
 pub use self::settings::SiteSettings;
 use crate::api::Joining;
 

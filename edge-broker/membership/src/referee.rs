@@ -43,6 +43,24 @@ pub fn is_central(config: &SiteSettings, central: &CentralConfig) -> bool {
     }
 }
 
+/// Tries the referee on a machine of its own, and changes nothing here or there: it asks with a
+/// temporary key, and only reads the line of a site that does not exist. Blocks.
+pub fn probe(address: &str, data: &Path) -> Result<(), String> {
+    let machine = Machine {
+        address: address.to_owned(),
+        identity: Identity::temporary().ok_or("the system gives no random numbers")?,
+        site_id: 0,
+        key_file: key_file(data),
+    };
+    // A key that cannot be read is not compared.
+    let known = known_key(&machine.key_file, address).unwrap_or_default();
+    smol::block_on(machine.call(known, None)).map(drop)
+}
+
+fn key_file(data: &Path) -> PathBuf {
+    swap::site(data).join("referee.key")
+}
+
 impl Referee {
     /// The referee of the settings; none where a person decides.
     pub fn of(
@@ -60,7 +78,7 @@ impl Referee {
                 address: address.to_owned(),
                 identity: identity.clone(),
                 site_id,
-                key_file: swap::site(data).join("referee.key"),
+                key_file: key_file(data),
             })),
         }
     }
@@ -94,15 +112,23 @@ impl Machine {
         let file = self.key_file.clone();
         let address = self.address.clone();
         let known = smol::unblock(move || known_key(&file, &address)).await?;
-        let asked =
-            peers::referee::ask(&self.address, known, &self.identity, self.site_id, question);
-        let (key, line) = asked.await.map_err(|error| self.explained(&error))?;
+        let (key, line) = self.call(known, question).await?;
         if known.is_none() {
             let (file, text) = (self.key_file.clone(), format!("{} {key}\n", self.address));
             let written = smol::unblock(move || swap::write(&file, text.as_bytes())).await;
             written.map_err(|error| format!("the referee's key cannot be kept: {error}"))?;
         }
         Ok(line)
+    }
+
+    async fn call(
+        &self,
+        known: Option<Key>,
+        question: Option<Question>,
+    ) -> Result<(Key, Line), String> {
+        let asked =
+            peers::referee::ask(&self.address, known, &self.identity, self.site_id, question);
+        asked.await.map_err(|error| self.explained(&error))
     }
 
     fn explained(&self, error: &AskError) -> String {

@@ -108,6 +108,12 @@ impl Identity {
         Ok(identity.expect("ring reads the keys that it makes"))
     }
 
+    /// A new identity that is kept nowhere; none if the system gives no random numbers.
+    pub fn temporary() -> Option<Identity> {
+        let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).ok()?;
+        Identity::of(pair.as_ref().to_vec())
+    }
+
     fn of(pair: Vec<u8>) -> Option<Identity> {
         let pair = any_eddsa_type(&PrivatePkcs8KeyDer::from(pair)).ok()?;
         let public_key = pair.public_key()?.to_vec();
