@@ -29,6 +29,16 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
     }
 }
 
+/// The failure of a door that would listen on a port that is in use, with the way to free the
+/// port. It reads the kernel's tables and binds nothing.
+pub fn taken(address: SocketAddr, key: &str) -> Option<Failure> {
+    machine::listener_at(address)?;
+    let setting = format!("set {key} to");
+    let mut failure = in_use(address, machine::port_owner(address), &setting);
+    failure.fixes.truncate(1);
+    Some(failure)
+}
+
 /// `127.0.0.1:1883 is in use by mosquitto (pid 712)`.
 fn in_use(address: SocketAddr, owner: Option<machine::Owner>, flag: &str) -> Failure {
     let other = address.port().saturating_add(1);

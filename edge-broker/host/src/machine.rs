@@ -120,13 +120,17 @@ pub(crate) struct Owner {
     pub pid: u32,
 }
 
-/// The process that listens where `address` wants to; none where /proc does not tell.
-pub(crate) fn port_owner(address: SocketAddr) -> Option<Owner> {
-    let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
+/// The inode of the socket that listens where `address` wants to.
+pub(crate) fn listener_at(address: SocketAddr) -> Option<u64> {
+    ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .filter_map(|table| fs::read_to_string(table).ok())
-        .find_map(|table| listening_inode(&table, address))?;
-    let wanted = format!("socket:[{inode}]");
+        .find_map(|table| listening_inode(&table, address))
+}
+
+/// The process that listens where `address` wants to; none where /proc does not tell.
+pub(crate) fn port_owner(address: SocketAddr) -> Option<Owner> {
+    let wanted = format!("socket:[{}]", listener_at(address)?);
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
         let pid: u32 = process.file_name().to_str()?.parse().ok()?;
         let mut files = fs::read_dir(process.path().join("fd")).ok()?.flatten();
