@@ -54,6 +54,10 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
          kafka-wire membership settings uplink users",
     ),
+    (
+        "doctor",
+        "admin alarm-codes backup door edge-site host membership",
+    ),
     ("load-generator", "door"),
     ("demo", "admin door host kafka-wire load-generator"),
     // The tests of the doors use it, so it depends on none of them.
@@ -77,6 +81,7 @@ const CORES: &[&str] = &[
     "bridge/src/upstream/session",
     "bridge/src/upstream/settings",
     "edge-broker/backup/src/coverage",
+    "edge-broker/doctor/src/alarms",
     "edge-broker/door/src/access",
     "edge-broker/door/src/certificate",
     "edge-broker/door/src/websocket/frames",

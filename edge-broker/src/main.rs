@@ -8,10 +8,12 @@
 //! ```
 //! It has the command line, the configuration and the wiring. Each part is a package of its own.
 
+mod checked_site;
 mod cli;
 mod commands;
 mod config;
 mod container;
+mod examination;
 mod heap;
 mod import;
 mod private;

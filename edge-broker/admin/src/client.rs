@@ -67,6 +67,12 @@ impl Gateway {
         answer.ok_or_else(late)?
     }
 
+    /// Reads a read-only path whose answer is no JSON.
+    pub fn text(&self, path: &str) -> Result<String, Failure> {
+        let answer = async { whole(self.send(Method::GET, path, &()).await?).await };
+        Ok(String::from_utf8_lossy(&smol::block_on(answer)?).into_owned())
+    }
+
     /// Asks for a stream of lines.
     pub async fn lines<Q: Serialize>(&self, path: &str, question: &Q) -> Result<Lines, Failure> {
         let answer = self.send(Method::POST, path, question).await?;

@@ -3,18 +3,15 @@
 use std::fmt::Write;
 use std::process::ExitCode;
 
-use admin::api::{TopicInfo, path};
-use admin::check::{AskCheck, Checked, CheckedSite, Outcome, check, choose};
+use admin::api::path;
+use admin::check::{AskCheck, Checked, Outcome, check, choose};
 use admin::client::Gateway;
-use admin::report::Report;
-use cloud_sync::CheckedTopic;
 use door::escape;
-use edge_site::{SiteConfig, TopicConfig};
 use host::failure::{Exit, Failure};
 use host::table::counted;
-use routes::Routes;
 
 use super::{print, print_json};
+use crate::checked_site;
 use crate::cli::{CheckArgs, ServeArgs};
 use crate::config::Config;
 
@@ -46,7 +43,7 @@ fn check_all(
     say: &dyn Fn(&str) -> Result<(), Failure>,
 ) -> Result<Vec<Checked>, Failure> {
     let gateway = Gateway::at(config.storage.dir.clone());
-    let running = site_of_gateway(&gateway);
+    let running = checked_site::of_gateway(&gateway);
     if config.uplinks.is_empty() && args.common.config.is_none() && running.is_some() {
         let name = args.name.clone();
         let all: Vec<Checked> = gateway.ask(path::CHECK, &AskCheck { name })?;
@@ -61,53 +58,13 @@ fn check_all(
         Some(_) => "checking with the topics of the running gateway\n",
         None => "checking with the topics that the routes name, as no gateway answers\n",
     })?;
-    let site = running.unwrap_or_else(|| site_of_routes(config));
+    let site = running.unwrap_or_else(|| checked_site::of_routes(config));
     let one = |uplink: &admin::uplinks::UplinkConfig| {
         say(&heading(uplink.name(), uplink.addresses()))?;
         let checked = smol::block_on(check(uplink, &site));
         say(&steps(&checked)).map(|()| checked)
     };
     uplinks.iter().map(one).collect()
-}
-
-/// The site of the running gateway; none if no gateway answers.
-fn site_of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
-    let topics: Vec<TopicInfo> = gateway.ask(path::TOPICS, &()).ok()?;
-    let report: Report = gateway.get(path::STATUS).ok()?;
-    let topic = |info: TopicInfo| {
-        let config = with(TopicConfig::default(), info.settings);
-        CheckedTopic::new(&info.name, info.partitions.len() as u32, config)
-    };
-    Some(CheckedSite {
-        name: Some(report.site),
-        topics: topics.into_iter().map(topic).collect(),
-    })
-}
-
-/// The site as it would be after its first start.
-fn site_of_routes(config: &Config) -> CheckedSite {
-    let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
-    let mut topics = Vec::new();
-    // Routes that do not compile were refused with the configuration.
-    if let Ok(routes) = Routes::compile(&config.site.name, &config.bridge.routes) {
-        for name in routes.fixed_topics() {
-            let settings = with(site.topic_defaults.clone(), routes.values_of(name));
-            topics.push(CheckedTopic::new(name, site.partitions_default, settings));
-        }
-    }
-    let name = Some(config.site.name.clone()).filter(|name| !name.is_empty());
-    CheckedSite { name, topics }
-}
-
-/// Applies settings. One that only a newer gateway knows is left out.
-fn with(
-    mut config: TopicConfig,
-    settings: impl IntoIterator<Item = (String, String)>,
-) -> TopicConfig {
-    for (name, value) in settings {
-        let _ = config.set(&name, &value);
-    }
-    config
 }
 
 fn heading(name: &str, addresses: &[String]) -> String {

@@ -1,15 +1,95 @@
-//! `doctor`.
+//! `doctor`: lets the gateway examine itself, or examines it from outside if it does not answer.
+//!
+//! Every step that could hang runs as a [`Task`], and the steps share one time limit.
+
+mod bundle;
+mod target;
 
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
-use host::failure::{Exit, Failure};
+use admin::api::{Setting, path};
+use admin::client::Gateway;
+use doctor::bundle::Material;
+use doctor::{Examination, Line, Outcome, Seen, State, Subject, Task};
+use host::failure::Failure;
 
+use self::target::Target;
 use crate::cli::doctor::DoctorArgs;
+use crate::examination;
+
+/// From the start of the command: until the checks have ended, and until the bundle is written.
+const EXAMINED: Duration = Duration::from_secs(16);
+const WRITTEN: Duration = Duration::from_secs(19);
+
+/// A gateway needs a moment beyond the time of its checks.
+const ANSWER_MAX: Duration = doctor::TIME_MAX.saturating_add(Duration::from_secs(2));
 
 /// Runs the command.
-pub fn run(_: &DoctorArgs) -> Result<ExitCode, Failure> {
-    Err(Failure::new(
-        Exit::SOFTWARE,
-        "this command is not built yet",
-    ))
+pub fn run(args: &DoctorArgs) -> Result<ExitCode, Failure> {
+    let begun = Instant::now();
+    let seen = Task::start(Seen::gather);
+    let target = Target::find(&args.common, begun);
+    let seen = seen.wait(begun + target::ANSWERED).unwrap_or_default();
+    let settings = target.config.as_ref().map(|config| config.settings());
+    let settings = settings.unwrap_or_default();
+    let material = args
+        .bundle
+        .as_ref()
+        .map(|file| (file, gather(&target, settings.clone())));
+    let found = examine(target, seen, begun + EXAMINED);
+    match material {
+        Some((file, material)) => {
+            let material = material.wait(begun + EXAMINED);
+            let material = material.unwrap_or_else(|| Material::of(settings));
+            bundle::write(args, file, &found, material, begun + WRITTEN)?
+        }
+        None => args.common.answer(&found, Examination::to_string)?,
+    };
+    Ok(found.exit_code().into())
+}
+
+fn gather(target: &Target, settings: Vec<Setting>) -> Task<Material> {
+    let (data, is_default) = (target.data.clone(), target.is_default);
+    let report = match &target.state {
+        State::Running(report) => Some(report.clone()),
+        _ => None,
+    };
+    Task::start(move || Material::gather(&data, report.as_deref(), settings, is_default))
+}
+
+fn examine(mut target: Target, seen: Seen, until: Instant) -> Examination {
+    if matches!(target.state, State::Running(_)) {
+        let (gateway, seen) = (Gateway::at(target.data.clone()), seen.clone());
+        let asked = Task::start(move || gateway.ask::<_, Examination>(path::DOCTOR, &seen));
+        match asked.wait(until.min(Instant::now() + ANSWER_MAX)) {
+            Some(Ok(found)) => return with_own_file(found, target.file),
+            _ => target.cannot_examine_itself(),
+        }
+    }
+    let is_running = matches!(target.state, State::Running(_));
+    let subject = Subject {
+        settings: (target.config.as_ref()).map(|it| examination::settings(it, is_running)),
+        data: target.data,
+        config_flag: target.config_flag,
+        state: target.state,
+        is_default: target.is_default,
+        seen,
+    };
+    let until = until.min(Instant::now() + doctor::TIME_MAX);
+    doctor::examine(subject, vec![target.line, target.file], until)
+}
+
+/// Adds the line about the file that this command has read, if the gateway runs with another one.
+fn with_own_file(found: Examination, mut own: Line) -> Examination {
+    let real = |line: &Line| std::fs::canonicalize(&line.about).unwrap_or((&line.about).into());
+    let mut lines = found.lines;
+    let theirs = lines.iter().position(|line| line.check == own.check);
+    if let Some(at) = theirs.filter(|at| !own.about.is_empty() && real(&lines[*at]) != real(&own)) {
+        if own.outcome == Outcome::Ok {
+            own.detail += ", but the gateway does not run with this file";
+        }
+        lines.insert(at + 1, own);
+    }
+    Examination::of(lines)
 }

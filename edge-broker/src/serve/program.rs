@@ -6,13 +6,15 @@ use admin::report::Report;
 use serde_json::Value;
 
 use super::reload::StatusPart;
+use crate::examination;
 
 impl Program for StatusPart {
     fn settings(&self) -> Vec<Setting> {
         self.running().settings()
     }
 
-    fn doctor(&self, _: Report, _: Value) -> Value {
-        Value::Null
+    fn doctor(&self, report: Report, question: Value) -> Value {
+        let found = examination::of_running(&self.running(), self.reader(), report, question);
+        serde_json::json!(found)
     }
 }

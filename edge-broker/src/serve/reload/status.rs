@@ -159,6 +159,12 @@ impl StatusPart {
         self.state.get().source.clone()
     }
 
+    /// A function that reads the file as a reload would, for a thread that may hang.
+    pub fn reader(&self) -> impl FnOnce() -> (Source, Result<Config, Failure>) + Send + use<> {
+        let (state, args) = (self.state(), self.args.clone());
+        move || (state.source_now(), state.read_file(&args))
+    }
+
     pub(super) fn state(&self) -> State {
         State::clone(&self.state.get())
     }

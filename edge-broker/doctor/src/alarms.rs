@@ -1,0 +1,192 @@
+//! Brings the alarms of a running gateway into the lines, so that each fault has one line. Pure.
+//!
+//! An alarm whose cause a check has found is noted in that line. Any other gets a line of its own,
+//! in the place of one that says `ok`.
+
+use admin::report::{Alarm, Degree, Report};
+use alarm_codes::AlarmCode;
+use edge_site::CENTRAL;
+
+use crate::line::{Line, Outcome};
+
+/// Adds the alarms, and the verdict if no line explains why messages are not stored.
+pub fn add(lines: &mut Vec<Line>, report: &Report) {
+    for alarm in &report.alarms {
+        let (own, may_be_found) = line_of(alarm);
+        let found = lines.iter_mut().find(|line| {
+            let names_file = !line.about.is_empty() && alarm.message.contains(&line.about);
+            let is_same = may_be_found && is_same_subject(line, &own);
+            line.outcome >= own.outcome && (is_same || line.check == "files" && names_file)
+        });
+        match found {
+            Some(line) => line.alarms.push(alarm.code.clone()),
+            None => insert(lines, own),
+        }
+    }
+    let has_failed = lines.iter().any(|line| line.outcome == Outcome::Fail);
+    if report.verdict.degree == Degree::NotStoring && !has_failed {
+        let fix = "wait a moment; if it stays so, the gateway's log names the cause";
+        insert(lines, Line::fail("gateway", &*report.verdict.text, fix));
+    }
+}
+
+fn is_same_subject(line: &Line, of_alarm: &Line) -> bool {
+    line.check == of_alarm.check && (of_alarm.about.is_empty() || line.about == of_alarm.about)
+}
+
+/// Puts a line behind the others of its check.
+fn insert(lines: &mut Vec<Line>, new: Line) {
+    let last = lines.iter().rposition(|line| line.check == new.check);
+    let behind = lines.split_off(last.map_or(lines.len(), |last| last + 1));
+    lines.retain(|line| line.outcome >= Outcome::Warn || !is_same_subject(line, &new));
+    lines.push(new);
+    lines.extend(behind);
+}
+
+/// The line of an alarm, and whether a check finds the same fault by itself.
+fn line_of(alarm: &Alarm) -> (Line, bool) {
+    let code = AlarmCode::parse(&alarm.code);
+    let found_by = code.and_then(found_by);
+    let check = found_by.unwrap_or_else(|| family(&alarm.code));
+    let about = match check {
+        "uplink" => uplink_of(alarm),
+        "serial" => &alarm.about,
+        _ => "",
+    };
+    let outcome = match code.is_some_and(is_failure) {
+        true => Outcome::Fail,
+        false => Outcome::Warn,
+    };
+    let mut line = Line::new(outcome, check, alarm.text()).fix(&*alarm.fix);
+    line.alarms.push(alarm.code.clone());
+    (line.about(about), found_by.is_some())
+}
+
+/// The check that finds the cause of an alarm without it.
+fn found_by(code: AlarmCode) -> Option<&'static str> {
+    use AlarmCode::*;
+    Some(match code {
+        CentralUnreachable | CentralAuth | CentralTls => "uplink",
+        StorageFull => "room",
+        StorageReadOnly => "data folder",
+        ClockUnsynced => "clock",
+        MqttCertificate => "certificate",
+        DevicePort => "serial",
+        SiteReferee => "referee",
+        SiteAway | SiteSingleCopy | SiteSpooling => "site",
+        _ if code.as_str().starts_with("config.") => "configuration",
+        _ => return None,
+    })
+}
+
+/// The check under which any other alarm is shown.
+fn family(code: &str) -> &str {
+    match code.split_once('.').unwrap_or((code, "")) {
+        ("central" | "uplink" | "topic" | "link", _) => "uplink",
+        ("storage", "filling" | "compacted") => "room",
+        ("storage", _) => "data folder",
+        ("accounts", _) => "files",
+        ("device", _) => "serial",
+        ("memory" | "retained", _) => "memory",
+        (family, _) => family,
+    }
+}
+
+/// The alarms of `central` name no uplink, but perhaps a topic.
+fn uplink_of(alarm: &Alarm) -> &str {
+    match alarm.message.starts_with("uplink ") || alarm.code.starts_with("uplink.") {
+        true => alarm.about.split('/').next().unwrap_or_default(),
+        false => CENTRAL,
+    }
+}
+
+/// Whether something does not work while the alarm is raised.
+fn is_failure(code: AlarmCode) -> bool {
+    use AlarmCode::*;
+    let of_uplinks = [
+        CentralUnreachable,
+        CentralAuth,
+        CentralTls,
+        UplinkStopped,
+        TopicParked,
+    ];
+    let of_site = [
+        SiteAway,
+        SiteReferee,
+        SiteSpool,
+        SitePort,
+        SiteRemoved,
+        SiteDuplicate,
+    ];
+    let others = [
+        MessagesDropped,
+        StorageQuarantined,
+        ClockRefused,
+        ConfigRejected,
+        AccountsFile,
+    ];
+    let is_listed = of_uplinks.contains(&code) || of_site.contains(&code) || others.contains(&code);
+    is_listed || code.stops_storage() || code.as_str().starts_with("device.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(mut lines: Vec<Line>, alarms: &[(&str, &str, &str)]) -> Vec<String> {
+        let alarm = |&(code, about, message): &(&str, &str, &str)| Alarm {
+            about: about.into(),
+            ..Alarm::new(code, 0, message, "")
+        };
+        let report = Report {
+            alarms: alarms.iter().map(alarm).collect(),
+            ..Report::default()
+        };
+        add(&mut lines, &report);
+        let told = |it: &Line| format!("{:?} {} {}", it.outcome, it.detail, it.alarms.join(","));
+        lines.iter().map(told).collect()
+    }
+
+    #[test]
+    fn a_fault_that_a_check_and_an_alarm_know_has_one_line() {
+        let lines = vec![
+            Line::fail("uplink", "refused", "").about("central"),
+            Line::ok("uplink", "answers").about("aws"),
+            Line::fail("files", "no key", "").about("/tls/server.key"),
+        ];
+        let alarms = [
+            ("central.auth", "", "central refuses"),
+            ("central.tls", "aws", "uplink aws: no TLS"),
+            (
+                "mqtt.certificate",
+                "mqtts://:8883",
+                "no file: /tls/server.key",
+            ),
+        ];
+        let expected = [
+            "Fail refused central.auth",
+            "Fail uplink aws: no TLS central.tls",
+            "Fail no key mqtt.certificate",
+        ];
+        assert_eq!(with(lines, &alarms), expected);
+    }
+
+    #[test]
+    fn a_warning_about_something_else_hides_no_alarm() {
+        let lines = vec![Line::warn("serial", "by id", "").about("/dev/ttyUSB0")];
+        let locked = [("device.port", "/dev/ttyUSB0", "locked")];
+        assert_eq!(
+            with(lines, &locked),
+            ["Warn by id ", "Fail locked device.port"]
+        );
+    }
+
+    #[test]
+    fn every_alarm_gets_a_line_and_so_does_one_of_a_later_version() {
+        let codes = AlarmCode::ALL.iter().map(|code| code.as_str());
+        for code in codes.chain(["fleet.lost"]) {
+            let lines = with(Vec::new(), &[(code, "", "it")]);
+            assert!(lines.len() == 1 && lines[0].ends_with(code), "{lines:?}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Gathers the content of a bundle from the gateway and its data folder.
+
+use std::fmt::Write;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use admin::api::{AskList, Setting, path};
+use admin::client::Gateway;
+use admin::report::Report;
+use host::logger::LogLine;
+use host::machine;
+use host::units::show_time;
+use serde_json::{Value, json};
+
+use super::Part;
+
+/// Files whose name and size are listed.
+const FILES_MAX: usize = 5000;
+
+/// Clients whose names are asked for, to replace them.
+const CLIENTS_MAX: usize = 20_000;
+
+/// No file with a password or a key is larger.
+const SECRET_BYTES_MAX: u64 = 1 << 20;
+
+/// Everything but the findings. Nothing has been left out of it yet.
+#[derive(Debug, Default)]
+pub struct Material {
+    /// Null stands for a part that could not be had.
+    pub(super) parts: Vec<Part>,
+    pub(super) settings: Vec<Setting>,
+    /// The texts of the files with passwords and keys.
+    pub(super) secrets: Vec<String>,
+    /// Names that may occur in the parts. This does not go into the bundle.
+    pub(super) known: Value,
+}
+
+impl Material {
+    /// The material for the case that gathering hangs: only the settings of the file.
+    pub fn of(settings: Vec<Setting>) -> Material {
+        let missing = [
+            "status.json",
+            "metrics.txt",
+            "history.json",
+            "ledger.json",
+            "log.txt",
+        ];
+        let mut parts = Vec::from(missing.map(|name| (name, Value::Null)));
+        parts.extend([
+            ("settings.json", json!(settings)),
+            ("files.txt", Value::Null),
+        ]);
+        Material {
+            parts,
+            settings,
+            known: json!({ "host": machine::own_names() }),
+            ..Material::default()
+        }
+    }
+
+    /// Asks the gateway if it gave a report. `settings` are those of the file, for the case that it
+    /// does not tell its own. `is_service` allows a look into the journal. Blocks.
+    pub fn gather(
+        data: &Path,
+        report: Option<&Report>,
+        settings: Vec<Setting>,
+        is_service: bool,
+    ) -> Material {
+        let gateway = report.map(|_| Gateway::at(data.to_owned()));
+        let gateway = gateway.as_ref();
+        let settings = ask(gateway, path::SETTINGS, &()).unwrap_or(settings);
+        let log = ask(gateway, path::LOG, &()).map(|lines: Vec<LogLine>| log_text(&lines));
+        let metrics = gateway.and_then(|it| it.text("/metrics").ok());
+        let history = ask(gateway, path::HISTORY, &());
+        let shown = (!settings.is_empty()).then_some(&settings);
+        let parts = vec![
+            ("status.json", json!(report)),
+            ("metrics.txt", json!(metrics)),
+            ("history.json", history.unwrap_or_default()),
+            ("settings.json", json!(shown)),
+            ("ledger.json", json!(report.map(|report| &report.ledger))),
+            ("log.txt", json!(log.or_else(|| is_service.then(journal)?))),
+            ("files.txt", json!(files(data))),
+        ];
+        let secrets = named(&settings, &["password_file", "key_file"]).flat_map(read);
+        Material {
+            parts,
+            secrets: secrets.collect(),
+            known: known(gateway, data, &settings),
+            settings,
+        }
+    }
+}
+
+fn ask<A: serde::de::DeserializeOwned>(
+    gateway: Option<&Gateway>,
+    path: &str,
+    question: &impl serde::Serialize,
+) -> Option<A> {
+    gateway?.ask(path, question).ok()
+}
+
+/// The paths in the keys that have one of these endings.
+pub(super) fn named<'s>(
+    settings: &'s [Setting],
+    endings: &'s [&str],
+) -> impl Iterator<Item = &'s str> {
+    let has_ending = move |it: &&Setting| endings.iter().any(|ending| it.key.ends_with(ending));
+    let paths = settings
+        .iter()
+        .filter(has_ending)
+        .flat_map(|it| it.value.as_str());
+    paths.filter(|path| !["", "none"].contains(path))
+}
+
+fn read(path: &str) -> Option<String> {
+    let found = fs::metadata(path).ok()?;
+    let is_small = found.is_file() && found.len() <= SECRET_BYTES_MAX;
+    is_small.then(|| fs::read_to_string(path).ok())?
+}
+
+/// Lines of the levels `debug` and `trace` may show the bytes of a message, and are left out.
+fn log_text(lines: &[LogLine]) -> String {
+    let told = lines
+        .iter()
+        .filter(|it| ["error", "warn", "info"].contains(&&*it.level));
+    let line = |it: &LogLine| format!("{} {:<5} {}\n", show_time(it.time_ms), it.level, it.text);
+    told.map(line).collect()
+}
+
+/// The last words of the service. An indented line continues a mistake, and may quote the file.
+fn journal() -> Option<String> {
+    let flags = "--unit edge-broker --lines 500 --priority info --output cat --quiet --no-pager";
+    let mut command = Command::new("journalctl");
+    let output = command.args(flags.split(' ')).stdin(Stdio::null()).output();
+    let text = String::from_utf8_lossy(&output.ok()?.stdout).into_owned();
+    let is_debug = |line: &str| {
+        ["debug", "trace", "DEBUG", "TRACE"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
+    let lines = text
+        .lines()
+        .filter(|line| !line.starts_with(' ') && !is_debug(line));
+    let text: String = lines
+        .map(|line| format!("{}\n", door::escape(line)))
+        .collect();
+    (!text.is_empty()).then_some(text)
+}
+
+/// The size and the name of each file in the data folder. Links are not followed.
+fn files(data: &Path) -> Option<String> {
+    fs::read_dir(data).ok()?;
+    let (mut left, mut found) = (vec![PathBuf::new()], Vec::new());
+    while let Some(folder) = left.pop() {
+        let entries = fs::read_dir(data.join(&folder))
+            .into_iter()
+            .flatten()
+            .flatten();
+        for entry in entries.take(FILES_MAX - found.len()) {
+            let (name, file) = (folder.join(entry.file_name()), entry.metadata().ok());
+            left.extend(file.as_ref().filter(|it| it.is_dir()).map(|_| name.clone()));
+            found.push((
+                name,
+                file.filter(|it| it.is_file()).map_or(0, |it| it.len()),
+            ));
+        }
+    }
+    found.sort();
+    Some(found.iter().fold(String::new(), |mut text, (name, bytes)| {
+        let _ = writeln!(
+            text,
+            "{bytes:>12} {}",
+            door::escape(&name.to_string_lossy())
+        );
+        text
+    }))
+}
+
+/// The names of the machine, its people, its certificates and its clients.
+fn known(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value {
+    let mut hosts = machine::own_names();
+    for path in named(settings, &["cert_file", "ca_file"]) {
+        let certificates = door::certificates(path, "").unwrap_or_default();
+        hosts.extend(
+            certificates
+                .iter()
+                .take(1)
+                .flat_map(|it| door::host_names(it)),
+        );
+    }
+    let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let people = accounts.lines().filter_map(|line| {
+        let row: Vec<&str> = line.split(':').collect();
+        (1000..60_000)
+            .contains(&row.get(2)?.parse::<u32>().ok()?)
+            .then(|| row[0])
+    });
+    let all = AskList {
+        pattern: "*".into(),
+        count_max: CLIENTS_MAX,
+        ..AskList::default()
+    };
+    let lists = [path::ALL_CLIENTS, path::GONE, path::SESSIONS]
+        .map(|path| ask::<Value>(gateway, path, &all));
+    let more = [path::USERS, path::GROUPS, path::DEVICES].map(|it| ask::<Value>(gateway, it, &()));
+    let (people, data) = (Vec::from_iter(people), data.to_string_lossy());
+    json!({ "host": hosts, "user": people, "path": data, "lists": lists, "more": more })
+}

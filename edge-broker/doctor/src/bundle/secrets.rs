@@ -1,0 +1,256 @@
+//! Takes secrets out of a text, by their value where that is known, and else by their shape.
+//!
+//! The gateway itself never shows a secret. But people put them in wrong places, such as a URL or a
+//! line of the configuration, and a message about that mistake quotes them.
+
+use std::path::Path;
+
+use admin::api::{Setting, SettingSource};
+use serde_json::Value;
+
+use super::material::{Material, named};
+use crate::line::Examination;
+
+const MARK: &str = "[left out]";
+
+/// A shorter password may be an ordinary word, and the gaps in the text would give it away.
+const LETTERS_MIN: usize = 8;
+
+/// Some brokers take a token as the user name. A name of this length counts as one.
+const TOKEN_LETTERS_MIN: usize = 16;
+
+/// So many letters and digits in a row are a key or a hash.
+const KEY_LETTERS_MIN: usize = 32;
+
+const VALUES_MAX: usize = 1000;
+
+/// A secret follows these, in any case of letters.
+const LABELS: [&str; 7] = [
+    "password=",
+    "passwd=",
+    "pwd=",
+    "token=",
+    "secret=",
+    "sig=",
+    "accesskey=",
+];
+
+/// The secrets of one gateway.
+#[derive(Default)]
+pub struct Secrets {
+    /// Longest first.
+    values: Vec<String>,
+    /// The configuration file.
+    configuration: Vec<String>,
+    /// The files that the configuration names.
+    files: Vec<String>,
+}
+
+impl Secrets {
+    pub fn new(material: &Material, found: &Examination) -> Secrets {
+        let settings = &material.settings;
+        let lines = material.secrets.iter().flat_map(|text| text.lines());
+        // A line of a password file for clients has a name first. Hashes go by their shape.
+        let lines = lines.flat_map(|line| [line, line.split_once(':').map_or("", |it| it.1)]);
+        let lines = lines
+            .map(str::trim)
+            .filter(|it| it.len() >= LETTERS_MIN && !is_hash(it));
+        let misplaced = settings.iter().flat_map(misplaced);
+        let values = misplaced.chain(lines).take(VALUES_MAX);
+        let mut values: Vec<String> = values.map(str::to_owned).collect();
+        values.sort_by_key(|value| std::cmp::Reverse(value.len()));
+        let checked = found
+            .lines
+            .iter()
+            .filter(|line| line.check == "configuration");
+        let mut configuration: Vec<String> = checked.map(|line| line.about.clone()).collect();
+        configuration.extend(settings.iter().find_map(|setting| match &setting.source {
+            SettingSource::File { file, .. } => Some(file.clone()),
+            _ => None,
+        }));
+        configuration.retain(|path| !path.is_empty());
+        Secrets {
+            values,
+            configuration,
+            files: named(settings, &["_file"]).map(str::to_owned).collect(),
+        }
+    }
+
+    /// The text without secrets. Pure.
+    pub fn leave_out(&self, text: &str) -> String {
+        let mut text = match self.quotation(text) {
+            Some(start) => format!("{} {MARK}", text[..start].trim_end()),
+            None => text.to_owned(),
+        };
+        for value in &self.values {
+            if text.contains(value) {
+                text = text.replace(value, MARK);
+            }
+        }
+        text.split(' ').map(by_shape).collect::<Vec<_>>().join(" ")
+    }
+
+    /// The place from which on a message about a mistake may quote its line or its variable.
+    fn quotation(&self, text: &str) -> Option<usize> {
+        let behind = |start: &str| text.find(start).map(|at| at + start.len());
+        let lines = self
+            .configuration
+            .iter()
+            .chain(&self.files)
+            .flat_map(|path| {
+                text.match_indices(path).filter_map(move |(at, _)| {
+                    let (number, rest) = text[at + path.len()..]
+                        .strip_prefix(':')?
+                        .split_once(": ")?;
+                    number.parse::<u32>().ok().map(|_| text.len() - rest.len())
+                })
+            });
+        let whole = self
+            .configuration
+            .iter()
+            .flat_map(|path| behind(&format!("{path}: ")));
+        let variable = behind("EDGE_BROKER_").and_then(|at| Some(at + text[at..].find(": ")? + 2));
+        let message = lines.chain(whole).chain(variable).min();
+        let message = message.map(|at| at + harmless_start(&text[at..]));
+        let value = ['"', '\'', '[', '{'].map(|first| text.find(&format!("cannot be {first}")));
+        let value = value.into_iter().flatten().map(|at| at + "cannot be".len());
+        value.chain(message).min()
+    }
+}
+
+/// The length of the beginning of a message that has only words of the program, such as a key.
+fn harmless_start(message: &str) -> usize {
+    let mut kinds = ["unknown key", "not valid TOML"].into_iter();
+    let word = message.split(' ').next().unwrap_or_default();
+    let is_of_key = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_' | '.' | '[' | ']');
+    let key = (word.contains('.') && word.chars().all(is_of_key)).then_some(word);
+    kinds
+        .find(|kind| message.starts_with(kind))
+        .or(key)
+        .map_or(0, str::len)
+}
+
+/// The parts of a valid setting that are secrets, or may be.
+fn misplaced(setting: &Setting) -> Vec<&str> {
+    let (key, list) = (&setting.key, setting.value.as_array());
+    let values = list.map_or(std::slice::from_ref(&setting.value), Vec::as_slice);
+    let mut found = Vec::new();
+    for value in values.iter().filter_map(Value::as_str) {
+        let wants_file = key.ends_with("password_file") || key.ends_with("key_file");
+        // The secret itself stands where the path of its file belongs.
+        let is_no_file = wants_file && value != "none" && !value.starts_with('/');
+        let is_token = key.ends_with(".user") && value.len() >= TOKEN_LETTERS_MIN;
+        found.extend((is_token || is_no_file && !Path::new(value).exists()).then_some(value));
+        if value.contains(':') {
+            let address = value.split_once("://").map_or(value, |it| it.1);
+            found.extend(address.rsplit_once('@').map(|it| it.0));
+            found.extend(address.split_once('?').map(|it| it.1));
+        }
+    }
+    found.retain(|value| !value.is_empty());
+    found
+}
+
+fn is_hash(word: &str) -> bool {
+    word.matches('$').count() >= 3
+}
+
+fn by_shape(word: &str) -> String {
+    let mut runs = word.split(|letter: char| !letter.is_ascii_alphanumeric());
+    if is_hash(word) || runs.any(|run| run.len() >= KEY_LETTERS_MIN) {
+        // The name of a metric stays, with a label that is left out.
+        return match word.split_once('{') {
+            Some((metric, _)) if metric.starts_with("edge_") => format!("{metric}{{{MARK}}}"),
+            _ => MARK.to_owned(),
+        };
+    }
+    let mut word = word.to_owned();
+    if let Some(start) = word.find("://").map(|at| at + 3) {
+        if let Some(end) = word.rfind('@').filter(|end| *end > start) {
+            word.replace_range(start..end, MARK);
+        }
+        if let Some(query) = word[start..].find(['?', '#']) {
+            word.replace_range(start + query + 1.., MARK);
+        }
+    }
+    let small = word.to_ascii_lowercase();
+    let labelled = LABELS
+        .iter()
+        .flat_map(|label| small.find(label).map(|at| at + label.len()));
+    if let Some(start) = labelled.min() {
+        word.replace_range(start.., MARK);
+    }
+    word
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::line::Line;
+
+    fn secrets() -> Secrets {
+        let setting = |key: &str, value| Setting::new(key.into(), value, SettingSource::Default);
+        let material = Material {
+            settings: vec![
+                setting("central.bootstrap", json!(["hunter2@kafka:9092"])),
+                setting("central.sasl.password_file", json!("hunter3")),
+                setting("uplink[0].user", json!("A1b2hunterC3d4E5f6G7")),
+                setting("uplink[1].user", json!("edge")),
+                setting("mqtt.acl_file", json!("/etc/acl")),
+            ],
+            secrets: vec!["correct hunter staple\n".into(), "mqtt\n".into()],
+            ..Material::default()
+        };
+        let line = Line::ok("configuration", "").about("gw.toml");
+        Secrets::new(&material, &Examination::of(vec![line]))
+    }
+
+    #[test]
+    fn a_secret_goes_wherever_it_stands() {
+        let secrets = secrets();
+        for text in [
+            "mqtts://anna:hunter@broker:8883 is wrong",
+            "redis://:hun@ter@hunter@host/",
+            "\"mqtts://broker/?password=hunter&x=hunter\"",
+            "http://gw:9883/#hunter",
+            "HostName=h;SharedAccessKey=hunter",
+            "anna:$7$101$hunter$hunter==",
+            "a key hunter0123456789abcdef0123456789abcdef.",
+            "hunter2@kafka has no address",
+            "there is no such file: hunter3",
+            "accepted as A1b2hunterC3d4E5f6G7",
+            "it said correct hunter staple.",
+            "nothing changed: gw.toml:3: hunter is wrong\n  hunter",
+            "gw.toml:3: unknown key hunter",
+            "gw.toml: invalid type: string \"hunter\"",
+            "old.toml:3: site.name cannot be \"my hunter\"",
+            "mqtt.acl_file /etc/acl:7: a line begins with user, topic or pattern: hunter",
+            "EDGE_BROKER_SITE__NAME: hunter",
+        ] {
+            let cleaned = secrets.leave_out(text);
+            assert!(
+                !cleaned.contains("hunter") && cleaned.contains(MARK),
+                "{cleaned}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_rest_stays_useful() {
+        let secrets = secrets();
+        for text in [
+            "mqtts://broker.example.com:8883: connection refused",
+            "127.0.0.1:9092: accepted as edge, for mqtt",
+            "the log cannot be read at _retained@12, see $SYS/broker/load",
+            "edge_mqtt_limit_refusals{key=\"mqtt.sessions_max\"} 3",
+        ] {
+            assert_eq!(secrets.leave_out(text), text);
+        }
+        let cleaned = secrets.leave_out("gw.toml:3: storage.bytes_max is 1 GB");
+        assert_eq!(cleaned, "gw.toml:3: storage.bytes_max [left out]");
+        let cleaned = secrets.leave_out("mqtt://a:b@broker:1883");
+        assert_eq!(cleaned, "mqtt://[left out]@broker:1883");
+    }
+}

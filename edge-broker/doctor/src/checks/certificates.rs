@@ -1,0 +1,182 @@
+//! The certificates that the configuration names: their end, and the names of those of doors.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use host::machine;
+use host::units::show_day;
+
+use super::files::is_of_uplink;
+use crate::line::{Line, Outcome, quoted};
+use crate::subject::{Listener, Settings, Subject, is_loopback};
+
+const CHECK: &str = "certificate";
+
+/// An end that is nearer is a warning, as it is an alarm.
+const EARLY_MS: i64 = 30 * 86_400_000;
+
+/// A certificate in use.
+#[derive(Default)]
+struct Certificate {
+    key: String,
+    path: String,
+    end_ms: i64,
+    names: Vec<String>,
+    /// The door that shows it.
+    listener: Option<Listener>,
+    /// The command that renews it, if this program has made it.
+    renewal: Option<String>,
+}
+
+/// Checks each file once. One that cannot be read is left to the check of the files.
+pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
+    let (now_ms, own) = (machine::date_ms(), machine::own_addresses());
+    let mut lines: Vec<Line> = Vec::new();
+    for (key, path) in &settings.files {
+        let Some(certificate) = read(key, path, subject, settings) else {
+            continue;
+        };
+        let line = judge(&certificate, now_ms, &own);
+        match lines.iter_mut().find(|known| known.about == *path) {
+            Some(known) if known.outcome < line.outcome => *known = line,
+            Some(_) => {}
+            None => lines.push(line),
+        }
+    }
+    let has_none = !settings.files.iter().any(|(key, _)| is_dated(key));
+    lines.extend(has_none.then(|| Line::ok(CHECK, "the configuration names none")));
+    lines
+}
+
+/// The dates of a pinned certificate do not count.
+fn is_dated(key: &str) -> bool {
+    key.ends_with(".cert_file") || key.ends_with("ca_file")
+}
+
+fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option<Certificate> {
+    let all = is_dated(key).then(|| door::certificates(path, key).ok())??;
+    let mut ends = all.iter().filter_map(|one| door::not_after(one));
+    let section = key.strip_suffix(".cert_file");
+    // Authorities fail only when the last of them has ended.
+    let end_s = if section.is_some() {
+        ends.next()
+    } else {
+        ends.max()
+    }?;
+    let mut listeners = settings.listeners.iter();
+    let listener = listeners.find(|it| Some(&*it.section) == section);
+    let file = Path::new(path);
+    let is_own = file.ends_with("server.crt") && file.with_file_name("ca.key").exists();
+    let folder = quoted(file.parent()?.display());
+    Some(Certificate {
+        key: key.to_owned(),
+        path: path.to_owned(),
+        end_ms: end_s.cast_signed().saturating_mul(1000),
+        names: door::host_names(all.first()?),
+        listener: listener.filter(|_| !is_of_uplink(key)).cloned(),
+        renewal: is_own.then(|| subject.command(&format!("certificate --out {folder}"))),
+    })
+}
+
+fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
+    let Certificate { key, path, .. } = certificate;
+    let (day, left_ms) = (show_day(certificate.end_ms), certificate.end_ms - now_ms);
+    let (mut outcome, end) = match left_ms {
+        ..0 => (Outcome::Fail, format!("ended on {day}")),
+        0..EARLY_MS => (Outcome::Warn, format!("ends on {day}, within 30 days")),
+        _ => (Outcome::Ok, format!("is valid until {day}")),
+    };
+    let mut detail = format!("{key} {end}");
+    let mut flag = String::new();
+    if let Some(listener) = &certificate.listener {
+        let names = &certificate.names;
+        if !names.is_empty() {
+            detail += &format!(", for {}", names.join(", "));
+        }
+        if let Some((lack, host)) = lacking_name(names, listener, own) {
+            (outcome, detail) = (outcome.max(Outcome::Warn), format!("{detail}; {lack}"));
+            flag = host.map_or(flag, |host| format!(" --name {}", quoted(host)));
+        }
+    }
+    let fix = match (outcome, &certificate.renewal) {
+        (Outcome::Ok, _) => String::new(),
+        (_, Some(renewal)) => format!("renew it: {renewal}{flag}"),
+        (_, None) => format!("get a new one from its issuer, and save it as {path}"),
+    };
+    Line::new(outcome, CHECK, detail).fix(fix).about(path)
+}
+
+/// The reason why clients will not find their server's name, and the name to add if it is known.
+fn lacking_name(
+    names: &[String],
+    listener: &Listener,
+    own: &[IpAddr],
+) -> Option<(String, Option<String>)> {
+    let stands_for = |name: &String, host: &str| match name.strip_prefix("*.") {
+        Some(domain) => (host.split_once('.')).is_some_and(|it| it.1.eq_ignore_ascii_case(domain)),
+        None => name.eq_ignore_ascii_case(host),
+    };
+    if let Ok((host, _)) = door::parse_address(&listener.advertised) {
+        let is_lacking = !names.iter().any(|name| stands_for(name, &host));
+        return is_lacking.then(|| (format!("it lacks the advertised {host}"), Some(host)));
+    }
+    let public: Vec<&String> = names.iter().filter(|name| !is_loopback(name)).collect();
+    let addresses: Vec<IpAddr> = public.iter().flat_map(|name| name.parse()).collect();
+    let lack = if names.is_empty() {
+        "it has no alternative names, which most clients insist on"
+    } else if listener.is_local() {
+        return None;
+    } else if public.is_empty() {
+        "other machines cannot use any of these names"
+    } else if !addresses.is_empty() && !addresses.iter().any(|it| own.contains(it)) {
+        "this machine has none of these addresses now"
+    } else {
+        return None;
+    };
+    Some((lack.to_owned(), None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line::Outcome::{Fail, Ok, Warn};
+
+    fn line(days: i64, names: &str, address: &str, advertised: &str) -> Line {
+        let certificate = Certificate {
+            end_ms: days * 86_400_000,
+            names: names.split_whitespace().map(String::from).collect(),
+            listener: Some(Listener {
+                address: address.into(),
+                advertised: advertised.into(),
+                ..Listener::default()
+            }),
+            renewal: Some("renew".into()),
+            ..Certificate::default()
+        };
+        judge(&certificate, 0, &[[192, 168, 7, 2].into()])
+    }
+
+    #[test]
+    fn the_end_is_a_warning_a_month_ahead() {
+        let outcome = |days| line(days, "gw7", ":8883", "").outcome;
+        assert_eq!([31, 29, -1].map(outcome), [Ok, Warn, Fail]);
+    }
+
+    #[test]
+    fn a_certificate_needs_a_name_by_which_clients_can_come() {
+        let outcome = |names, address| line(99, names, address, "").outcome;
+        assert_eq!(outcome("gw7 127.0.0.1 192.168.7.2", ":8883"), Ok);
+        assert_eq!(outcome("gw7.example.com", ":8883"), Ok);
+        assert_eq!(outcome("localhost", "localhost:8883"), Ok);
+        assert_eq!(outcome("localhost ::1", ":8883"), Warn);
+        assert_eq!(
+            outcome("gw7 127.0.0.1 192.168.7.9", ":8883"),
+            Warn,
+            "a new lease"
+        );
+        assert_eq!(outcome("", ":8883"), Warn);
+        let told = |names| line(99, names, ":9093", "gw7.example.com:9093");
+        assert_eq!(told("*.example.com").outcome, Ok);
+        assert_eq!(told("gw7").fix, "renew it: renew --name gw7.example.com");
+    }
+}

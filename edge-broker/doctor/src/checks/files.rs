@@ -1,0 +1,90 @@
+//! The files that the configuration names: whether the gateway's user may read and can use them.
+
+use std::path::Path;
+
+use host::table::counted;
+
+use crate::line::{Line, quoted};
+use crate::subject::{FileFindings, Settings, State, Subject};
+use crate::user::{READ, User};
+
+const CHECK: &str = "files";
+
+/// systemd fills this folder for a service while it runs.
+pub const CREDENTIALS: &str = "/run/credentials/";
+
+/// Checks the files. `dated` are the lines about certificates, which are not repeated here.
+pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line> {
+    if matches!(subject.state, State::Hidden) && !settings.files.is_empty() {
+        return vec![Line::skipped(CHECK, "the gateway runs as another user")];
+    }
+    let user = User::of(subject);
+    // The check of an uplink reads its files with the rights of this process.
+    let is_ours = |(key, _): &&(String, String)| user.groups.is_some() || !is_of_uplink(key);
+    let named = settings.files.iter().filter(is_ours);
+    let closed = named.filter(|(_, path)| !user.may(Path::new(path), READ));
+    let mut lines: Vec<Line> = closed.map(|(key, path)| denied(key, path, &user)).collect();
+    let found = settings.configuration.load_files();
+    let told: Vec<&str> = lines.iter().chain(dated).map(|it| &*it.about).collect();
+    let more = judge(found, &settings.files, &told);
+    lines.extend(more);
+    if lines.is_empty() {
+        lines.push(Line::ok(
+            CHECK,
+            match settings.files.len() as u64 {
+                0 => "the configuration names none".to_owned(),
+                count => format!(
+                    "nothing is closed to user {}: {}",
+                    user.name,
+                    counted(count, "file")
+                ),
+            },
+        ));
+    }
+    lines
+}
+
+pub fn is_of_uplink(key: &str) -> bool {
+    key.starts_with("central.") || key.starts_with("uplink[")
+}
+
+fn denied(key: &str, path: &str, user: &User) -> Line {
+    let fix = match user.is_transient() {
+        true => format!(
+            "run sudo systemctl edit edge-broker, enter LoadCredential=NAME:{path} below \
+             [Service], and set {key} to \"{CREDENTIALS}edge-broker.service/NAME\""
+        ),
+        false => format!(
+            "let that user enter its folder, and: sudo chown {} {}",
+            user.name,
+            quoted(path)
+        ),
+    };
+    let detail = format!("user {} may not read {key}: {path}", user.name);
+    Line::fail(CHECK, detail, fix).about(path)
+}
+
+/// Leaves out the files of uplinks, and the warnings about files that have a line already.
+fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<Line> {
+    let problem = |(key, message): (String, String)| {
+        let path = files.iter().find(|(named, _)| *named == key);
+        let path = path.map_or("", |(_, path)| path);
+        let fix = match message.contains("chmod 600") {
+            true => format!("sudo chmod 600 {}", quoted(path)),
+            false => format!("correct the file, or name another one in {key}"),
+        };
+        Line::fail(CHECK, message, fix).about(path)
+    };
+    let of_uplinks = files.iter().filter(|(key, _)| is_of_uplink(key));
+    let of_uplinks = of_uplinks.map(|(_, path)| path.as_str());
+    let told: Vec<&str> = of_uplinks.chain(told.iter().copied()).collect();
+    let is_new = |text: &String| !told.iter().any(|it| !it.is_empty() && text.contains(it));
+    let warning = |text: String| match text.contains(CREDENTIALS) {
+        true => Line::skipped(CHECK, text),
+        false => Line::warn(CHECK, text, "correct the file, unless it is meant so"),
+    };
+    let problems = found.problems.into_iter();
+    let problems = problems.filter(|(key, _)| !is_of_uplink(key)).map(problem);
+    let warnings = found.warnings.into_iter().filter(is_new).map(warning);
+    problems.chain(warnings).collect()
+}

@@ -1,0 +1,252 @@
+//! The data folder: whether the gateway's user may use it, and the room on its filesystem.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use host::units::{show_age, show_bytes};
+use membership::swap::STORE_NAMES;
+use rustix::fs::StatVfsMountFlags;
+
+use crate::line::{Line, quoted};
+use crate::subject::{State, Subject};
+use crate::user::{ENTER, READ, User, WRITE, user_name};
+
+const FOLDER: &str = "data folder";
+const ROOM: &str = "room";
+
+/// Files of the log whose owner is looked at.
+const FILES_MAX: usize = 20_000;
+
+/// Room for less time than this is a warning.
+const ROOM_S_MIN: u64 = 3 * 86_400;
+
+/// Checks the data folder. `nearest` is that folder, or the nearest one above it that exists.
+pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
+    let user = User::of(subject);
+    let owner = match subject.state {
+        State::Hidden => hidden(subject, &user),
+        _ => judge_folder(&subject.data, &Folder::read(subject, nearest, &user), &user),
+    };
+    let room = Room::read(subject, nearest).map(|room| judge_room(&room, nearest));
+    let unknown = || Line::skipped(ROOM, "the filesystem does not tell its size");
+    vec![owner, room.unwrap_or_else(unknown)]
+}
+
+/// The state of the folder.
+enum Folder {
+    Usable,
+    /// It is not there, and the first start can make it.
+    Missing,
+    /// It is not there, and the user may not write to the folder above it.
+    Unmakeable,
+    NoFolder,
+    ReadOnly,
+    /// The user may not use it or this file in it, which has that owner.
+    Closed(PathBuf, String),
+}
+
+impl Folder {
+    fn read(subject: &Subject, nearest: &Path, user: &User) -> Folder {
+        let flags = rustix::fs::statvfs(nearest).map(|facts| facts.f_flag);
+        let Ok(found) = fs::metadata(&subject.data) else {
+            let is_read_only = flags.is_ok_and(|it| it.contains(StatVfsMountFlags::RDONLY));
+            let may = user.given_folder.is_some() || user.may(nearest, WRITE | ENTER);
+            return match may && !is_read_only && nearest.is_dir() {
+                true => Folder::Missing,
+                false => Folder::Unmakeable,
+            };
+        };
+        if !found.is_dir() {
+            return Folder::NoFolder;
+        }
+        if flags.is_ok_and(|it| it.contains(StatVfsMountFlags::RDONLY)) {
+            return Folder::ReadOnly;
+        }
+        // systemd gives a whole folder to the service if the folder itself has another owner.
+        let is_handed_over = user.given_folder.is_some() && found.uid() != user.uid;
+        let closed = first_closed(&subject.data, user).filter(|_| !is_handed_over);
+        closed.map_or(Folder::Usable, |(path, uid)| {
+            Folder::Closed(path, user_name(uid))
+        })
+    }
+}
+
+/// The folder itself or the first file of its log that the user may not use, and its owner.
+fn first_closed(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
+    let names = STORE_NAMES.iter().chain(&["lock", "site"]);
+    let mut left: Vec<PathBuf> = names.map(|name| data.join(name)).collect();
+    left.push(data.to_owned());
+    for _ in 0..FILES_MAX {
+        let path = left.pop()?;
+        let Ok(found) = fs::metadata(&path) else {
+            continue;
+        };
+        let rights = READ | WRITE | if found.is_dir() { ENTER } else { 0 };
+        if !user.may(&path, rights) {
+            return Some((path, found.uid()));
+        }
+        if found.is_dir() && path != data {
+            let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+            left.extend(entries.map(|entry| entry.path()));
+        }
+    }
+    None
+}
+
+fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
+    let (shown, word, name) = (data.display(), quoted(data.display()), &user.name);
+    let (detail, fix) = match folder {
+        Folder::Usable => return Line::ok(FOLDER, format!("user {name} can use {shown}")),
+        Folder::Missing => return Line::ok(FOLDER, format!("the first start makes {shown}")),
+        Folder::Unmakeable => (
+            format!("{shown} does not exist, and user {name} cannot make it"),
+            for_user(user, &format!("sudo install -d -m 700 -o {name} {word}")),
+        ),
+        Folder::NoFolder => (
+            format!("{shown} is no folder"),
+            "name a folder in storage.dir".to_owned(),
+        ),
+        Folder::ReadOnly => (
+            format!("{shown} is on a filesystem that is read-only"),
+            "a card that has turned so by itself has to be replaced; see the cause: sudo dmesg"
+                .to_owned(),
+        ),
+        Folder::Closed(path, owner) => closed(path, owner, &word, user),
+    };
+    Line::fail(FOLDER, detail, fix)
+}
+
+/// The finding and the remedy for a file in `folder` that the user may not use.
+fn closed(path: &Path, owner: &str, folder: &str, user: &User) -> (String, String) {
+    let (path, name) = (path.display(), &user.name);
+    match owner == name {
+        true => (
+            format!("user {name} owns {path}, and may not reach or use it"),
+            format!("open each folder above it to that user, and: sudo chmod -R u+rwX {folder}"),
+        ),
+        false => (
+            format!("user {name} may not use {path}, which belongs to {owner}"),
+            give_back(folder, user),
+        ),
+    }
+}
+
+fn give_back(folder: &str, user: &User) -> String {
+    match user.given_folder {
+        Some(_) => format!("sudo chown -R --reference={folder}/ {folder}/"),
+        None => for_user(user, &format!("sudo chown -R {} {folder}/", user.name)),
+    }
+}
+
+/// A command that needs a lasting user.
+fn for_user(user: &User, command: &str) -> String {
+    match user.is_transient() {
+        true => format!("sudo useradd --system --no-create-home edge-broker && {command}"),
+        false => command.to_owned(),
+    }
+}
+
+fn hidden(subject: &Subject, user: &User) -> Line {
+    let (data, name) = (subject.data.display(), &user.name);
+    match fs::metadata(&subject.data).map(|folder| user_name(folder.uid())) {
+        Ok(owner) => Line::warn(
+            FOLDER,
+            format!("{data} belongs to {owner}, and is closed to {name}"),
+            format!(
+                "if {name} is to run the gateway: sudo chown -R {name} {}/",
+                quoted(&data)
+            ),
+        ),
+        Err(_) => Line::skipped(FOLDER, "it belongs to another user"),
+    }
+}
+
+/// Bytes of the filesystem and of the log.
+#[derive(Default)]
+struct Room {
+    bytes: u64,
+    free_bytes: u64,
+    free_bytes_min: u64,
+    /// Bytes that the log may still take, if that is known.
+    growth_bytes: Option<u64>,
+    room_s: Option<u64>,
+    is_out_of_files: bool,
+}
+
+impl Room {
+    fn read(subject: &Subject, nearest: &Path) -> Option<Room> {
+        let (bytes, free_bytes) = host::machine::filesystem(nearest).filter(|it| it.0 > 0)?;
+        let files = rustix::fs::statvfs(nearest).ok()?;
+        let settings = subject.settings.as_ref();
+        let store = settings.map(|settings| settings.configuration.store(bytes));
+        let report = subject.report();
+        Some(Room {
+            bytes,
+            free_bytes,
+            free_bytes_min: store.map_or(0, |store| store.free_bytes_min),
+            growth_bytes: report.map(|it| it.log.bytes_max.saturating_sub(it.log.bytes_used)),
+            room_s: report.and_then(|report| report.disk.room_s),
+            is_out_of_files: files.f_files > 0 && files.f_favail == 0,
+        })
+    }
+}
+
+/// The remedy for a full filesystem. `flag` tells `du` what to count.
+fn make_room(folder: &Path, flag: &str) -> String {
+    let folder = quoted(folder.display());
+    let top = format!("\"$(df --output=target {folder} | tail -n 1)\"");
+    format!("delete other files; the largest: sudo du -x {flag} -d 2 {top}")
+}
+
+fn judge_room(room: &Room, folder: &Path) -> Line {
+    let (free, all) = (show_bytes(room.free_bytes), show_bytes(room.bytes));
+    let (figures, fix) = (format!("{free} of {all} are free"), make_room(folder, "-h"));
+    let usable = room.free_bytes.saturating_sub(room.free_bytes_min);
+    let growth = room.growth_bytes.filter(|growth| *growth > usable);
+    if room.is_out_of_files {
+        let detail = "the filesystem is full: it has no inode left";
+        Line::fail(ROOM, detail, make_room(folder, "--inodes"))
+    } else if usable == 0 {
+        let kept = show_bytes(room.free_bytes_min);
+        let detail = format!("the filesystem is full: {figures}, storage.free_bytes_min is {kept}");
+        Line::fail(ROOM, detail, fix)
+    } else if let Some(room_s) = room.room_s.filter(|room_s| *room_s < ROOM_S_MIN) {
+        let detail = format!("at this rate it is full in {}", show_age(room_s * 1000));
+        let fix = "let the uplinks catch up, or raise storage.bytes_max";
+        Line::warn(ROOM, detail, fix)
+    } else if let Some(growth) = growth {
+        let detail = format!("{figures}, and the log may grow by {}", show_bytes(growth));
+        Line::warn(ROOM, detail, format!("lower storage.bytes_max, or {fix}"))
+    } else if usable < room.free_bytes_min {
+        Line::warn(ROOM, format!("only {figures}"), fix)
+    } else {
+        Line::ok(ROOM, figures)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line::Outcome::{Fail, Ok, Warn};
+
+    #[test]
+    fn room_is_judged_by_what_the_log_may_take_of_it() {
+        let outcome = |free_bytes, growth_bytes, room_s| {
+            let room = Room {
+                bytes: 1000,
+                free_bytes,
+                free_bytes_min: 50,
+                growth_bytes,
+                room_s,
+                is_out_of_files: false,
+            };
+            judge_room(&room, Path::new("/data")).outcome
+        };
+        assert_eq!(outcome(500, Some(250), Some(ROOM_S_MIN)), Ok);
+        assert_eq!(outcome(500, Some(250), Some(3600)), Warn);
+        assert_eq!(outcome(290, Some(250), None), Warn);
+        assert_eq!(outcome(90, None, None), Warn);
+        assert_eq!(outcome(50, None, None), Fail);
+    }
+}

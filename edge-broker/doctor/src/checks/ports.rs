@@ -1,0 +1,176 @@
+//! The TCP ports of the doors, and the doors that are open to anybody.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, UdpSocket};
+
+use admin::report::Doors;
+use host::bind_failure::taken;
+
+use crate::line::{Line, Outcome};
+use crate::subject::{Listener, Settings, State, Subject};
+
+const PORTS: &str = "ports";
+const DOORS: &str = "doors";
+
+/// Checks both.
+pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
+    let listeners = &settings.listeners;
+    let mut lines = match &subject.state {
+        State::Running(report) => of_running(listeners, &report.doors),
+        State::Stopped => {
+            let faults = listeners.iter().filter_map(obstacle).collect();
+            let free = listeners
+                .iter()
+                .map(|it| format!("{} {}", it.door, it.address));
+            or_ok(
+                faults,
+                PORTS,
+                format!("free: {}", Vec::from_iter(free).join(", ")),
+            )
+        }
+        State::Silent | State::Hidden => {
+            vec![Line::skipped(PORTS, "the gateway may have them itself")]
+        }
+    };
+    lines.extend(judge_doors(listeners, &subject.command("user add NAME")));
+    lines
+}
+
+fn or_ok(faults: Vec<Line>, check: &str, detail: String) -> Vec<Line> {
+    match faults.is_empty() {
+        true => vec![Line::ok(check, detail)],
+        false => faults,
+    }
+}
+
+fn of_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
+    let port = |address: &str| door::parse_address(address).map_or(0, |(_, port)| port);
+    let (mut open, mut faults) = (Vec::new(), Vec::new());
+    for listener in listeners {
+        let addresses = match listener.door {
+            "mqtt" => &doors.mqtt,
+            "kafka" => &doors.kafka,
+            "device" => &doors.device,
+            _ => &doors.http,
+        };
+        let wanted = port(&listener.address);
+        let named = |address: &String| format!("{} {address}", listener.door);
+        let mut fitting = addresses
+            .iter()
+            .filter(|it| wanted == 0 || port(it) == wanted);
+        let first = fitting.clone().next();
+        // Several listeners may leave their port to the system.
+        match fitting.find(|it| !open.contains(&named(it))).or(first) {
+            Some(address) => open.push(named(address)),
+            None => faults.push(obstacle(listener).unwrap_or_else(|| stayed_closed(listener))),
+        }
+    }
+    let detail = format!("the gateway has {}", open.join(", "));
+    or_ok(faults, PORTS, detail)
+}
+
+fn stayed_closed(listener: &Listener) -> Line {
+    let why = "it was in use at the start, or is that of an uplink";
+    let fix = format!("restart the gateway, or change {}", listener.key);
+    closed(listener, why, &fix)
+}
+
+fn closed(listener: &Listener, why: &str, fix: &str) -> Line {
+    let outcome = match listener.is_optional {
+        true => Outcome::Warn,
+        false => Outcome::Fail,
+    };
+    let (door, address) = (listener.door, &listener.address);
+    let detail = format!("the {door} door cannot listen on {address}: {why}");
+    Line::new(outcome, PORTS, detail).fix(fix).about(address)
+}
+
+/// The reason why a listener could not be opened now. Its port is never bound for this, because a
+/// gateway that starts at that moment would find it taken.
+fn obstacle(listener: &Listener) -> Option<Line> {
+    let key = &listener.key;
+    let (host, port) = door::parse_address(&listener.address).ok()?;
+    let addresses = door::resolve(&host, port).unwrap_or_default();
+    let is_foreign = |at: &SocketAddr| {
+        let bound = UdpSocket::bind((at.ip(), 0));
+        bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+    };
+    if addresses.iter().all(is_foreign) {
+        let fix = format!("set {key} to \":{port}\", which stands for every address");
+        return Some(closed(
+            listener,
+            &format!("{host} is no address of this machine"),
+            &fix,
+        ));
+    }
+    let failure = addresses.iter().find_map(|at| taken(*at, key))?;
+    let fix = format!(
+        "choose another port in {key}, or {}",
+        failure.fixes.join("; ")
+    );
+    Some(closed(listener, &failure.message, &fix))
+}
+
+fn judge_doors(listeners: &[Listener], add_user: &str) -> Vec<Line> {
+    let public = || listeners.iter().filter(|listener| !listener.is_local());
+    let open = |listener: &Listener| {
+        let (door, address, section) = (listener.door, &listener.address, &listener.section);
+        let detail = format!("anybody who reaches {address} gets in at the {door} door");
+        let fix = format!(
+            "set {section}.allow_anonymous to \"loopback\", after giving each client a user: \
+             {add_user}"
+        );
+        Line::warn(DOORS, detail, fix).about(address)
+    };
+    let faults = public().filter(|it| it.takes_anybody).map(open).collect();
+    let detail = match (public().next(), public().find(|it| it.door == "http")) {
+        (None, _) => "only programs of this machine reach them".to_owned(),
+        (_, None) => "clients of other machines have to log in".to_owned(),
+        (_, Some(http)) => format!(
+            "clients of other machines have to log in; anybody may read the status at {}",
+            http.address
+        ),
+    };
+    or_ok(faults, DOORS, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listener(door: &'static str, address: &str) -> Listener {
+        Listener {
+            door,
+            address: address.into(),
+            takes_anybody: true,
+            ..Listener::default()
+        }
+    }
+
+    #[test]
+    fn a_door_is_open_to_anybody_only_if_the_network_reaches_it() {
+        let outcome = |address| judge_doors(&[listener("mqtt", address)], "")[0].outcome;
+        for address in ["localhost:1883", "127.0.0.2:1883", "[::1]:1883"] {
+            assert_eq!(outcome(address), Outcome::Ok, "{address}");
+        }
+        assert_eq!([":1883", "10.0.0.2:1883"].map(outcome), [Outcome::Warn; 2]);
+    }
+
+    #[test]
+    fn a_door_that_stayed_closed_is_named_though_the_gateway_runs() {
+        let doors = Doors {
+            mqtt: vec!["127.0.0.1:40001".into()],
+            ..Doors::default()
+        };
+        let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = other.local_addr().unwrap().to_string();
+        let listeners = [listener("mqtt", "localhost:0"), listener("kafka", &taken)];
+        let lines = of_running(&listeners, &doors);
+        assert_eq!((lines.len(), lines[0].outcome), (1, Outcome::Fail));
+        assert!(
+            lines[0].detail.contains(&format!("{taken} is in use")),
+            "{}",
+            lines[0]
+        );
+    }
+}

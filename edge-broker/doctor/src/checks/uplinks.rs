@@ -1,0 +1,130 @@
+//! The uplinks, by the steps of `central check`.
+//!
+//! An MQTT broker is called only if no gateway can be connected to it. Some brokers take the user
+//! name or the certificate for the client id, and would throw that gateway out.
+
+use std::time::Instant;
+
+use admin::check::{self, Checked};
+use admin::report::{Forward, Report};
+use admin::uplinks::UplinkConfig;
+use host::units::show_count;
+
+use super::files::CREDENTIALS;
+use crate::line::{Line, Outcome, quoted};
+use crate::subject::{Settings, State, Subject};
+
+const CHECK: &str = "uplink";
+
+/// Checks one uplink, and gives up at `until`.
+pub fn check(
+    uplink: &UplinkConfig,
+    subject: &Subject,
+    settings: &Settings,
+    until: Instant,
+) -> Line {
+    let name = uplink.name();
+    let line = without_a_call(uplink, subject).unwrap_or_else(|| {
+        let site = settings.configuration.topics();
+        let left = until.saturating_duration_since(Instant::now());
+        let checking = Box::pin(check::check(uplink, &site));
+        match smol::block_on(door::within(left, checking)) {
+            Some(checked) => judge(&checked, &all_steps(name, subject)),
+            None => late(uplink, subject),
+        }
+    });
+    line.about(name)
+}
+
+/// The line for an uplink that is not to be called.
+fn without_a_call(uplink: &UplinkConfig, subject: &Subject) -> Option<Line> {
+    let name = uplink.name();
+    let skipped = |why: &str| Line::skipped(CHECK, format!("{name}: {why}"));
+    if matches!(subject.state, State::Hidden) {
+        return Some(skipped("the gateway runs as another user"));
+    }
+    if let Some(file) = uplink.check_files().first() {
+        return Some(
+            match subject.report().is_none() && file.message.contains(CREDENTIALS) {
+                true => skipped("systemd hands its files over only while the service runs"),
+                false => Line::fail(CHECK, format!("{name}: {}", file.message), file.hint()),
+            },
+        );
+    }
+    match &subject.state {
+        _ if uplink.kafka().is_some() => None,
+        State::Stopped if !subject.has_joined() => None,
+        State::Running(report) => Some(match forward(name, report) {
+            Some(forward) if forward.reachable => connected(uplink, forward),
+            Some(_) => skipped("the gateway is not connected yet"),
+            None => skipped("the gateway that leads the site runs it"),
+        }),
+        _ => Some(skipped("a login could disconnect a gateway that runs it")),
+    }
+}
+
+fn forward<'r>(name: &str, report: &'r Report) -> Option<&'r Forward> {
+    let uplink = report.uplinks.iter().find(|uplink| uplink.name == name)?;
+    uplink.forward.as_ref()
+}
+
+fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
+    let (name, addresses) = (uplink.name(), uplink.addresses().join(", "));
+    let waiting = show_count(forward.waiting);
+    Line::ok(
+        CHECK,
+        format!("{name}: connected to {addresses}; messages waiting: {waiting}"),
+    )
+}
+
+fn all_steps(name: &str, subject: &Subject) -> String {
+    let command = subject.command(&format!("central check {}", quoted(name)));
+    format!("see every step: {command}")
+}
+
+/// The line for a check that took too long. On a slow link the gateway may get through anyway.
+pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
+    let (name, addresses) = (uplink.name(), uplink.addresses().join(", "));
+    let forward = subject.report().and_then(|report| forward(name, report));
+    let outcome = match forward.is_some_and(|it| it.reachable && it.forwarded > 0) {
+        true => Outcome::Warn,
+        false => Outcome::Fail,
+    };
+    let fix = format!(
+        "look at the link and its firewalls, and {}",
+        all_steps(name, subject)
+    );
+    let line = Line::new(
+        outcome,
+        CHECK,
+        format!("{name}: {addresses} did not answer in time"),
+    );
+    line.fix(fix).about(name)
+}
+
+/// The first of the worst steps stands for the check.
+fn judge(checked: &Checked, all_steps: &str) -> Line {
+    let name = &checked.name;
+    // This step only says that there is no topic to try yet.
+    let steps = checked.check.steps.iter().filter(|it| it.name != "topics");
+    let worst = steps.rev().max_by_key(|step| step.outcome);
+    let Some(step) = worst.filter(|step| step.outcome != check::Outcome::Ok) else {
+        let guarantee = checked.check.guarantee.as_deref().unwrap_or_default();
+        let addresses = checked.addresses.join(", ");
+        return Line::ok(CHECK, format!("{name}: {addresses} answers, {guarantee}"));
+    };
+    let outcome = match step.outcome {
+        check::Outcome::Failed => Outcome::Fail,
+        _ => Outcome::Warn,
+    };
+    let fix = match step.fixes.is_empty() {
+        true => all_steps.to_owned(),
+        false => step.fixes.join("; "),
+    };
+    Line::new(
+        outcome,
+        CHECK,
+        format!("{name}: {}: {}", step.name, step.detail),
+    )
+    .fix(fix)
+}

@@ -1,0 +1,45 @@
+//! Work that may hang, such as a look at a dead network filesystem, on a thread of its own.
+
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Instant;
+
+/// Stacks count against `ulimit -d`, also in a gateway that examines itself.
+const STACK_BYTES: usize = 1 << 20;
+
+/// Work that is under way.
+pub struct Task<T>(Receiver<T>);
+
+impl<T: Send + 'static> Task<T> {
+    /// Begins the work.
+    pub fn start(work: impl FnOnce() -> T + Send + 'static) -> Task<T> {
+        let (sender, receiver) = sync_channel(1);
+        let thread = std::thread::Builder::new().name("doctor".into());
+        // Without a thread there is no result, as with work that hangs.
+        let _ = thread
+            .stack_size(STACK_BYTES)
+            .spawn(move || drop(sender.send(work())));
+        Task(receiver)
+    }
+
+    /// Its result; none if it has not ended by then. Its thread is left behind in that case.
+    pub fn wait(self, until: Instant) -> Option<T> {
+        let left = until.saturating_duration_since(Instant::now());
+        self.0.recv_timeout(left).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn work_that_hangs_is_left_behind() {
+        let (_keeper, never) = sync_channel::<()>(1);
+        let soon = Instant::now() + Duration::from_millis(20);
+        assert_eq!(Task::start(move || never.recv()).wait(soon), None);
+        let late = Instant::now() + Duration::from_secs(60);
+        assert_eq!(Task::start(|| 7).wait(late), Some(7));
+    }
+}

@@ -1,0 +1,51 @@
+//! The site and the topics that `central check` and `doctor` try an uplink with.
+
+use admin::api::{TopicInfo, path};
+use admin::check::CheckedSite;
+use admin::client::Gateway;
+use admin::report::Report;
+use cloud_sync::CheckedTopic;
+use edge_site::{SiteConfig, TopicConfig};
+use routes::Routes;
+
+use crate::config::Config;
+
+/// The site of the running gateway; none if no gateway answers.
+pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
+    let topics: Vec<TopicInfo> = gateway.ask(path::TOPICS, &()).ok()?;
+    let report: Report = gateway.get(path::STATUS).ok()?;
+    let topic = |info: TopicInfo| {
+        let config = with(TopicConfig::default(), info.settings);
+        CheckedTopic::new(&info.name, info.partitions.len() as u32, config)
+    };
+    Some(CheckedSite {
+        name: Some(report.site),
+        topics: topics.into_iter().map(topic).collect(),
+    })
+}
+
+/// The site as it would be after its first start.
+pub fn of_routes(config: &Config) -> CheckedSite {
+    let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
+    let mut topics = Vec::new();
+    // Routes that do not compile were refused with the configuration.
+    if let Ok(routes) = Routes::compile(&config.site.name, &config.bridge.routes) {
+        for name in routes.fixed_topics() {
+            let settings = with(site.topic_defaults.clone(), routes.values_of(name));
+            topics.push(CheckedTopic::new(name, site.partitions_default, settings));
+        }
+    }
+    let name = Some(config.site.name.clone()).filter(|name| !name.is_empty());
+    CheckedSite { name, topics }
+}
+
+/// Applies settings. One that only a newer gateway knows is left out.
+fn with(
+    mut config: TopicConfig,
+    settings: impl IntoIterator<Item = (String, String)>,
+) -> TopicConfig {
+    for (name, value) in settings {
+        let _ = config.set(&name, &value);
+    }
+    config
+}

@@ -1,0 +1,167 @@
+//! Finds the gateway that `doctor` is about: its configuration, its folder, and whether it runs.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admin::api::path;
+use admin::client::Gateway;
+use admin::report::Report;
+use doctor::{Line, State, Task};
+use host::failure::Failure;
+use host::machine;
+
+use crate::cli::Common;
+use crate::config::{Config, Source, data_dir_by_default, data_dir_in};
+use crate::examination::{self, absolute};
+
+const CHECK: &str = "gateway";
+
+/// From the start of the command: until the file is read, and until the gateway has answered.
+const READ: Duration = Duration::from_secs(3);
+pub const ANSWERED: Duration = Duration::from_secs(6);
+
+/// The gateway as it is seen from outside.
+pub struct Target {
+    pub data: PathBuf,
+    /// The file of `--config`.
+    pub config_flag: Option<PathBuf>,
+    /// Whether it is the one that a command without flags means.
+    pub is_default: bool,
+    /// The settings of its next start, if there can be one.
+    pub config: Option<Arc<Config>>,
+    pub state: State,
+    /// The lines about its state and about its file.
+    pub line: Line,
+    pub file: Line,
+}
+
+impl Target {
+    /// Takes until [`ANSWERED`] at most.
+    pub fn find(common: &Common, begun: Instant) -> Target {
+        let (own, is_default) = (
+            common.clone(),
+            common.data.is_none() && common.config.is_none(),
+        );
+        let (data, config, file) = Task::start(move || read(&own))
+            .wait(begun + READ)
+            .unwrap_or_else(|| {
+                let file = common.config.clone().map_or(Source::BuiltIn, Source::File);
+                let data = common.data.clone().unwrap_or_else(data_dir_by_default);
+                (data, None, examination::hangs(&file))
+            });
+        let (data, config_flag) = (absolute(&data), common.config.as_deref().map(absolute));
+        let (folder, flag) = (data.clone(), config_flag.clone());
+        let command = move |data: &Path, words: &str| match is_default {
+            true => format!("edge-broker {words}"),
+            false => doctor::command(words, data, flag.as_deref()),
+        };
+        let found =
+            Task::start(move || state(&folder, is_default, &|words| command(&folder, words)));
+        let found = found.wait(begun + ANSWERED);
+        let (state, line) = found.unwrap_or_else(|| silent("it hangs", &data));
+        Target {
+            data,
+            config_flag,
+            is_default,
+            config: config.map(Arc::new),
+            state,
+            line,
+            file,
+        }
+    }
+
+    /// Notes that the gateway has given a report, and then no examination.
+    pub fn cannot_examine_itself(&mut self) {
+        let State::Running(report) = &self.state else {
+            return;
+        };
+        let (theirs, ours) = (&report.version, env!("CARGO_PKG_VERSION"));
+        let detail = format!("version {theirs} runs and does not examine itself; this is {ours}");
+        self.line = Line::warn(CHECK, detail, "restart the gateway");
+        // Its flags are not known, so the file may name other ports and files than it uses.
+        self.config = self.config.take().filter(|_| self.is_default);
+    }
+}
+
+/// The data folder, the settings, and the line about the file.
+fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
+    let (source, read) = (Source::find(common.config.as_deref()), common.load());
+    let line = examination::judge_file(&source, &read, None);
+    match read {
+        Ok(config) => (config.storage.dir.clone(), Some(config), line),
+        Err(_) => {
+            let named = || {
+                data_dir_in(
+                    &source.read_leniently().unwrap_or_default(),
+                    &common.flags(),
+                )
+            };
+            (common.data.clone().unwrap_or_else(named), None, line)
+        }
+    }
+}
+
+/// `command` makes a command for this gateway.
+fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (State, Line) {
+    match Gateway::at(data.to_owned()).get::<Report>(path::STATUS) {
+        Ok(report) if report.node.is_empty() => {
+            let fix = "wait, and run this again; a damaged log takes minutes to open";
+            (State::Silent, Line::warn(CHECK, report.verdict.text, fix))
+        }
+        Ok(report) => {
+            let line = examination::runs(&report);
+            (State::Running(Box::new(report)), line)
+        }
+        Err(_) if is_of_another_user(data, is_default) => {
+            let fix = format!("sudo {}", command("doctor"));
+            let line = Line::skipped(CHECK, "it belongs to another user");
+            (State::Hidden, line.fix(fix))
+        }
+        Err(_) if is_locked(data) => silent("its folder is locked, and its socket is gone", data),
+        Err(failure) => (State::Stopped, stopped(&failure, data, &command("serve"))),
+    }
+}
+
+fn stopped(failure: &Failure, data: &Path, serve: &str) -> Line {
+    let fix = failure.fixes.first().map_or("start it", String::as_str);
+    let fix = fix.replace("edge-broker serve", serve);
+    Line::warn(CHECK, format!("none runs in {}", data.display()), fix)
+}
+
+fn silent(why: &str, data: &Path) -> (State, Line) {
+    let detail = format!("the gateway in {} cannot be asked: {why}", data.display());
+    let fix = "restart it, which loses no acknowledged message; if it hangs again: sudo dmesg";
+    (State::Silent, Line::fail(CHECK, detail, fix))
+}
+
+/// Whether the folder is closed to us, or we have none while another user's gateway runs.
+fn is_of_another_user(data: &Path, is_default: bool) -> bool {
+    let own = rustix::process::geteuid().as_raw();
+    let is_foreign = |path: &Path| fs::metadata(path).is_ok_and(|found| found.uid() != own);
+    let serves = |process: &machine::Process| {
+        let is_serve = process.arguments.iter().any(|word| word == "serve");
+        is_serve && is_foreign(Path::new(&format!("/proc/{}", process.pid)))
+    };
+    match fs::read_dir(data).map_err(|error| error.kind()) {
+        Err(ErrorKind::PermissionDenied) => is_foreign(data) || !data.exists(),
+        Err(_) if own != 0 && is_default => machine::processes("edge-broker").iter().any(serves),
+        _ => false,
+    }
+}
+
+/// Whether the kernel lists a lock of the folder. Trying it could keep a gateway from starting.
+fn is_locked(data: &Path) -> bool {
+    let lock = data.join("lock");
+    let (Ok(pid), Ok(file)) = (fs::read_to_string(&lock), fs::metadata(&lock)) else {
+        return false;
+    };
+    let (pid, inode) = (format!(" {} ", pid.trim()), format!(":{} ", file.ino()));
+    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    locks
+        .lines()
+        .any(|it| it.contains(&pid) && it.contains(&inode))
+}

@@ -1,0 +1,243 @@
+//! Describes a gateway to the package `doctor`, and judges its configuration.
+//!
+//! A running gateway calls it for the command `doctor` and for the dashboard. The command calls it
+//! itself if no gateway answers.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use admin::api::Setting;
+use admin::check::CheckedSite;
+use admin::client::Gateway;
+use admin::report::Report;
+use doctor::{Examination, FileFindings, Line, Listener, Seen, State, Subject, Task, quoted};
+use door::{Anonymous, ClientCertificate};
+use edge_site::StoreConfig;
+use host::failure::Failure;
+use host::machine::Medium;
+use host::units::show_age;
+use kafka_door::KafkaListener;
+
+use crate::checked_site;
+use crate::config::{Config, Disk, Source, site_config};
+
+const CHECK: &str = "configuration";
+
+/// Lets a running gateway examine itself. `read` reads its file as a reload would. `question` has
+/// what the command saw with its own rights, or is null. Blocks for up to [`doctor::TIME_MAX`].
+pub fn of_running(
+    config: &Arc<Config>,
+    read: impl FnOnce() -> (Source, Result<Config, Failure>) + Send + 'static,
+    report: Report,
+    question: serde_json::Value,
+) -> Examination {
+    let (until, running) = (Instant::now() + doctor::TIME_MAX, config.clone());
+    let file = Task::start(move || {
+        let (source, read) = read();
+        judge_file(&source, &read, Some(&running))
+    });
+    let runs = runs(&report);
+    let subject = Subject {
+        data: absolute(&config.storage.dir),
+        config_flag: None,
+        state: State::Running(Box::new(report)),
+        is_default: false,
+        settings: Some(settings(config, true)),
+        seen: serde_json::from_value(question).unwrap_or_else(|_| Seen::gather()),
+    };
+    let file = file.wait(until - doctor::TIME_MAX / 2);
+    let first = vec![runs, file.unwrap_or_else(|| hangs(&config.source))];
+    doctor::examine(subject, first, until)
+}
+
+/// A path as it works in a remedy, from any folder.
+pub fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// The line about a gateway that answers.
+pub fn runs(report: &Report) -> Line {
+    let (version, pid, age) = (&report.version, report.pid, show_age(report.up_s * 1000));
+    Line::ok(
+        "gateway",
+        format!("version {version} has run for {age}, as pid {pid}"),
+    )
+}
+
+/// The line about a file that did not come in time.
+pub fn hangs(source: &Source) -> Line {
+    let fix = "make it an ordinary file on a local disk";
+    Line::fail(CHECK, format!("reading {source} hangs"), fix).about(&source.to_string())
+}
+
+/// Judges the outcome of reading a file, and compares it with the settings that run.
+pub fn judge_file(
+    source: &Source,
+    read: &Result<Config, Failure>,
+    running: Option<&Config>,
+) -> Line {
+    let line = match (read, running) {
+        (Err(failure), _) => mistaken(source, failure),
+        (Ok(_), None) => Line::ok(CHECK, format!("no mistake in {source}")),
+        (Ok(config), Some(running)) => compared(source, config, running),
+    };
+    match source.path() {
+        Some(_) => line.about(&source.to_string()),
+        None => line,
+    }
+}
+
+/// The first mistake. Its further lines may quote the file, and are left to `check-config`.
+fn mistaken(source: &Source, failure: &Failure) -> Line {
+    let mut problems = failure.message.split("\nerror: ");
+    let mut lines = problems.next().unwrap_or_default().lines().map(str::trim);
+    let mut detail = lines.next().unwrap_or_default().to_owned();
+    if let more @ 1.. = problems.count() {
+        detail += &format!(" (and {more} more)");
+    }
+    let nearest = lines.find(|line| line.starts_with("did you mean"));
+    let nearest = nearest.map_or(String::new(), |question| format!("{question} "));
+    let file = source.path().map(|file| quoted(absolute(file).display()));
+    let command = format!("edge-broker check-config {}", file.unwrap_or_default());
+    let fix = match failure.fixes.is_empty() {
+        true => format!(
+            "{nearest}this explains each mistake: {}",
+            command.trim_end()
+        ),
+        false => failure.fixes.join("; "),
+    };
+    Line::fail(CHECK, detail, fix)
+}
+
+fn compared(source: &Source, config: &Config, running: &Config) -> Line {
+    let changes = config.changes_since(running);
+    if changes.is_empty() {
+        return Line::ok(CHECK, format!("the gateway runs with {source}"));
+    }
+    let keys: Vec<&str> = changes.iter().map(|change| change.key.as_str()).collect();
+    let detail = format!("{source} differs from what runs, in {}", keys.join(", "));
+    let data = quoted(absolute(&running.storage.dir).display());
+    match changes.iter().any(|change| change.needs_restart) {
+        true => Line::warn(CHECK, detail, "restart the gateway"),
+        false => Line::warn(
+            CHECK,
+            detail,
+            format!("apply it: edge-broker reload --data {data}"),
+        ),
+    }
+}
+
+/// The settings that the checks need.
+pub fn settings(config: &Arc<Config>, is_running: bool) -> doctor::Settings {
+    let file = |setting: Setting| {
+        let path = setting
+            .value
+            .as_str()
+            .filter(|it| !["", "none"].contains(it))?;
+        setting
+            .key
+            .ends_with("_file")
+            .then(|| (setting.key.clone(), path.to_owned()))
+    };
+    let ports = config.device.serial.iter().map(|line| line.path.clone());
+    doctor::Settings {
+        listeners: listeners(config),
+        files: config.settings().into_iter().filter_map(file).collect(),
+        serial_ports: ports.filter(|path| !path.is_empty()).collect(),
+        uplinks: config.uplinks.clone(),
+        referee: config.site.referee.clone(),
+        connections_max: config.bridge.mqtt.connections_max as u64,
+        memory_bytes_max: config.memory.given(),
+        configuration: Box::new(Configured {
+            config: config.clone(),
+            is_running,
+        }),
+    }
+}
+
+fn listeners(config: &Config) -> Vec<Listener> {
+    let mut all = Vec::new();
+    for (at, it) in config.bridge.mqtt.listener.iter().enumerate() {
+        let section = format!("mqtt.listener[{at}]");
+        let is_open = takes_anybody(
+            it.allow_anonymous,
+            &it.client_ca_file,
+            it.client_certificate,
+        );
+        all.extend(it.socket.is_empty().then(|| Listener {
+            takes_anybody: is_open,
+            ..listener("mqtt", &section, "address", &it.address)
+        }));
+    }
+    all.extend(config.kafka.listener.iter().enumerate().map(of_kafka));
+    all.push(listener(
+        "device",
+        "device",
+        "listener",
+        &config.device.listener,
+    ));
+    all.push(listener("http", "admin", "http", &config.admin.http));
+    all.retain(|listener| !listener.address.is_empty());
+    all
+}
+
+fn of_kafka((at, it): (usize, &KafkaListener)) -> Listener {
+    let section = format!("kafka.listener[{at}]");
+    Listener {
+        takes_anybody: takes_anybody(
+            it.allow_anonymous,
+            &it.client_ca_file,
+            it.client_certificate,
+        ),
+        advertised: it.advertised.clone(),
+        is_optional: it.address == KafkaListener::default().address,
+        ..listener("kafka", &section, "address", &it.address)
+    }
+}
+
+fn listener(door: &'static str, section: &str, key: &str, address: &str) -> Listener {
+    Listener {
+        door,
+        section: section.to_owned(),
+        key: format!("{section}.{key}"),
+        address: address.to_owned(),
+        ..Listener::default()
+    }
+}
+
+fn takes_anybody(anonymous: Anonymous, authority: &str, certificate: ClientCertificate) -> bool {
+    let needs_certificate = !authority.is_empty() && certificate == ClientCertificate::Required;
+    anonymous == Anonymous::Yes && !needs_certificate
+}
+
+struct Configured {
+    config: Arc<Config>,
+    is_running: bool,
+}
+
+impl doctor::Configuration for Configured {
+    fn load_files(&self) -> FileFindings {
+        let found = self.config.check_files();
+        let problems = found.problems.into_iter();
+        FileFindings {
+            problems: problems.map(|it| (it.key, it.message)).collect(),
+            warnings: found.warnings,
+        }
+    }
+
+    fn store(&self, bytes: u64) -> StoreConfig {
+        let medium = Medium::Unknown;
+        site_config(&self.config, &Disk { bytes, medium }).store
+    }
+
+    fn volume_warning(&self, data: &Path) -> Option<String> {
+        crate::container::volume_warning(data)
+    }
+
+    fn topics(&self) -> CheckedSite {
+        let gateway = || checked_site::of_gateway(&Gateway::at(self.config.storage.dir.clone()));
+        let running = self.is_running.then(gateway).flatten();
+        running.unwrap_or_else(|| checked_site::of_routes(&self.config))
+    }
+}
