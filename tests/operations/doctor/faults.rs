@@ -20,6 +20,7 @@ use test_support::{assert_contains, proved, reserved_address, scratch, tools, wa
 
 use self::small_disk::SmallDisk;
 use super::{Findings, follow};
+use crate::dashboard::overview_alarms;
 
 /// The outcome, the check and words of a fault's line, and the code and words of its alarm.
 type Fault = [&'static str; 5];
@@ -116,9 +117,9 @@ fn ten_faults_are_each_named_in_one_line_and_on_the_overview() {
     let overviews = overview_alarms(&urls.collect::<Vec<_>>());
     for ((.., faults), shown) in all.iter().zip(overviews) {
         for [.., code, words] in *faults {
-            let lines = shown
-                .iter()
-                .filter(|it| it.contains(code) && it.contains(words));
+            // The page begins a message with a capital.
+            let has = |line: &&String| line.contains(code) && line.contains(&words[1..]);
+            let lines = shown.iter().filter(has);
             assert_eq!(lines.count(), 1, "{code} in {shown:#?}");
         }
     }
@@ -244,16 +245,4 @@ fn the_remedy_for_a_certificate_with_a_missing_name_works_as_printed() {
     let found = Findings::with(&dir, &text);
     let line = found.line("ok", "certificate", "is valid until");
     assert_contains(line["detail"].as_str().unwrap(), "gw7.example.com");
-}
-
-/// The alarms that the Overview of each gateway gets from `/status`.
-fn overview_alarms(urls: &[String]) -> Vec<Vec<String>> {
-    let alarms = |url: &String| {
-        let address = url.trim_start_matches("http://").trim_end_matches('/');
-        let (_, body) = test_support::gateway::get(address.parse().unwrap(), "/status").unwrap();
-        let status: serde_json::Value = serde_json::from_str(&body).unwrap();
-        let alarms = status["alarms"].as_array().unwrap().iter();
-        alarms.map(ToString::to_string).collect()
-    };
-    urls.iter().map(alarms).collect()
 }
