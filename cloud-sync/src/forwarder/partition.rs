@@ -237,7 +237,7 @@ impl Partition {
 
     /// Offsets committed here and not acknowledged there.
     pub fn waiting(&self) -> u64 {
-        (self.stable_end - self.forwarded.max(self.start)).max(0) as u64
+        uplink::records_between(self.forwarded.max(self.start), self.stable_end)
     }
 
     /// Offsets not read yet.

@@ -41,6 +41,7 @@ pub use crate::{
     retry::{Backoff, Tries},
     status::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
+        records_between,
     },
 };
 

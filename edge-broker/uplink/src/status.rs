@@ -3,6 +3,7 @@
 //! A snapshot, copied out; nothing here is live. Times are milliseconds on the monotonic clock
 //! of this process where they end in `_mono_ms`, and durations otherwise.
 
+use edge_site::state::INCARNATION_JUMP;
 use serde::{Deserialize, Serialize};
 
 use crate::{ConnectError, Label, Stage};
@@ -151,4 +152,10 @@ pub struct LinkStatus {
     /// `central.link_gb_per_month_max` in bytes; none without a budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_bytes_max: Option<u64>,
+}
+
+/// The records that a partition has at most from an uplink's mark to its end. The jump of the
+/// offsets after a restore or a loss does not count.
+pub fn records_between(mark: i64, end: i64) -> u64 {
+    ((end - mark).max(0) % INCARNATION_JUMP) as u64
 }

@@ -89,7 +89,14 @@ fn move_to_a_new_card(central: &impl Central, topic: &str, adopts: bool) -> Vec<
     if adopts {
         assert_contains(&adopt(&printed), "missing 0, twice 0");
     }
+    central.set_paused(true);
     let gateway = start(&new, topic, central);
+    let waiting = gateway.status()["forward"]["waiting"].as_u64().unwrap();
+    assert!(
+        waiting <= 10,
+        "the jump of the offsets is no backlog: {waiting}"
+    );
+    central.set_paused(false);
     send(&gateway, 17..24);
     assert_eq!(gateway.status()["ledger"]["lost"], 0);
     let values = central.values(topic).into_iter();

@@ -45,7 +45,7 @@ impl Session {
     fn topic_status(&self, topic: &Topic, now: Ms) -> TopicStatus {
         let partitions = || topic.partitions.values();
         let waiting = partitions()
-            .map(|it| (it.end - it.mark()).max(0) as u64)
+            .map(|it| uplink::records_between(it.mark(), it.end))
             .sum();
         let trouble = partitions().find_map(|partition| partition.trouble.clone());
         let (state, reason) = match (topic.parked_at, topic.retry_at, &topic.refusal) {

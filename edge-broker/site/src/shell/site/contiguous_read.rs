@@ -33,7 +33,8 @@ impl Site {
     ) -> Result<(Vec<RecordBatch>, i64), ReadError> {
         let committed = self.committed(tp, from);
         let mut batches = self.read_to_hole(tp, from, bytes_max).await?;
-        let next = committed.sift(&mut batches).unwrap_or(from);
+        // Without a batch the offsets up to the end are empty, as they are after a restore.
+        let next = committed.sift(&mut batches).unwrap_or(committed.end);
         Ok((batches, next.max(from)))
     }
 
