@@ -34,9 +34,8 @@ fn whole_file(plant: &Plant) -> String {
     let client = format!("{own}ca_file = {:?}\n", tls.join("ca.crt"));
     let login = format!("user = 'u'\npassword_file = {:?}\n", plant.path("secret"));
     let kafka = |section| {
-        format!(
-            "[{section}.tls]\nenabled = true\n{client}[{section}.sasl]\nmechanism = 'PLAIN'\n{login}"
-        )
+        format!("[{section}.tls]\nenabled = true\n{client}")
+            + &format!("[{section}.sasl]\nmechanism = 'PLAIN'\n{login}")
     };
     [
         format!("[admin]\nhttp = '127.0.0.1:0'\n{own}"),
@@ -207,7 +206,8 @@ fn every_row_of_the_settings_applies_now_or_says_that_it_needs_a_restart() {
         .filter(|it| it.starts_with("# ") && it.contains(" = "));
     assert_eq!(Vec::from_iter(left_out), [""; 0]);
     let whole = ask_on(&plant.path("data"), &[&check[..], &["--json"]].concat());
-    let (whole, mut all) = (serde_json::from_str(&whole).unwrap(), Vec::new());
+    let (mut whole, mut all) = (serde_json::from_str::<Value>(&whole).unwrap(), Vec::new());
+    whole.as_object_mut().unwrap().remove("sources");
     rows("", "", &whole, &mut all);
     let marked = all.iter().filter(|row| needs_restart(&row.0)).count();
     assert_eq!(text.matches("(restart)").count(), marked);
