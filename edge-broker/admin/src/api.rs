@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 
 pub use self::settings::{Setting, SettingSource};
 use super::record::Blob;
+pub use crate::config_state::{ConfigState, LastReload, Outcome};
 pub use clients::{
     AskList, ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Kick, Kicked, List,
     RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
-pub use reload::{AskReload, ConfigState, KeyChange, LastReload, Outcome, Reloaded};
+pub use reload::{AskReload, KeyChange, Reloaded};
 
 mod clients;
 mod dashboard;

@@ -13,6 +13,7 @@ mod app;
 pub mod check;
 pub mod client;
 mod commands;
+mod config_state;
 mod dashboard;
 mod http;
 pub mod messages;

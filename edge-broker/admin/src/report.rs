@@ -38,7 +38,7 @@ pub struct Report {
     pub certificates: Vec<Certificate>,
     /// The configuration file, and the last reload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub config: Option<crate::api::ConfigState>,
+    pub config: Option<crate::config_state::ConfigState>,
     /// The last complete backup; none if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<backup::LastBackup>,

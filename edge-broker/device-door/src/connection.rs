@@ -19,8 +19,8 @@ use smol::Timer;
 use smol::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::client::{Client, ClientEvent, End};
+use super::health::Health;
 use super::metrics::Errors;
-use super::serial::Health;
 use super::sessions::Sessions;
 use super::{Door, PAUSE};
 

@@ -1,6 +1,5 @@
 //! Serial lines: opened when they are there, again when they were unplugged.
 
-mod health;
 mod port;
 
 use std::sync::{Arc, Mutex};
@@ -10,9 +9,9 @@ use door::lock;
 use smol::future::or;
 use smol::{Task, Timer};
 
-pub use self::health::{Health, SerialLine};
 use self::port::{Fault, Port};
 use super::connection::Connection;
+use super::health::Health;
 use super::sessions::Sessions;
 use super::{Door, SerialSettings};
 
