@@ -1,8 +1,8 @@
 //! The listeners of a door, which a reload adds, changes and removes.
 //!
 //! ```text
-//! prepare: opens the endpoints that are new ─▶ plan ─▶ commit: switches, and closes those that left
-//!                                               └────▶ dropped: nothing has changed
+//! prepare: opens the new endpoints ─▶ plan ─▶ commit: switches, and closes those that left
+//!                                      └────▶ dropped: nothing has changed
 //! ```
 //! An endpoint that stays keeps its socket and its connections, and only gets new settings.
 

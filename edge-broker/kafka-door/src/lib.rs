@@ -133,8 +133,7 @@ pub fn start(config: KafkaConfig, site: &Site) -> Kafka {
     let half = config.settings.in_flight_bytes_max / 2;
     let listeners = Arc::new(Listeners::new("kafka.listener"));
     let (plan, mut closed) = acceptor::bind(&listeners, &config);
-    let failures = plan.failures();
-    closed.extend(failures.map(|(_, error)| cannot_listen(error, "--kafka", 9092)));
+    closed.extend((plan.failures()).map(|(_, error)| cannot_listen(error, "--kafka", 9092)));
     let door = Arc::new(Door {
         site: site.clone(),
         accounts: config.accounts.clone(),

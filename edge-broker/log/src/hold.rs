@@ -67,7 +67,7 @@ impl Holds {
         all
     }
 
-    /// Notes that a slice is about to lose records. The partitions are asked for only if it is held.
+    /// Notes that a slice is about to lose records. Only a held one is asked for partitions.
     pub fn note_removal(&self, slice: &SliceEntry, partitions: impl Fn() -> Vec<TopicPartition>) {
         self.each(|hold| {
             if has_any(slice, &hold.frames) {

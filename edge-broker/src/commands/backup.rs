@@ -27,11 +27,7 @@ use crate::serve::offline;
 /// Writes a backup, or checks one.
 pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
     if args.check {
-        let input = open(&args.file)?;
-        let mut progress = Progress::new("checking");
-        let contents = backup::check(input, &mut |done, of| progress.show(done, of))?;
-        drop(progress);
-        return args.common.answer(&contents, text::checked);
+        return check(args);
     }
     let (data, mut output) = (args.common.data_folder()?, create(args)?);
     let interrupt = Interrupt::removes(output.partial());
@@ -57,6 +53,14 @@ pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
         false => text::summary(&summary),
     });
     Ok(ExitCode::SUCCESS)
+}
+
+fn check(args: &BackupArgs) -> Result<ExitCode, Failure> {
+    let input = open(&args.file)?;
+    let mut progress = Progress::new("checking");
+    let contents = backup::check(input, &mut |done, of| progress.show(done, of))?;
+    drop(progress);
+    args.common.answer(&contents, text::checked)
 }
 
 /// Restores a backup, and says what is left to do.

@@ -105,10 +105,8 @@ fn shown(report: &Report) -> String {
     text.push_str(&head(report));
     text.push('\n');
     let config = report.config.as_ref().and_then(super::reload::status_line);
-    for (name, line) in lines(report)
-        .into_iter()
-        .chain(config.map(|it| ("config", it)))
-    {
+    let config = config.map(|line| ("config", line));
+    for (name, line) in lines(report).into_iter().chain(config) {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{name:<9} {line}");
     }

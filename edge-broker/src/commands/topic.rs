@@ -30,10 +30,8 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             common.answer(&made, created)
         }
         TopicCommand::Describe { common, name } => {
-            let named = Named {
-                topic: name.clone(),
-            };
-            let topic: TopicInfo = common.gateway()?.ask(path::DESCRIBE, &named)?;
+            let topic = name.clone();
+            let topic: TopicInfo = common.gateway()?.ask(path::DESCRIBE, &Named { topic })?;
             common.answer(&topic, describe)
         }
         TopicCommand::Set {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | is on trial, or was and has not changed since | the configuration from before the trial |
 //! | is wrong or empty, with `--last-good` | the last good one |
-//! | names a port or a certificate that is not to be had, with `--last-good` | the same, if it can |
+//! | names an unusable port or certificate, with `--last-good` | the same, if it can |
 //! | any other | the file |
 //!
 //! A missing file of an uplink is no reason to go back, because messages would then go to a server
@@ -42,21 +42,12 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
         Ok(config) => (config.texts.file.clone(), config.storage.dir.clone()),
         Err(_) => despite_mistakes(&source, args),
     };
-    let earlier = |texts: Texts| {
-        let mut config =
-            Config::from_texts(texts.clone(), &source_of(&texts, &source, &data), args);
-        (config.iter_mut()).for_each(|config| config.storage.dir.clone_from(&data));
-        config.ok()
-    };
+    let earlier = |texts| earlier(texts, &source, &data, args);
     let trial = Trial::read(&data).filter(|it| !it.is_over || it.tried == text);
-    let (config, rejected, trial) = match trial
-        .and_then(|it| Some((earlier(it.before.clone())?, it)))
-    {
-        Some((config, trial)) => {
-            let trial = Trial {
-                tried: text,
-                ..trial
-            };
+    let on_trial = trial.and_then(|it| Some((earlier(it.before.clone())?, it)));
+    let (config, rejected, trial) = match on_trial {
+        Some((config, mut trial)) => {
+            trial.tried = text;
             (config, Some(not_kept(&source)), Some(trial))
         }
         None => {
@@ -73,6 +64,14 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
         rejected,
         trial,
     })
+}
+
+/// The configuration of earlier texts, on the data folder of this start.
+fn earlier(texts: Texts, source: &Source, data: &Path, args: &ServeArgs) -> Option<Config> {
+    let source = source_of(&texts, source, data);
+    let mut config = Config::from_texts(texts, &source, args).ok()?;
+    data.clone_into(&mut config.storage.dir);
+    Some(config)
 }
 
 /// The text of a wrong file, and its data folder.

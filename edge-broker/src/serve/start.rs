@@ -39,18 +39,14 @@ pub async fn start(
     let admin = Admin::start(&config.storage.dir, &config.admin)?;
     let admin = parts.add(Stage::Admin, Arc::new(admin));
     let (store, wear_budget) = (folder.site.clone(), folder.wear_budget.clone());
-    let lines = [
-        folder.room.clone(),
-        format!("wear            {wear_budget}"),
-        format!("memory          {}", folder.memory_budget),
-    ];
+    let budgets = budget_lines(&folder);
     let (site, opened) = folder.open()?;
     parts.add(Stage::Log, Arc::new(site.clone()));
     signals.stop_in_order();
     let node = node_id(opened.store_id);
     banner::print_head(config, &site.name(), &node);
     banner::print_log(&opened, &site.status().await);
-    lines.iter().for_each(|line| print(line));
+    budgets.iter().for_each(|line| print(line));
     let facts = facts(config, &status.source(), &store, node);
     let handles = start_on_log(config, site, store, parts).await?;
     let app = Arc::new(App::new(handles, parts.clone(), facts));
@@ -59,6 +55,15 @@ pub async fn start(
     admin.set_program(status.clone());
     admin.enter(&app);
     Ok(gateway)
+}
+
+/// The lines of the banner about room, wear and memory.
+fn budget_lines(folder: &Folder) -> [String; 3] {
+    [
+        folder.room.clone(),
+        format!("wear            {}", folder.wear_budget),
+        format!("memory          {}", folder.memory_budget),
+    ]
 }
 
 /// Starts the parts that need the open log.
@@ -79,23 +84,13 @@ async fn start_on_log(
     let bridge = parts.add(Stage::Door, start_mqtt(config, &site, &users).await?);
     let kafka = kafka_config(config, &site, &users)?;
     carry_live(&membership, &bridge);
-    let devices = device_door::start(
-        &config.device,
-        config.acknowledges_central(),
-        &site,
-        &bridge,
-    );
-    let devices = devices
-        .await
-        .map_err(|error| cannot_listen(&error, "--device", 7883))?;
-    let devices = parts.add(Stage::Door, Arc::new(devices));
+    let devices = parts.add(Stage::Door, start_devices(config, &site, &bridge).await?);
     parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
     let uplinks = Uplinks::start(&config.uplinks, &site, &bridge);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
     let kafka = parts.add(Stage::Door, Arc::new(kafka_door::start(kafka, &site)));
-    kafka.announce_by(Box::new(
-        membership.carry_listeners(kafka.announcement_receiver()),
-    ));
+    let announce = membership.carry_listeners(kafka.announcement_receiver());
+    kafka.announce_by(Box::new(announce));
     Ok(Handles {
         site,
         bridge,
@@ -105,6 +100,16 @@ async fn start_on_log(
         uplinks,
         membership,
     })
+}
+
+async fn start_devices(
+    config: &Config,
+    site: &Site,
+    bridge: &Arc<Bridge>,
+) -> Result<Arc<device_door::Devices>, Failure> {
+    let started = device_door::start(&config.device, config.acknowledges_central(), site, bridge);
+    let failure = |error| cannot_listen(&error, "--device", 7883);
+    Ok(Arc::new(started.await.map_err(failure)?))
 }
 
 async fn start_mqtt(config: &Config, site: &Site, users: &Users) -> Result<Arc<Bridge>, Failure> {

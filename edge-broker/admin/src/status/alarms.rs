@@ -95,12 +95,8 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     );
     let fix = "raise memory.bytes_max, connect fewer clients, or end sessions that nobody needs: \
                edge-broker sessions, then edge-broker kick --forget";
-    Some(Alarm::new(
-        AlarmCode::MemoryPressure,
-        report.time_ms,
-        message,
-        fix,
-    ))
+    let code = AlarmCode::MemoryPressure;
+    Some(Alarm::new(code, report.time_ms, message, fix))
 }
 
 /// The index of retained messages has reached the limit of this setting.

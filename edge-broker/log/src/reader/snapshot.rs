@@ -121,8 +121,8 @@ impl<D: Disk> Log for Reader<D> {
 }
 
 impl Snapshot {
-    /// Whether the store has begun to heed it, which it does in [`maintain`](crate::Store::maintain)
-    /// once no slice is being rewritten. A state that is taken earlier may be overtaken at once.
+    /// Whether the store has begun to heed it, which it does in its upkeep once no slice is being
+    /// rewritten. A state that is taken earlier may be overtaken at once.
     pub fn is_in_force(&self) -> bool {
         lock(&self.hold).is_in_force
     }

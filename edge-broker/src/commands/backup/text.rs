@@ -144,46 +144,57 @@ fn fate_of_waiting(restored: &Restored) -> &'static str {
 
 fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<String> {
     let (about, data) = (&restored.backup.summary.about, shell_word(&restored.data));
-    let step = |what: &str| format!("- {what}\n");
-    let command = |what: &str, line: &str| format!("- {what}:\n    {line}\n");
     let (mut steps, mut flags) = (Vec::new(), format!("--data {data}"));
     if let Some(file) = restored.configuration.as_deref().map(shell_word) {
         let to = path_of(place).unwrap_or(Path::new("/etc/edge-broker/edge-broker.toml"));
         let line = format!("install -D -m 644 {file} {}", shell_word(to));
-        steps.push(command(
-            "Put the configuration in place (or start with --config)",
-            &line,
-        ));
+        let what = "Put the configuration in place (or start with --config)";
+        steps.push(command(what, &line));
         flags += &format!(" --config {file}");
     }
     if config.is_some_and(|it| !is_same(&it.storage.dir, &restored.data)) {
-        steps.push(step(&format!(
-            "Set storage.dir to {data}, or start with --data {data}."
-        )));
+        let what = format!("Set storage.dir to {data}, or start with --data {data}.");
+        steps.push(step(&what));
     }
     if !about.lacks.is_empty() || !about.overrides.is_empty() {
         steps.push(step("Bring the files and settings that the backup lacks."));
     }
     let has_kafka_backlog = restored.backup.waiting.iter().any(|it| it.is_kafka);
     if restored.as_new {
-        steps.push(step(
-            "Give it its own site.name, client ids and logins at the uplinks.",
-        ));
-        let has_tls = restored
-            .backup
-            .files
-            .iter()
-            .any(|it| it.starts_with("tls/"));
-        let line = format!("edge-broker certificate --data {data}");
-        steps.extend(has_tls.then(|| command("Make a certificate with its own names", &line)));
+        steps.extend(steps_of_a_new_gateway(restored));
     } else if has_kafka_backlog && !about.state_only {
         let line = format!("edge-broker verify --adopt {flags}{}", central_flag(about));
-        steps.push(command(
-            "Find out what Kafka has, so that it gets nothing twice",
-            &line,
-        ));
+        let what = "Find out what Kafka has, so that it gets nothing twice";
+        steps.push(command(what, &line));
     }
     steps
+}
+
+fn steps_of_a_new_gateway(restored: &Restored) -> Vec<String> {
+    let mut steps = vec![step(
+        "Give it its own site.name, client ids and logins at the uplinks.",
+    )];
+    if restored
+        .backup
+        .files
+        .iter()
+        .any(|it| it.starts_with("tls/"))
+    {
+        let line = format!(
+            "edge-broker certificate --data {}",
+            shell_word(&restored.data)
+        );
+        steps.push(command("Make a certificate with its own names", &line));
+    }
+    steps
+}
+
+fn step(what: &str) -> String {
+    format!("- {what}\n")
+}
+
+fn command(what: &str, line: &str) -> String {
+    format!("- {what}:\n    {line}\n")
 }
 
 /// The flag that names central, if the old gateway had it from a flag or a variable.

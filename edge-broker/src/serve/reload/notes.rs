@@ -27,10 +27,7 @@ pub(super) fn of(
     notes.extend(new.uplinks.iter().filter_map(|it| of_uplink(it, old)));
     let is_gone = |it: &&UplinkConfig| named(new, it.name()).is_none();
     notes.extend(old.uplinks.iter().filter(is_gone).map(of_removed_uplink));
-    let lines = new.device.serial.iter();
-    let lines = lines.filter(|it| !it.path.is_empty() && !old.device.serial.contains(it));
-    let missing = lines.filter(|it| !Path::new(&it.path).exists());
-    notes.extend(missing.map(|it| format!("{} is not there, and is opened once it is", it.path)));
+    notes.extend(of_missing_ports(old, new));
     let closed = prepared.kafka.left_out.iter();
     notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));
     let bytes_max = prepared.store.store.bytes_max;
@@ -44,6 +41,13 @@ pub(super) fn of(
         notes.push(OTHER_GATEWAYS.to_owned());
     }
     notes
+}
+
+fn of_missing_ports(old: &Config, new: &Config) -> impl Iterator<Item = String> {
+    let lines = new.device.serial.iter();
+    let lines = lines.filter(|it| !it.path.is_empty() && !old.device.serial.contains(it));
+    let missing = lines.filter(|it| !Path::new(&it.path).exists());
+    missing.map(|it| format!("{} is not there, and is opened once it is", it.path))
 }
 
 const OTHER_GATEWAYS: &str = "the other gateways of the site have files of their own, so reload \

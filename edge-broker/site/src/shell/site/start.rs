@@ -101,13 +101,11 @@ pub(super) fn spawn<D: Disk>(
     shared: &Arc<Shared>,
 ) -> Result<Vec<JoinHandle<()>>, OpenError> {
     let jobs = shared.jobs.clone();
-    let storage = {
-        let (jobs, shared) = (jobs.clone(), shared.clone());
-        thread("storage", &shared.clone(), move || {
-            crate::shell::storage_thread::run(store, spool, &jobs, &shared);
-            shared.stopped();
-        })?
-    };
+    let own = shared.clone();
+    let storage = thread("storage", shared, move || {
+        crate::shell::storage_thread::run(store, spool, &own.jobs, &own);
+        own.stopped();
+    })?;
     let mut site_loop = SiteThread {
         core,
         shared: shared.clone(),
