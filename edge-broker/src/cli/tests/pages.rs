@@ -26,7 +26,8 @@ const FOREIGN: &[&str] = &[
 ];
 
 /// Sources that define dotted names other than keys: alarms and record headers.
-const DOTTED_NAMES: [&str; 3] = [
+const DOTTED_NAMES: [&str; 4] = [
+    "edge-broker/doctor/src/bundle.rs",
     "edge-broker/alarms/src/table.rs",
     "edge-broker/routes/src/record.rs",
     "bridge/src/message.rs",
