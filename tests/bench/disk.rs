@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use load_generator::histogram::Histogram;
+use rustix::time::{ClockId, clock_gettime};
 
 /// 4 KB to the end of a file and one fdatasync, for that long, a pause between two.
 pub fn bare_syncs(folder: &Path, time: Duration) -> io::Result<Histogram> {
@@ -23,4 +24,20 @@ pub fn bare_syncs(folder: &Path, time: Duration) -> io::Result<Histogram> {
     }
     fs::remove_file(path)?;
     Ok(took)
+}
+
+/// The CPU time, in microseconds, to add one message to a file and sync it, a hundred times a
+/// second. The pauses in between are not counted.
+pub fn bare_cpu_us(folder: &Path, time: Duration) -> io::Result<f64> {
+    let cpu = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    let mut file = File::create(folder.join("bare-cpu"))?;
+    let (begun, mut took, mut count) = (Instant::now(), Duration::ZERO, 0.0);
+    while begun.elapsed() < time {
+        let before = cpu();
+        file.write_all(&[0x5A; 256])?;
+        file.sync_data()?;
+        (took, count) = (took + (cpu() - before), count + 1.0);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(took.as_secs_f64() * 1e6 / count)
 }

@@ -8,6 +8,7 @@ mod drain;
 mod handshakes;
 mod kafka_door;
 mod latency;
+mod light;
 mod link;
 mod memory;
 mod qos0;
@@ -17,6 +18,7 @@ mod site;
 mod site_killed;
 mod speed;
 mod start;
+mod storm;
 mod uplinks;
 mod wear;
 
@@ -53,6 +55,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "brokers",
         about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd, Mosquitto and NATS",
         run: brokers::run,
+    },
+    Scenario {
+        name: "light",
+        about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto and rumqttd",
+        run: light::run,
     },
     Scenario {
         name: "one-client",
@@ -131,8 +138,13 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "sessions",
-        about: "connects, a reconnect storm, a start with many sessions, beside Mosquitto",
+        about: "connects, 1 000 to 1 and back, a start with many sessions, beside Mosquitto",
         run: sessions::run,
+    },
+    Scenario {
+        name: "storm",
+        about: "the CPU for 5 000 sessions that come back to 100 messages each, beside Mosquitto",
+        run: storm::run,
     },
     Scenario {
         name: "handshakes",

@@ -84,13 +84,13 @@ fn beside(table: &mut Table, ours: &Rates, theirs: &Rates) {
         table.goal(format!("{name} / rumqttd"), (ratio, "x"), wanted, reached);
     };
     let published = ours.published / theirs.published;
-    goal("publish", published, ">= 1", published >= 1.0);
+    goal("publish", published, ">= 1.25", published >= 1.25);
     let cpu = ours.cpu_us / theirs.cpu_us;
     goal("CPU a message", cpu, "<= 1.1", cpu <= 1.1);
     let end_to_end = ours.end_to_end / theirs.end_to_end;
     goal("end to end", end_to_end, ">= 1", end_to_end >= 1.0);
     let fan_out = ours.fan_out / theirs.fan_out;
-    goal("fan-out", fan_out, ">= 0.8", fan_out >= 0.8);
+    goal("fan-out", fan_out, ">= 1", fan_out >= 1.0);
 }
 
 fn measure(
@@ -106,9 +106,8 @@ fn measure(
         warm_up: Duration::ZERO,
         ..Load::full_speed(address, Kind::Json, options.seconds)
     };
-    let before = server.cpu();
-    let outcome = load::run(load(20, Listeners::None))?;
-    let cpu_us = (server.cpu() - before).as_secs_f64() * 1e6 / outcome.acked.max(1) as f64;
+    let outcome = load::run_beside(load(20, Listeners::None), || server.cpu())?;
+    let cpu_us = outcome.cpu_us();
     let published = outcome.rate();
     let more = format!("{} {cpu_us:.2} us of CPU a message", outcome.latencies());
     table.row(format!("{name}: 20 publishers"), published, "msg/s", more);

@@ -31,6 +31,8 @@ struct Load {
     properties: &'static [&'static str],
     /// The goal: so many times the rate of Kafka that flushes.
     times_flushed: f64,
+    /// The same for Kafka with its defaults.
+    times_default: f64,
 }
 
 const fn batched(name: &'static str, bytes: usize, partitions: i32) -> Load {
@@ -40,12 +42,16 @@ const fn batched(name: &'static str, bytes: usize, partitions: i32) -> Load {
         partitions,
         properties: &[],
         times_flushed: 3.0,
+        times_default: 1.0,
     }
 }
 
 const LOADS: [Load; 5] = [
     batched("200 B, 1 partition", 200, 1),
-    batched("200 B, 16 partitions", 200, 16),
+    Load {
+        times_default: 1.2,
+        ..batched("200 B, 16 partitions", 200, 16)
+    },
     batched("200 B, 256 partitions", 200, 256),
     batched("1 KB, 16 partitions", 1000, 16),
     Load {
@@ -116,7 +122,8 @@ fn goals(table: &mut Table, ours: &Figures, theirs: &Figures, flushed: &[f64]) {
     };
     for (at, load) in LOADS.iter().enumerate() {
         let (name, rate) = (load.name, ours.produced[at]);
-        at_least(format!("{name} / Kafka"), rate / theirs.produced[at], 1.0);
+        let ratio = rate / theirs.produced[at];
+        at_least(format!("{name} / Kafka"), ratio, load.times_default);
         at_least(
             format!("{name} / Kafka, flushed"),
             rate / flushed[at],

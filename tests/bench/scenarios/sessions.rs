@@ -1,12 +1,11 @@
-//! Clients that come back: connects a second, a reconnect storm with messages that wait, and a
-//! start with ten thousand kept sessions. Beside Mosquitto where it has the same.
+//! Many clients: connects a second, a thousand to one and one to a thousand, and a start with ten
+//! thousand kept sessions. Beside Mosquitto where it has the same.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use smol::io::{AsyncReadExt, AsyncWriteExt};
-use smol::net::TcpStream;
+use smol::io::AsyncWriteExt;
 
 use super::connections::raise_file_limit;
 use super::{fill, fresh, megabytes};
@@ -17,16 +16,13 @@ use crate::peers::{self, gateway, mosquitto};
 use crate::table::Table;
 use crate::{Options, client};
 
-/// Clients of the storm, and messages that wait for each.
-const STORM: usize = 5000;
-const WAITING: usize = 100;
 /// Sessions at the start.
 const KEPT: usize = 10_000;
 /// Clients that connect at the same time.
 const AT_ONCE: usize = 100;
 
 /// Everything waits for the clients: by default it keeps a thousand messages for each.
-const MOSQUITTO: &str = "max_queued_messages 0\npersistence false\n";
+pub(super) const MOSQUITTO: &str = "max_queued_messages 0\npersistence false\n";
 
 /// `sessions`.
 pub fn run(options: &Options) -> io::Result<Table> {
@@ -39,30 +35,20 @@ pub fn run(options: &Options) -> io::Result<Table> {
         let peer = mosquitto::start_with(options, MOSQUITTO)?;
         let theirs = measure(&mut table, "Mosquitto", peer.address, options)?;
         drop(peer);
-        for (what, ours, theirs) in [
-            ("connects", ours.connects, theirs.connects),
-            ("messages of the storm", ours.storm, theirs.storm),
-        ] {
-            let ratio = ours / theirs;
-            let what = format!("{what} / Mosquitto");
-            table.goal(what, (ratio, "x"), ">= 1", ratio >= 1.0);
-        }
+        let ratio = ours / theirs;
+        table.goal("connects / Mosquitto", (ratio, "x"), ">= 1", ratio >= 1.0);
     }
     restart(&mut table, options)?;
     Ok(table)
 }
 
-struct Rates {
-    connects: f64,
-    storm: f64,
-}
-
+/// Returns the connects a second.
 fn measure(
     table: &mut Table,
     name: &str,
     address: SocketAddr,
     options: &Options,
-) -> io::Result<Rates> {
+) -> io::Result<f64> {
     let connects = smol::block_on(connects(address))?;
     table.row(
         format!("{name}: clients that connect and leave"),
@@ -92,12 +78,7 @@ fn measure(
             outcome.latencies(),
         );
     }
-    let storm = smol::block_on(storm(address))?;
-    let all = (STORM * WAITING) as f64;
-    let more = format!("{:.1} s in all", all / storm);
-    let what = format!("{name}: {STORM} clients come back to {WAITING} messages each");
-    table.row(what, storm, "msg/s", more);
-    Ok(Rates { connects, storm })
+    Ok(connects)
 }
 
 async fn connects(address: SocketAddr) -> io::Result<f64> {
@@ -119,54 +100,8 @@ async fn connects(address: SocketAddr) -> io::Result<f64> {
     Ok((AT_ONCE * rounds) as f64 / begun.elapsed().as_secs_f64())
 }
 
-fn id(number: usize) -> String {
+pub(super) fn id(number: usize) -> String {
     format!("device-{number:05}")
-}
-
-/// Messages a second that arrive when all clients come back at once.
-async fn storm(address: SocketAddr) -> io::Result<f64> {
-    for number in 0..STORM {
-        let mut stream = client::resume(address, &id(number)).await?;
-        client::subscribe(&mut stream, &format!("cmd/{number}"), 1).await?;
-        stream.write_all(&[0xe0, 0]).await?;
-    }
-    let mut publisher = client::connect(address, "publisher").await?;
-    for _ in 0..WAITING {
-        // A window of a thousand, so that no broker has to wait for us.
-        for window in 0..STORM / 1000 {
-            let mut out = Vec::new();
-            for number in 0..1000 {
-                let topic = format!("cmd/{}", window * 1000 + number);
-                out.extend(client::publish(&topic, &[b'x'; 100], number as u16 + 1));
-            }
-            publisher.write_all(&out).await?;
-            publisher.read_exact(&mut [0; 4000]).await?;
-        }
-    }
-    let begun = Instant::now();
-    let clients = (0..STORM).map(|number| smol::spawn(take_all(address, number)));
-    for client in clients.collect::<Vec<_>>() {
-        client.await?;
-    }
-    Ok((STORM * WAITING) as f64 / begun.elapsed().as_secs_f64())
-}
-
-/// Comes back, and takes and acknowledges what waits.
-async fn take_all(address: SocketAddr, number: usize) -> io::Result<()> {
-    let mut stream: TcpStream = client::resume(address, &id(number)).await?;
-    let (mut read, mut taken) = (Vec::new(), 0);
-    while taken < WAITING {
-        let mut bytes = [0; 8192];
-        match stream.read(&mut bytes).await? {
-            0 => return Err(io::Error::other("closed before all messages came")),
-            count => read.extend_from_slice(&bytes[..count]),
-        }
-        let mut acks = Vec::new();
-        read.drain(..client::acknowledge(&read, &mut acks));
-        taken += acks.len() / 4;
-        stream.write_all(&acks).await?;
-    }
-    Ok(())
 }
 
 /// A gateway with many kept sessions and a large log is killed.
