@@ -9,8 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use smol::Async;
-use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Cursor};
 
+use crate::reactor::Reactor;
+use crate::socket::Socket;
 use crate::within;
 
 /// A connection that a door accepted.
@@ -19,6 +21,9 @@ use crate::within;
 /// counts on that: it may go to sleep after a write that succeeded behind one that had to wait.
 /// The sockets of `smol::net` forget their waker with the success, and an answer longer than the
 /// socket's buffer then stops midway for ever.
+///
+/// A TCP socket that is read in a task of [`spawn`](crate::spawn) moves to the reactor of that
+/// thread, and is a `Layer` from then on.
 ///
 /// Bytes count as written once the system has them, also through TLS, so nobody has to flush. A
 /// writer that got `Pending` has to come again with the same bytes, as all do that write a queue.
@@ -71,6 +76,19 @@ impl Stream {
         (count > 0).then_some(first[0])
     }
 
+    /// Moves a TCP socket from smol's reactor to that of this thread, if it has one. After an error
+    /// the connection is closed.
+    fn adopt(&mut self) -> io::Result<()> {
+        if let Stream::Tcp(_) = self
+            && let Some(reactor) = Reactor::of_this_thread()
+            && let closed = Stream::Layer(Box::new(Cursor::new(<&mut [u8]>::default())))
+            && let Stream::Tcp(socket) = std::mem::replace(self, closed)
+        {
+            *self = Stream::Layer(Box::new(Socket::new(socket.into_inner()?, reactor)?));
+        }
+        Ok(())
+    }
+
     fn duplex(self: Pin<&mut Self>) -> Pin<&mut dyn Duplex> {
         match self.get_mut() {
             Stream::Tcp(socket) => Pin::new(socket),
@@ -82,10 +100,11 @@ impl Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
+        self.adopt()?;
         self.duplex().poll_read(cx, buffer)
     }
 }

@@ -1,0 +1,168 @@
+//! The thread `doors`: it runs the tasks of the doors for devices, and waits for their sockets.
+//!
+//! ```text
+//! run a task ─▶ run a task ─▶ none is left ─▶ epoll_wait ─▶ wake the tasks of these sockets
+//! ```
+//! smol's reactor registers a socket anew for each wait, takes five system calls for one look at
+//! the sockets, and passes most events from one thread to another. A device that sends one message
+//! and waits would pay for all of that each time. Here a socket is registered once, for its edges,
+//! and one thread does both the waiting and the work. Timers and listeners stay with smol.
+
+use std::cell::Cell;
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{EventfdFlags, Timespec, eventfd};
+use smol::{Executor, Task};
+
+use crate::lock;
+
+/// While tasks follow each other without a pause, the sockets are looked at this often.
+const LOOK_INTERVAL: Duration = Duration::from_micros(500);
+
+const EVENTS_MAX: usize = 1024;
+
+/// The number of the eventfd in epoll. A socket has that of its file descriptor.
+const BELL: u64 = u64::MAX;
+
+/// After these a short read does not prove that the socket is empty.
+const UNUSUAL: EventFlags = EventFlags::RDHUP
+    .union(EventFlags::HUP)
+    .union(EventFlags::ERR)
+    .union(EventFlags::PRI);
+
+/// None if the system gave no thread or no epoll.
+static REACTOR: LazyLock<Option<Arc<Reactor>>> = LazyLock::new(|| {
+    let failed = |error: &io::Error| log::warn!("the doors get no thread of their own: {error}");
+    Reactor::start().inspect_err(failed).ok()
+});
+
+thread_local! {
+    static IS_DOORS_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a task on the thread of the doors. A [`Stream`](crate::Stream) that is read there takes
+/// fewer system calls.
+pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
+    match &*REACTOR {
+        Some(reactor) => reactor.tasks.spawn(work),
+        None => smol::spawn(work),
+    }
+}
+
+/// The events of one socket, and the tasks that wait for them.
+#[derive(Default)]
+pub(crate) struct Readiness {
+    /// Bytes have come since this was last taken.
+    pub(crate) has_news: bool,
+    /// Its end, an error or urgent data has come.
+    pub(crate) is_unusual: bool,
+    pub(crate) reader: Option<Waker>,
+    pub(crate) writer: Option<Waker>,
+}
+
+pub(crate) struct Reactor {
+    tasks: Executor<'static>,
+    epoll: OwnedFd,
+    /// Ends the wait for sockets. Only its edges count, so it is never read.
+    bell: OwnedFd,
+    /// The thread waits for sockets, or is about to.
+    is_asleep: AtomicBool,
+    /// By file descriptor. A late event for an earlier socket only costs a read.
+    sockets: Mutex<Vec<Readiness>>,
+}
+
+impl Reactor {
+    /// The reactor, for a task that runs on its thread.
+    pub(crate) fn of_this_thread() -> Option<&'static Reactor> {
+        IS_DOORS_THREAD.get().then(|| REACTOR.as_deref())?
+    }
+
+    fn start() -> io::Result<Arc<Reactor>> {
+        let reactor = Arc::new(Reactor {
+            tasks: Executor::new(),
+            epoll: epoll::create(CreateFlags::CLOEXEC)?,
+            bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+            is_asleep: AtomicBool::new(false),
+            sockets: Mutex::default(),
+        });
+        let (number, flags) = (EventData::new_u64(BELL), EventFlags::IN | EventFlags::ET);
+        epoll::add(&reactor.epoll, &reactor.bell, number, flags)?;
+        let (thread, own) = (std::thread::Builder::new(), reactor.clone());
+        thread.name("doors".into()).spawn(move || own.run())?;
+        Ok(reactor)
+    }
+
+    /// The panic of a task stays in its [`Task`], so this never ends.
+    fn run(self: Arc<Self>) {
+        IS_DOORS_THREAD.set(true);
+        let waker = Waker::from(self.clone());
+        let mut cx = Context::from_waker(&waker);
+        let mut events = Vec::with_capacity(EVENTS_MAX);
+        loop {
+            let begun = Instant::now();
+            let mut is_busy = true;
+            while is_busy && begun.elapsed() < LOOK_INTERVAL {
+                is_busy = self.tasks.try_tick();
+            }
+            // A task that is woken from now on is either found by `next`, or rings the bell.
+            self.is_asleep.store(!is_busy, Ordering::SeqCst);
+            let mut next = pin!(self.tasks.tick());
+            let may_sleep = !is_busy && next.as_mut().poll(&mut cx).is_pending();
+            let no_time = Timespec::default();
+            let timeout = (!may_sleep).then_some(&no_time);
+            // Only a signal can make it fail.
+            let _ = epoll::wait(&self.epoll, spare_capacity(&mut events), timeout);
+            self.is_asleep.store(false, Ordering::SeqCst);
+            events.drain(..).for_each(|event| self.handle(event));
+        }
+    }
+
+    fn handle(&self, Event { flags, data, .. }: Event) {
+        if data.u64() == BELL {
+            return;
+        }
+        let wakers = self.with(data.u64() as usize, |socket| {
+            let is_unusual = flags.intersects(UNUSUAL);
+            let has_news = is_unusual || flags.contains(EventFlags::IN);
+            let has_room = is_unusual || flags.contains(EventFlags::OUT);
+            socket.is_unusual |= is_unusual;
+            socket.has_news |= has_news;
+            let reader = socket.reader.take_if(|_| has_news);
+            [reader, socket.writer.take_if(|_| has_room)]
+        });
+        wakers.into_iter().flatten().for_each(Waker::wake);
+    }
+
+    /// Watches a socket until it is closed.
+    pub(crate) fn register(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET | UNUSUAL;
+        let number = EventData::new_u64(socket.as_raw_fd() as u64);
+        Ok(epoll::add(&self.epoll, socket, number, flags)?)
+    }
+
+    /// Calls `act` under a lock, with the readiness of this file descriptor.
+    pub(crate) fn with<T>(&self, number: usize, act: impl FnOnce(&mut Readiness) -> T) -> T {
+        let mut sockets = lock(&self.sockets);
+        if sockets.len() <= number {
+            sockets.resize_with(number + 1, Readiness::default);
+        }
+        act(&mut sockets[number])
+    }
+}
+
+impl Wake for Reactor {
+    fn wake(self: Arc<Self>) {
+        if self.is_asleep.swap(false, Ordering::SeqCst) {
+            // Its counter has 64 bits, and never fills.
+            let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
+        }
+    }
+}

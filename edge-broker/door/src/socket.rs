@@ -1,0 +1,122 @@
+//! A socket in the reactor of the doors. It makes no read that is known to find nothing.
+
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::{AsFd, AsRawFd};
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use smol::io::{AsyncRead, AsyncWrite};
+
+use crate::reactor::{Reactor, Readiness};
+
+/// A socket that was found empty is taken to be so for this long, unless an event comes.
+///
+/// After the process stood still, a timer may go off before the events are seen. The read that
+/// comes before a client is called silent must be a real one then.
+const EMPTY_TIME_MAX: Duration = Duration::from_millis(50);
+
+/// A TCP socket that never blocks. A waker stays registered until the socket is ready.
+pub(crate) struct Socket {
+    socket: TcpStream,
+    reactor: &'static Reactor,
+    /// The time of the last read, if that left nothing behind.
+    emptied_at: Option<Instant>,
+}
+
+impl Socket {
+    pub(crate) fn new(socket: TcpStream, reactor: &'static Reactor) -> io::Result<Socket> {
+        reactor.register(socket.as_fd())?;
+        Ok(Socket {
+            socket,
+            reactor,
+            emptied_at: None,
+        })
+    }
+
+    fn readiness<T>(&self, act: impl FnOnce(&mut Readiness) -> T) -> T {
+        self.reactor.with(self.socket.as_raw_fd() as usize, act)
+    }
+}
+
+/// Returns the waker that was there, to be dropped outside of the lock.
+fn register(slot: &mut Option<Waker>, cx: &Context<'_>) -> Option<Waker> {
+    match slot {
+        Some(known) if known.will_wake(cx.waker()) => None,
+        _ => slot.replace(cx.waker().clone()),
+    }
+}
+
+fn unless_blocked(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        // Before the read, so that no event falls between the two.
+        let (has_news, _replaced) = self.readiness(|it| {
+            let has_news = std::mem::take(&mut it.has_news) || it.is_unusual;
+            (has_news, register(&mut it.reader, cx))
+        });
+        let now = Instant::now();
+        if !has_news && self.emptied_at.is_some_and(|at| now < at + EMPTY_TIME_MAX) {
+            return Poll::Pending;
+        }
+        let read = unless_blocked(self.socket.read(buffer));
+        let is_emptied = match read {
+            Poll::Ready(Ok(count)) => (1..buffer.len()).contains(&count),
+            Poll::Ready(Err(_)) => false,
+            Poll::Pending => true,
+        };
+        self.emptied_at = is_emptied.then_some(now);
+        read
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = unless_blocked(self.socket.write(bytes));
+        if written.is_ready() {
+            return written;
+        }
+        // Once more, because the event may have come before the waker was there.
+        self.readiness(|it| register(&mut it.writer, cx));
+        unless_blocked(self.socket.write(bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.socket.shutdown(Shutdown::Write))
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.readiness(std::mem::take);
+    }
+}
+
+impl fmt::Debug for Socket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.socket.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests;
