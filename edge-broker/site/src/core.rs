@@ -39,6 +39,7 @@ mod window;
 mod wire;
 
 use self::append::Appender;
+pub(crate) use self::append::Gathering;
 use self::consensus::Consensus;
 pub use self::consensus::{AWAY_MS, Heard};
 pub(crate) use self::disk::KeysWanted;

@@ -20,8 +20,8 @@ mod uncommitted;
 use std::sync::Arc;
 
 use self::clock::Clock;
-pub use self::linger::Backlog;
 use self::linger::Linger;
+pub use self::linger::{Backlog, Gathering};
 use self::notes::Notes;
 use self::provisional::Provisional;
 use self::queue::AppendQueue;
@@ -103,6 +103,9 @@ impl<T> Appender<T> {
         let (mut senders, mut bytes, mut last_append) = (Vec::new(), 0, 0);
         // Nobody waits for relaxed ones: the spool need not have them at once.
         let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
+        if self.pending.strict_since_ms.is_some() {
+            self.linger.note_proposal(now.mono_ms);
+        }
         while !disk.no_room()
             && let Some(next) = self.pending.queue.front()
             && (senders.is_empty() || bytes + next.bytes <= FRAME_BYTES_MAX)

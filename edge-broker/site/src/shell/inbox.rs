@@ -18,7 +18,7 @@ use smol::channel::Sender;
 
 use self::hold::Hold;
 use crate::core::coordinator::{Call, Outcome};
-use crate::core::{PeerMessage, SiteOp};
+use crate::core::{Gathering, PeerMessage, SiteOp};
 use crate::model::cursor::{CommittedPlans, PlanError, PlanRequest};
 use crate::model::memory::Gauge;
 use crate::model::referee::Line;
@@ -107,6 +107,8 @@ pub(crate) struct Drained {
     /// Requests that go ahead of those that are held.
     pub ahead: Vec<(TicketSpender, AppendRequest)>,
     pub appends: Vec<(TicketSpender, AppendRequest)>,
+    /// So many of the appends may wait for those of other senders.
+    pub unhurried: usize,
     pub events: Vec<Event>,
     /// Entries that nobody waits for; they need no room.
     pub notes: Vec<Control>,
@@ -114,7 +116,7 @@ pub(crate) struct Drained {
 }
 
 impl Drained {
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         let asked = self.ahead.is_empty() && self.appends.is_empty() && self.events.is_empty();
         asked && self.notes.is_empty() && !self.status_wanted
     }
@@ -131,6 +133,8 @@ struct State {
     line: VecDeque<(u64, Waker)>,
     next_id: u64,
     sleeping: bool,
+    /// The appends that do not wake the site thread, because it wakes soon anyway.
+    gathering: Option<Gathering>,
     closed: Option<Refused>,
 }
 
@@ -169,7 +173,11 @@ impl Inbox {
     }
 
     /// The same without waiting.
-    pub fn try_enter(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
+    pub fn try_enter(
+        &self,
+        request: AppendRequest,
+        is_hurried: bool,
+    ) -> Result<Ticket, TryAppendError> {
         let bytes = request.bytes();
         let state = self.lock();
         if let Some(refused) = state.closed.clone() {
@@ -178,7 +186,7 @@ impl Inbox {
         if !state.line.is_empty() || !self.fits(&state, bytes) {
             return Err(TryAppendError::Busy(request));
         }
-        Ok(self.push(state, request, bytes))
+        Ok(self.push(state, request, bytes, is_hurried))
     }
 
     fn fits(&self, state: &State, bytes: usize) -> bool {
@@ -192,15 +200,22 @@ impl Inbox {
         mut state: MutexGuard<'_, State>,
         request: AppendRequest,
         bytes: usize,
+        is_hurried: bool,
     ) -> Ticket {
         state.taken += 1;
         let (spender, ticket) = ticket(state.taken);
         self.count_in(&mut state, bytes);
-        match &mut state.hold {
-            Some(hold) => hold.appends.push((spender, request)),
-            None => state.waiting.appends.push((spender, request)),
+        let takes = |it: &mut Gathering| it.takes(request.level, bytes, is_hurried);
+        let is_gathered = state.gathering.as_mut().is_some_and(takes);
+        if let Some(hold) = &mut state.hold {
+            hold.appends.push((spender, request));
+        } else {
+            state.waiting.appends.push((spender, request));
+            state.waiting.unhurried += usize::from(!is_hurried);
         }
-        self.notify(state);
+        if !is_gathered {
+            self.notify(state);
+        }
         ticket
     }
 
@@ -236,8 +251,12 @@ impl Inbox {
     }
 
     /// Everything since the last call; waits until there is something or `deadline` passes.
-    pub fn drain(&self, deadline: Option<Instant>) -> Drained {
+    /// Appends that join a gathering do not end the wait, which is a short one then.
+    pub fn drain(&self, deadline: Option<Instant>, gathering: Option<Gathering>) -> Drained {
+        let soon = gathering.map(|_| Instant::now() + Duration::from_millis(Gathering::MS_MAX));
+        let deadline = deadline.into_iter().chain(soon).min();
         let mut state = self.lock();
+        state.gathering = gathering;
         state.release_if_due();
         while state.waiting.is_empty() {
             let held_until = state.hold.as_ref().map(|hold| hold.until);
@@ -322,7 +341,7 @@ impl Future for Enter<'_> {
             state.line.pop_front();
             state.line.front().map(|(_, waker)| waker.clone())
         });
-        let ticket = this.inbox.push(state, request, this.bytes);
+        let ticket = this.inbox.push(state, request, this.bytes, true);
         if let Some(next) = next {
             next.wake();
         }

@@ -509,14 +509,23 @@ impl Site {
         name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> smol::Task<()> {
+        smol::spawn(self.vital(name, work))
+    }
+
+    /// The same work for another executor: a panic in it ends the site.
+    pub fn vital<W: Future<Output = ()>>(
+        &self,
+        name: &'static str,
+        work: W,
+    ) -> impl Future<Output = ()> + use<W> {
         let site = self.clone();
-        smol::spawn(async move {
+        async move {
             if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
                 let why = text_of(panic.as_ref());
                 site.shared().fail(format!("the {name} ended: {why}"));
                 smol::future::pending().await
             }
-        })
+        }
     }
 
     /// Resolves when a thread of the site, or a task of its, ended by an error: the program should

@@ -64,18 +64,12 @@ impl SiteThread {
 
     /// Runs until stopped and everything handed in has its outcome.
     pub fn run(&mut self) {
+        let mut is_quiet = true;
         loop {
-            let now = read_clocks();
-            let deadline = self
-                .core
-                .deadline_ms(now)
-                .map(|at| Instant::now() + Duration::from_millis(at.saturating_sub(now.mono_ms)));
-            // While stopping, the disk may be failing: look again, do not wait for ever.
-            let deadline = match self.stopping_since {
-                Some(_) => Some(Instant::now() + Duration::from_millis(100)),
-                None => deadline,
-            };
-            let drained = self.shared.inbox.drain(deadline);
+            let deadline = self.deadline();
+            let gathering = self.core.gathering().filter(|_| !is_quiet);
+            let drained = self.shared.inbox.drain(deadline, gathering);
+            is_quiet = drained.is_empty();
             let now = read_clocks();
             self.handle(now, drained);
             self.carry_out();
@@ -91,6 +85,16 @@ impl SiteThread {
                 return;
             }
         }
+    }
+
+    fn deadline(&mut self) -> Option<Instant> {
+        let now = read_clocks();
+        let left_ms = match self.stopping_since {
+            // While stopping, the disk may be failing: look again, do not wait for ever.
+            Some(_) => 100,
+            None => self.core.deadline_ms(now)?.saturating_sub(now.mono_ms),
+        };
+        Some(Instant::now() + Duration::from_millis(left_ms))
     }
 
     /// Told to, and nothing waits any more; or a failing disk kept it waiting for too long. What
@@ -109,9 +113,13 @@ impl SiteThread {
         for (spender, request) in drained.ahead {
             self.core.admit(now, Waiter::Append(spender), request);
         }
+        // One that is hurried takes all the others along.
+        let handle_append = match drained.unhurried == drained.appends.len() {
+            true => SiteCore::handle_unhurried_append,
+            false => SiteCore::handle_append,
+        };
         for (spender, request) in drained.appends {
-            self.core
-                .handle_append(now, Waiter::Append(spender), request);
+            handle_append(&mut self.core, now, Waiter::Append(spender), request);
         }
         for note in drained.notes {
             self.core.handle_note(now, note);

@@ -56,6 +56,7 @@ impl<T> Appender<T> {
         }
         self.pending.push(QueuedAppend {
             number: self.appends,
+            is_hurried: !request.relaxed,
             request,
             sender,
             bytes,

@@ -12,17 +12,50 @@
 //! The wait ends when as many requests have come as were answered, so a sender alone never waits.
 //! Senders that do not come back cost the others half a sync, and at most 5 ms. A queue
 //! that fills `commit_bytes_max` waits for nobody.
+//!
+//! Devices that send a message now and then would get a commit each. Their door calls them
+//! unhurried, and while only such requests wait, commits are 5 ms apart:
+//!
+//! ```text
+//! requests   a b  c d e  f g      h              i
+//! commits    a        bcde     fg        h       i
+//! ```
+//! A sender is unhurried only after a pause of its own that is longer, so the commit that it waits
+//! behind is always that of another sender.
 
 use super::Appender;
 use super::uncommitted::Next;
 use crate::core::{Disk, Replica};
-use crate::model::Now;
+use crate::model::{AckLevel, Now};
 
 /// A faster write is over before a sender is back.
 const SLOW_MS: u64 = 5;
 
 /// A Java client needs most of this to send its window again.
 const WAIT_MS_MAX: u64 = 5;
+
+/// Unhurried requests wait until the last commit is this old.
+const SHARE_MS: u64 = 5;
+
+/// Requests wait in the queue, and further ones would only wait with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gathering {
+    /// With so many more bytes a frame is due.
+    bytes_left: usize,
+    /// A hurried request would wait as well, because a write is under way.
+    takes_hurried: bool,
+}
+
+impl Gathering {
+    /// The core has to get the requests within this time.
+    pub const MS_MAX: u64 = SHARE_MS;
+
+    /// Counts a request in; false = the core has to get it at once.
+    pub fn takes(&mut self, level: AckLevel, bytes: usize, is_hurried: bool) -> bool {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.bytes_left > 0 && level > AckLevel::Memory && (self.takes_hurried || !is_hurried)
+    }
+}
 
 /// The senders that are expected back. Times are milliseconds since boot.
 #[derive(Debug, Default)]
@@ -31,6 +64,8 @@ pub(super) struct Linger {
     /// Requests that were answered, less those that came since.
     expected: usize,
     until_ms: u64,
+    /// Unhurried requests wait until then.
+    shared_until_ms: u64,
 }
 
 impl Linger {
@@ -56,8 +91,17 @@ impl Linger {
         self.expected = self.expected.saturating_sub(1);
     }
 
-    /// When a request that waits since then may go.
-    pub fn ready_at_ms(&self, since_ms: u64) -> u64 {
+    /// Requests whose senders wait went into a proposal.
+    pub fn note_proposal(&mut self, now_ms: u64) {
+        self.shared_until_ms = now_ms + SHARE_MS;
+    }
+
+    /// When requests that wait since then may go.
+    pub fn ready_at_ms(&self, since_ms: u64, is_hurried: bool) -> u64 {
+        let since_ms = match is_hurried {
+            true => since_ms,
+            false => since_ms.max(self.shared_until_ms),
+        };
         match self.expected {
             0 => since_ms,
             _ => since_ms.max(self.until_ms),
@@ -93,6 +137,21 @@ impl<T> Appender<T> {
     /// A write of entries took so long.
     pub fn note_write(&mut self, took_ms: u64) {
         self.linger.note_write(took_ms);
+    }
+
+    /// The last append may wait for those of other senders.
+    pub fn note_unhurried(&mut self) {
+        self.pending.note_unhurried(self.appends);
+    }
+
+    /// Whether further requests would change nothing for now.
+    pub fn gathering(&self, replica: &Replica, disk: &Disk) -> Option<Gathering> {
+        self.pending.strict_since_ms?;
+        let commit_bytes_max = replica.config.site.commit_bytes_max;
+        Some(Gathering {
+            bytes_left: commit_bytes_max.saturating_sub(self.pending.bytes),
+            takes_hurried: disk.is_writing(),
+        })
     }
 
     /// When the next frame is due, or the next proposal for another gateway that leads. `None` =
@@ -147,7 +206,7 @@ impl<T> Appender<T> {
         let since = own.into_iter().chain(others).min()?;
         let lingered = match others {
             Some(_) => since,
-            None => self.linger.ready_at_ms(since),
+            None => self.linger.ready_at_ms(since, self.pending.hurried > 0),
         };
         let ready = match backlog.leads {
             true => lingered.max(disk.wear_mut().ready_at_ms(now.mono_ms, bytes)),

@@ -13,12 +13,16 @@ pub(super) struct QueuedAppend<T> {
     pub(super) sender: Sender<T>,
     pub(super) bytes: usize,
     pub(super) since_ms: u64,
+    /// It does not wait for other senders.
+    pub(super) is_hurried: bool,
 }
 
 /// Appends that are not in a frame yet.
 pub(super) struct AppendQueue<T> {
     pub(super) queue: VecDeque<QueuedAppend<T>>,
     pub(super) bytes: usize,
+    /// The number of those that are hurried.
+    pub(super) hurried: usize,
     pub(super) strict_since_ms: Option<u64>,
     pub(super) relaxed_since_ms: Option<u64>,
 }
@@ -28,6 +32,7 @@ impl<T> Default for AppendQueue<T> {
         AppendQueue {
             queue: Default::default(),
             bytes: 0,
+            hurried: 0,
             strict_since_ms: None,
             relaxed_since_ms: None,
         }
@@ -43,13 +48,22 @@ impl<T> AppendQueue<T> {
         };
         since.get_or_insert(waiting.since_ms);
         self.bytes += waiting.bytes;
+        self.hurried += usize::from(waiting.is_hurried);
         self.queue.push_back(waiting);
     }
 
     pub(super) fn pop(&mut self) -> Option<QueuedAppend<T>> {
         let waiting = self.queue.pop_front()?;
         self.bytes -= waiting.bytes;
+        self.hurried -= usize::from(waiting.is_hurried);
         Some(waiting)
+    }
+
+    /// The append of this number may wait for other senders, if it was the last to come in.
+    pub(super) fn note_unhurried(&mut self, number: u64) {
+        if let Some(last) = self.queue.back_mut().filter(|last| last.number == number) {
+            self.hurried -= usize::from(std::mem::take(&mut last.is_hurried));
+        }
     }
 
     /// After some left: who waits longest now.

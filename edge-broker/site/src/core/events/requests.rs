@@ -7,7 +7,7 @@ use edge_log::{TopicId, TopicPartition};
 use crate::core::coordinator::Call;
 use crate::core::leader::{PendingTopics, Planned};
 use crate::core::rpc::{Asker, Requester, UNAVAILABLE};
-use crate::core::{Leader, SiteCore, SiteOp};
+use crate::core::{Gathering, Leader, SiteCore, SiteOp};
 use crate::model::{
     AppendRequest, ClockTrust, Control, LinkUse, LossCause, Now, Refused, Settings, Topic,
     TopicError,
@@ -20,7 +20,18 @@ impl<T> SiteCore<T> {
         self.admit(now, ticket, request);
     }
 
-    /// The same without a number of its own, for a request that overtakes some that have theirs.
+    /// The same for a request that may wait a moment for those of other senders.
+    pub(crate) fn handle_unhurried_append(&mut self, now: Now, ticket: T, request: AppendRequest) {
+        self.handle_append(now, ticket, request);
+        self.appender.note_unhurried();
+    }
+
+    /// Whether further requests would only wait with those in the queue.
+    pub(crate) fn gathering(&self) -> Option<Gathering> {
+        self.appender.gathering(&self.replica, &self.disk)
+    }
+
+    /// Takes an append without a number of its own, because it overtakes some that have theirs.
     pub(crate) fn admit(&mut self, now: Now, ticket: T, request: AppendRequest) {
         let topics = self.leader.as_ref().map(Leader::pending_topics);
         let deleting = topics.map_or(&[][..], PendingTopics::deleting);

@@ -45,3 +45,71 @@ fn nobody_waits_for_a_fast_disk_or_against_the_settings() {
     config.site.commit_interval_ms_max = 0;
     assert_eq!(one_answered_and_four_wait(config, 12).persists.len(), 1);
 }
+
+impl Driver {
+    fn append_unhurried(&mut self, ticket: u32) {
+        let request = AppendRequest::records(vec![(self.tp(), Record::default())], AckLevel::Disk);
+        self.core.handle_unhurried_append(self.now, ticket, request);
+        self.pass(0);
+    }
+}
+
+/// One unhurried request is answered, and two more have come a millisecond after it.
+fn two_unhurried_wait(config: CoreConfig) -> Driver {
+    let mut driver = Driver::new(config);
+    driver.append_unhurried(1);
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 1, "the first one waits for nobody");
+    driver.pass(1);
+    (2..=3).for_each(|ticket| driver.append_unhurried(ticket));
+    driver
+}
+
+#[test]
+fn unhurried_senders_share_commits_that_are_five_ms_apart() {
+    let mut driver = two_unhurried_wait(config());
+    let due = driver.core.deadline_ms(driver.now);
+    assert_eq!(due, Some(driver.now.mono_ms + 4));
+    driver.pass(3);
+    assert!(driver.persists.is_empty());
+    driver.pass(1);
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 2);
+    driver.pass(5);
+    driver.append_unhurried(4);
+    assert_eq!(driver.persists.len(), 1, "after a pause it goes at once");
+}
+
+#[test]
+fn a_hurried_sender_takes_the_unhurried_ones_along_at_once() {
+    let mut driver = two_unhurried_wait(config());
+    driver.append(4, 10);
+    driver.persisted();
+    assert_eq!(driver.outcomes().len(), 3);
+}
+
+#[test]
+fn unhurried_senders_do_not_wait_against_the_settings() {
+    let mut config = config();
+    config.site.commit_interval_ms_max = 0;
+    assert_eq!(two_unhurried_wait(config).persists.len(), 1);
+}
+
+#[test]
+fn the_core_is_spared_only_requests_that_would_wait_anyway() {
+    assert_eq!(Driver::new(config()).core.gathering(), None);
+    let mut driver = two_unhurried_wait(config());
+    let takes = |driver: &Driver, level, bytes, is_hurried| {
+        let mut gathering = driver.core.gathering().unwrap();
+        gathering.takes(level, bytes, is_hurried)
+    };
+    assert!(takes(&driver, AckLevel::Disk, 300, false));
+    assert!(!takes(&driver, AckLevel::Disk, 300, true));
+    assert!(!takes(&driver, AckLevel::Memory, 300, false));
+    driver.pass(4);
+    assert_eq!(driver.core.gathering(), None, "nothing is in the queue");
+    driver.append(4, 10);
+    assert!(takes(&driver, AckLevel::Disk, 300, true));
+    let frame_bytes = config().site.commit_bytes_max;
+    assert!(!takes(&driver, AckLevel::Disk, frame_bytes, true));
+}

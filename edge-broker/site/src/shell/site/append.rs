@@ -15,7 +15,13 @@ impl Site {
 
     /// The same without waiting: `Busy` hands the request back while the queue is full.
     pub fn try_append(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        self.shared().inbox.try_enter(request)
+        self.shared().inbox.try_enter(request, true)
+    }
+
+    /// The same for a sender that has paused by itself. Within 5 ms of the last commit its request
+    /// waits for the rest of that time, and shares the next one with others.
+    pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
+        self.shared().inbox.try_enter(request, false)
     }
 
     /// Waits until all that was handed in before is stored or refused. Later records are in a later
