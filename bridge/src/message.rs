@@ -432,17 +432,22 @@ impl<'r> MqttRecord<'r> {
 }
 
 /// Size of the allocations that messages share. A message that waits keeps all of its allocation in
-/// memory, so they are small. Below 1 KiB `bytes` would make one for each part of a message.
-const SHARED_BYTES: usize = 1 << 10;
+/// memory, so they are small. glibc keeps larger ones in sorted lists, which is slow.
+const SHARED_BYTES: usize = 1000;
 
 /// The messages of records that go the same way, with their positions.
 pub(crate) fn messages_of(
     records: &[(LogPosition, MqttRecord)],
 ) -> impl Iterator<Item = (LogPosition, Message)> {
-    let bytes = records.iter().map(|(_, record)| record.bytes);
-    let mut copies = Copies::sized(bytes.sum::<usize>().min(SHARED_BYTES));
-    let messages = records.iter();
-    messages.filter_map(move |(at, found)| Some((*at, found.copied(&mut copies)?)))
+    let mut left: usize = records.iter().map(|(_, record)| record.bytes).sum();
+    let mut copies = Copies::sized(0);
+    records.iter().filter_map(move |(at, found)| {
+        if copies.0.capacity() < found.bytes {
+            copies = Copies::sized(left.min(SHARED_BYTES).max(found.bytes));
+        }
+        left -= found.bytes;
+        Some((*at, found.copied(&mut copies)?))
+    })
 }
 
 fn copied(record: &RecordView, parcel: u64, copies: &mut Copies) -> Option<Message> {
