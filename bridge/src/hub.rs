@@ -30,6 +30,7 @@ use crate::message::expiry::Expiry;
 use crate::metrics::{BridgeStats, Monitor};
 use crate::qos0::Sequencer;
 use crate::qos0::relay::Relay;
+use crate::read_ahead::Orders;
 use crate::retained::Retained;
 use crate::router::Router;
 use crate::session::SessionStore;
@@ -56,6 +57,7 @@ pub(crate) struct Hub {
     pub(crate) relay: Arc<Relay>,
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
+    pub(crate) orders: Orders,
 }
 
 impl Hub {
@@ -108,6 +110,7 @@ impl Hub {
             relay,
             sequencer,
             sys: Sys::default(),
+            orders: Orders::default(),
         }
     }
 
@@ -123,6 +126,15 @@ impl Hub {
         self.sessions.limits.set(mqtt);
         self.config.set(config);
         self.clients.tell_news();
+    }
+
+    /// Spawns what the gateway cannot do without, on the thread of the connections.
+    pub(crate) fn spawn(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> smol::Task<()> {
+        door::spawn(self.site.vital(name, work))
     }
 
     /// Figures at this moment, but for those of sockets that have not said CONNECT.

@@ -19,5 +19,6 @@ mod produced;
 mod retained;
 mod sessions;
 mod site;
+mod storm;
 mod topics;
 mod will;

@@ -291,7 +291,8 @@ impl<S: Transport> Connection<S> {
             let cursor = self.protocol.cursor();
             let session = self.protocol.session();
             let may_want = |topic: &[u8]| session.may_want(topic);
-            match catch_up.poll_next(&self.hub, &self.mailbox, cursor, may_want, cx) {
+            let (hub, filters) = (&self.hub, || session.filters());
+            match catch_up.poll_next(hub, &self.mailbox, cursor, may_want, filters, cx) {
                 Poll::Pending => break,
                 Poll::Ready(Caught::Delivery(mail)) => self.deliver_live_one(mail),
                 Poll::Ready(Caught::Live) => {

@@ -5,12 +5,14 @@
 //! messages that came meanwhile are in the mailbox, each behind its frame.
 //!
 //! Where the mailbox noted which frames have something, only those are read. Then it is a session
-//! that was away, or one that fell behind before it had caught up.
+//! that was away, or one that fell behind before it had caught up. Such sessions read together
+//! (`walk`).
 //!
 //! QoS 0 comes from the mailbox and not from the log. A record cannot say who had its message live
 //! already, and a mark for that would go to central with it.
 
 mod spool;
+mod walk;
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -19,13 +21,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use edge_site::{
     CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicPartition,
 };
+use smol::future::Boxed;
 
 pub(crate) use self::spool::{SpoolReader, open_from};
 use crate::hub::Hub;
 use crate::message::Delivery;
+use crate::read_ahead::Share;
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::{Mailbox, Standing};
 
@@ -35,8 +40,14 @@ type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
 pub(crate) struct CatchUp {
     /// Records before this one were delivered.
     from: LogPosition,
+    /// None while it reads, and until it is needed.
     reader: Option<FrameReader>,
     reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
+    /// The next frames, as a walk for several sessions will bring them or has brought them.
+    order: Option<Boxed<Option<Share>>>,
+    share: Option<Share>,
+    /// Up to this frame it reads by itself, because a walk brought nothing.
+    alone_until: u64,
     /// A piece of a frame.
     found: VecDeque<Delivery>,
     found_bytes: usize,
@@ -54,6 +65,12 @@ const SPARSE_BYTES: usize = 16 << 10;
 const PIECE_BYTES_MAX: usize = 256 << 10;
 /// The same while memory is short.
 const PIECE_BYTES_MIN: usize = 16 << 10;
+
+/// Spans of the backlog in one order, and the filters of a session that may order.
+const ORDER_SPANS_MAX: usize = 16;
+const ORDER_FILTERS_MAX: usize = 32;
+/// Frames that a session reads by itself after an order was in vain.
+const ALONE_FRAMES: u64 = 16;
 
 /// Between two tries to read a store that fails.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -96,6 +113,9 @@ impl CatchUp {
             from,
             reader: Some(reader_at(hub, from, READ_BYTES)),
             reading: None,
+            order: None,
+            share: None,
+            alone_until: 0,
             found: VecDeque::new(),
             found_bytes: 0,
             passed: from.frame.saturating_sub(1),
@@ -108,12 +128,14 @@ impl CatchUp {
     /// `cursor`: the oldest frame with something that is with the client and not acknowledged.
     /// `may_want`: false for topics that the session has no filter for. Asking all subscriptions
     /// takes ten times as long, and a frame may hold a thousand messages for a thousand clients.
-    pub(crate) fn poll_next(
+    /// `filters`: those of the session. Without any, as for a group, it reads by itself.
+    pub(crate) fn poll_next<'f, F: ExactSizeIterator<Item = &'f Bytes>>(
         &mut self,
         hub: &Arc<Hub>,
         mailbox: &Mailbox,
         cursor: Option<u64>,
         may_want: impl Fn(&[u8]) -> bool,
+        filters: impl Fn() -> F,
         cx: &mut Context,
     ) -> Poll<Caught> {
         loop {
@@ -126,11 +148,12 @@ impl CatchUp {
             if let Some(caught) = self.look_up(hub, mailbox, cursor) {
                 return Poll::Ready(caught);
             }
-            if let Some(pause) = &mut self.pause {
-                std::task::ready!(Pin::new(pause).poll(cx));
-                self.pause = None;
+            std::task::ready!(self.poll_pause(cx));
+            self.place_order(hub, mailbox, filters());
+            if std::task::ready!(self.poll_share(hub, mailbox, cx)) {
+                continue;
             }
-            match std::task::ready!(self.poll_frame(cx)) {
+            match std::task::ready!(self.poll_frame(hub, cx)) {
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
                 Err(FrameReadError::Gone { mut partitions }) => {
                     partitions.retain(|gone| !hub.sessions.has_counted(mailbox, gone.topic));
@@ -142,6 +165,78 @@ impl CatchUp {
                 }
             }
         }
+    }
+
+    fn poll_pause(&mut self, cx: &mut Context) -> Poll<()> {
+        if let Some(pause) = &mut self.pause {
+            std::task::ready!(Pin::new(pause).poll(cx));
+            self.pause = None;
+        }
+        Poll::Ready(())
+    }
+
+    /// Orders the next frames of the backlog, unless it has them or has to read them itself.
+    fn place_order<'f>(
+        &mut self,
+        hub: &Arc<Hub>,
+        mailbox: &Mailbox,
+        filters: impl ExactSizeIterator<Item = &'f Bytes>,
+    ) {
+        self.share.take_if(|share| share.until <= self.passed);
+        let is_in_frame = self.from > LogPosition::start_of(self.passed + 1)
+            || self.reader.as_ref().is_some_and(FrameReader::is_midway);
+        let is_served = self.share.is_some() || self.order.is_some() || self.reading.is_some();
+        let may_order = (1..=ORDER_FILTERS_MAX).contains(&filters.len());
+        let is_alone = self.passed < self.alone_until || !may_order;
+        if is_in_frame || is_served || is_alone || mailbox.is_memory_short() {
+            return;
+        }
+        // A subscription that is made from now on gets nothing of these frames.
+        let dispatched = hub.subscriptions.next_frame().saturating_sub(1);
+        let contents = mailbox.lock();
+        let spans = contents.backlog.spans_until(dispatched);
+        let spans: Vec<_> = spans.take(ORDER_SPANS_MAX).collect();
+        if contents.standing == Standing::Noted && !spans.is_empty() {
+            drop(contents);
+            let filters = filters.cloned().collect();
+            self.order = Some(walk::order(hub, mailbox.id, filters, spans));
+        }
+    }
+
+    /// Takes the next frame out of its share, or passes those before it. False = it has no share.
+    fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
+        if let Some(order) = &mut self.order {
+            let share = std::task::ready!(order.as_mut().poll(cx));
+            (self.order, self.share) = (None, share.filter(|share| share.until > self.passed));
+            if self.share.is_none() {
+                self.alone_until = self.passed + ALONE_FRAMES;
+            }
+        }
+        let Some(mut share) = self.share.take() else {
+            return Poll::Ready(false);
+        };
+        let (frame, table) = (self.passed + 1, hub.site.topics());
+        while let Some((at, delivery)) = share.pop_until(frame) {
+            let topic = at.partition.topic;
+            if at.frame < frame || mailbox.lock().is_repeat(&delivery) {
+                // The backlog does not have that frame, or the client has had the message.
+            } else if table.by_id(topic).is_some() {
+                self.add_found(delivery);
+            } else if !hub.sessions.has_counted(mailbox, topic) {
+                count_deleted(hub, at.partition);
+            }
+        }
+        self.passed = match self.found.is_empty() {
+            true => share.next_frame().map_or(share.until, |next| next - 1),
+            false => frame,
+        };
+        (self.share, self.reader) = (Some(share), None);
+        Poll::Ready(true)
+    }
+
+    /// Forgets what was read ahead for subscriptions that may have ended.
+    pub(crate) fn forget_share(&mut self) {
+        (self.order, self.share) = (None, None);
     }
 
     fn add_found(&mut self, delivery: Delivery) {
@@ -224,8 +319,13 @@ impl CatchUp {
 
     fn poll_frame(
         &mut self,
+        hub: &Hub,
         cx: &mut Context,
     ) -> Poll<Result<Arc<CommittedFrame>, FrameReadError>> {
+        if self.reader.is_none() && self.reading.is_none() {
+            let from = self.from.max(LogPosition::start_of(self.passed + 1));
+            self.reader = Some(reader_at(hub, from, SPARSE_BYTES));
+        }
         if let Some(reader) = &mut self.reader
             && let Some(frame) = reader.try_next()
         {
@@ -266,9 +366,7 @@ impl CatchUp {
                 contents.count_backlog();
                 let next = contents.backlog.first();
                 if let Some(next) = next.filter(|next| *next > self.passed + 1) {
-                    self.passed = next - 1;
-                    let from = self.from.max(LogPosition::start_of(next));
-                    self.reader = Some(reader_at(hub, from, SPARSE_BYTES));
+                    (self.passed, self.reader, self.reading) = (next - 1, None, None);
                 }
                 next.is_none()
             }

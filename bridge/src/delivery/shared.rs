@@ -42,7 +42,7 @@ pub(crate) fn join(
     if group.attach(mailbox, subscription, access, protocol.window()) {
         hub.sessions.attach(&group.mailbox, None);
         let work = distribute(hub.clone(), group);
-        hub.site.spawn("shared subscription", work).detach();
+        hub.spawn("shared subscription", work).detach();
     }
 }
 
@@ -201,7 +201,14 @@ fn read_on(
     cx: &mut Context,
 ) -> bool {
     let Some(reading) = catch_up else { return true };
-    match reading.poll_next(hub, &group.mailbox, group.cursor(), |_| true, cx) {
+    match reading.poll_next(
+        hub,
+        &group.mailbox,
+        group.cursor(),
+        |_| true,
+        std::iter::empty,
+        cx,
+    ) {
         Poll::Pending => return false,
         Poll::Ready(Caught::Delivery(mail)) => _ = group.give(&mail),
         Poll::Ready(Caught::Live) => *catch_up = None,

@@ -159,6 +159,12 @@ impl Backlog {
         self.spans.front().map(|span| span.from)
     }
 
+    /// The first and the last frame of each span, up to this frame.
+    pub(crate) fn spans_until(&self, frame: u64) -> impl Iterator<Item = (u64, u64)> {
+        let spans = self.spans.iter().take_while(move |span| span.from <= frame);
+        spans.map(move |span| (span.from, span.to.min(frame)))
+    }
+
     /// Everything up to this frame is with the client.
     pub(crate) fn pass(&mut self, frame: u64) {
         while let Some(first) = self.spans.front_mut().filter(|first| first.from <= frame) {

@@ -58,8 +58,9 @@ fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
         let mut catch_up = CatchUp::new(&hub, LogPosition::start_of(1));
         let (mut got, mut held_bytes_max) = (Vec::new(), 0);
         loop {
-            let next =
-                std::future::poll_fn(|cx| catch_up.poll_next(&hub, &mailbox, None, |_| true, cx));
+            let next = std::future::poll_fn(|cx| {
+                catch_up.poll_next(&hub, &mailbox, None, |_| true, std::iter::empty, cx)
+            });
             match smol::block_on(next) {
                 Caught::Delivery(mail) => got.push(mail.message.publish.payload.clone()),
                 Caught::Live => break,

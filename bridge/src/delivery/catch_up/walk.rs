@@ -1,0 +1,253 @@
+//! One walk over the log for all sessions that come back together.
+//!
+//! A frame may hold a thousand messages for a thousand sessions. If each of them unpacked it, the
+//! cost would grow with the square of their number. So a session orders the next frames of its
+//! backlog, and one task reads each frame once for all the orders that wait.
+//!
+//! ```text
+//! a orders    7     12       40          a walk reads 7, 8, 12 and 13, and is full then
+//! b orders    7  8      13               a and b get their shares up to 13, and order again
+//! c orders                   40   41     c waits for the next walk
+//! ```
+//! A share is only a read ahead: the session's place moves when it takes messages out of it.
+//! Whatever is unusual about a frame ends the walk, and its sessions read that frame themselves:
+//! an error, a gap, the commit of a transaction, or more messages than may be in memory.
+
+use std::collections::{BinaryHeap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::{Trie, lock};
+use edge_site::{CommittedFrame, FrameReader, Held, LogPosition, TopicPartition};
+use smol::future::{Boxed, yield_now};
+
+use super::{PIECE_BYTES_MAX, READ_BYTES, SPARSE_BYTES};
+use crate::hub::Hub;
+use crate::message::MqttRecord;
+use crate::read_ahead::{Order, Share};
+use crate::router::DecodedBatch;
+
+/// A walk ends when it has read or found so much. It gives up a frame at twice that.
+const WALK_BYTES_MAX: usize = 4 << 20;
+/// The same as a part of the memory of the doors.
+const WALK_PART: usize = 16;
+/// A frame counts as so many bytes beside its batches.
+const FRAME_BYTES: usize = 256;
+/// From so many wanted frames in a row on, the log is read in large pieces.
+const DENSE_FRAMES: u64 = 16;
+
+/// Orders the messages for these filters in these spans of frames, which are dispatched already.
+pub(super) fn order(
+    hub: &Arc<Hub>,
+    session: u64,
+    filters: Vec<Bytes>,
+    spans: Vec<(u64, u64)>,
+) -> Boxed<Option<Share>> {
+    let (answer, share) = smol::channel::bounded(1);
+    let mut waiting = lock(&hub.orders.0);
+    waiting.orders.push(Order {
+        session,
+        filters,
+        spans,
+        answer,
+    });
+    if !std::mem::replace(&mut waiting.is_walking, true) {
+        hub.spawn("reading for sessions", serve(hub.clone()))
+            .detach();
+    }
+    Box::pin(async move { share.recv().await.ok() })
+}
+
+/// Walks until no order is left. The walks begin in turn at the earliest frame, so that latecomers
+/// catch up with the others, and at the oldest order, so that none waits for ever.
+async fn serve(hub: Arc<Hub>) {
+    for is_oldest_first in [false, true].into_iter().cycle() {
+        let mut orders = {
+            let mut waiting = lock(&hub.orders.0);
+            waiting.orders.retain(|order| !order.answer.is_closed());
+            waiting.is_walking = !waiting.orders.is_empty();
+            std::mem::take(&mut waiting.orders)
+        };
+        let Some(oldest) = orders.first() else { return };
+        let from = if is_oldest_first { oldest.first() } else { 0 };
+        let mut walk = Walk::new(&hub, &orders, from);
+        let end = walk.run().await;
+        let mut shares = walk.shares.into_iter();
+        orders.retain(|order| {
+            let is_reached = (from..=end.reached).contains(&order.first());
+            if let Some(mut share) = shares.next().filter(|_| is_reached) {
+                share.end_before(end.unread);
+                let _ = order.answer.try_send(share);
+            }
+            !is_reached
+        });
+        lock(&hub.orders.0).orders.splice(..0, orders);
+        // The sessions take their shares and order again.
+        yield_now().await;
+    }
+}
+
+/// The end of a walk.
+struct End {
+    /// Orders that begin behind this frame had no turn.
+    reached: u64,
+    /// The first frame that was not read to its end.
+    unread: u64,
+}
+
+struct Walk<'a> {
+    hub: &'a Hub,
+    orders: &'a [Order],
+    /// One for each order.
+    shares: Vec<Share>,
+    /// The spans that have not begun, each with the number of its order. The next one is last.
+    ahead: Vec<(u64, u64, usize)>,
+    /// The last frames of the spans that have begun.
+    begun: BinaryHeap<(u64, usize)>,
+    /// The filters of the orders that have begun, by the numbers of these.
+    filters: Trie<()>,
+    read_bytes: usize,
+    found_bytes: usize,
+    bytes_max: usize,
+}
+
+impl<'a> Walk<'a> {
+    /// For the orders that begin at this frame or later.
+    fn new(hub: &'a Hub, orders: &'a [Order], from: u64) -> Walk<'a> {
+        let doors = hub.site.memory().doors();
+        let (mut shares, mut ahead) = (Vec::new(), Vec::new());
+        for (number, order) in orders.iter().enumerate() {
+            shares.push(Share {
+                until: order.spans.last().map_or(0, |(_, to)| *to),
+                found: VecDeque::new(),
+                held: Held::of(doors),
+            });
+            if order.first() >= from {
+                ahead.extend(order.spans.iter().map(|(from, to)| (*from, *to, number)));
+            }
+        }
+        ahead.sort_unstable_by(|one, other| other.cmp(one));
+        Walk {
+            hub,
+            orders,
+            shares,
+            ahead,
+            begun: BinaryHeap::new(),
+            filters: Trie::default(),
+            read_bytes: 0,
+            found_bytes: 0,
+            bytes_max: WALK_BYTES_MAX.min(doors.bytes_max() / WALK_PART).max(1),
+        }
+    }
+
+    async fn run(&mut self) -> End {
+        let (mut unread, mut reader) = (0, None::<FrameReader>);
+        while self.read_bytes.max(self.found_bytes) < self.bytes_max {
+            let Some((next, last)) = self.wanted_from(unread) else {
+                return End::before(u64::MAX);
+            };
+            let is_dense = last >= next + DENSE_FRAMES;
+            let frames = reader.take().filter(|frames| frames.next_index() >= next);
+            let frames =
+                frames.unwrap_or_else(|| self.hub.site.frames(Some(next)).read_committed());
+            let frames = frames.reading(if is_dense { READ_BYTES } else { SPARSE_BYTES });
+            let frames = reader.insert(frames);
+            let frame = match frames.next_committed().await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => return End::before(u64::MAX),
+                Err(_) => return End::at(next),
+            };
+            if frames.is_midway() || !self.take(&frame, frames.own_parcel()) {
+                return End::at(frame.index);
+            }
+            unread = frame.index + 1;
+            yield_now().await;
+        }
+        End::before(unread)
+    }
+
+    /// The first and the last of the next frames in a row that somebody wants.
+    fn wanted_from(&mut self, frame: u64) -> Option<(u64, u64)> {
+        self.begin_until(frame);
+        while let Some(&(last, number)) = self.begun.peek() {
+            if last.min(self.shares[number].until) >= frame {
+                return Some((frame, last));
+            }
+            self.begun.pop();
+        }
+        while let Some(&(first, last, number)) = self.ahead.last() {
+            if self.shares[number].until >= first {
+                return Some((first, last));
+            }
+            self.ahead.pop();
+        }
+        None
+    }
+
+    fn begin_until(&mut self, frame: u64) {
+        while let Some((first, last, number)) = self.ahead.pop_if(|span| span.0 <= frame) {
+            self.begun.push((last, number));
+            let order = &self.orders[number];
+            for filter in order.filters.iter().filter(|_| first == order.first()) {
+                self.filters.insert(filter, number as u64, ());
+            }
+        }
+    }
+
+    /// Adds the messages of a frame to the shares. False = they are too many.
+    fn take(&mut self, frame: &CommittedFrame, parcel: u64) -> bool {
+        self.begin_until(frame.index);
+        let (hub, start) = (self.hub, LogPosition::start_of(frame.index));
+        let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
+        let is_open =
+            |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
+        let batches = frame.batches.iter().map(|(_, batch)| batch.bytes().len());
+        self.read_bytes += FRAME_BYTES + batches.sum::<usize>();
+        let mut numbers = Vec::new();
+        for (first, batch) in frame.batches_from(start, is_open) {
+            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
+            for (at, record) in opened.of_parcel(parcel).messages(false) {
+                let found = |number, _: &()| numbers.push(number as usize);
+                self.filters.matches(&record.topic, found);
+                numbers.drain(..).for_each(|it| self.add(it, at, &record));
+                if self.found_bytes > 2 * self.bytes_max {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    fn add(&mut self, number: usize, at: LogPosition, record: &MqttRecord) {
+        let (share, session) = (&mut self.shares[number], self.orders[number].session);
+        let last = share.found.back().and_then(|last| last.position);
+        // Two filters of a session may match.
+        if at.frame > share.until || last == Some(at) {
+            return;
+        }
+        // It rather ends between two frames, where nothing was found in vain.
+        let is_new_frame = last.is_none_or(|last| last.frame < at.frame);
+        if share.held.bytes() >= PIECE_BYTES_MAX >> u8::from(is_new_frame) {
+            return share.end_before(at.frame);
+        }
+        if let Some(delivery) = self.hub.subscriptions.delivery_for(session, at, record) {
+            self.found_bytes += delivery.bytes();
+            share.held.set(share.held.bytes() + delivery.bytes());
+            share.found.push_back(delivery);
+        }
+    }
+}
+
+impl End {
+    /// Everything before this frame is read.
+    fn before(unread: u64) -> End {
+        let reached = unread.saturating_sub(1);
+        End { reached, unread }
+    }
+
+    /// This frame is left to its sessions.
+    fn at(unread: u64) -> End {
+        let reached = unread;
+        End { reached, unread }
+    }
+}
