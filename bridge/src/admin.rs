@@ -141,7 +141,7 @@ impl Bridge {
             let topics = page.found.into_iter().map(|(topic, _)| topic);
             // All of a page at once: they share few writes.
             let clearing: Vec<_> = topics
-                .map(|topic| smol::spawn(clear(hub.clone(), topic)))
+                .map(|topic| door::spawn(clear(hub.clone(), topic)))
                 .collect();
             for one in clearing {
                 one.await?;
@@ -197,7 +197,7 @@ impl Bridge {
             if let Some(will) = will {
                 let hub = hub.clone();
                 let work = async move { publish::send_will(&hub, will, &client_id).await };
-                smol::spawn(work).detach();
+                door::spawn(work).detach();
             }
         }
         concerned

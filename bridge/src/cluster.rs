@@ -54,7 +54,7 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
                 (_, Some(_)) => {}
                 (SessionMove::Given, _) if was_awaited => {}
                 (SessionMove::Wanted { by, ends }, _) => {
-                    smol::spawn(give(hub.clone(), client_id, by, ends)).detach();
+                    door::spawn(give(hub.clone(), client_id, by, ends)).detach();
                 }
                 _ => hub.sessions.claims.invalidate(&client_id),
             }
@@ -126,7 +126,7 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
                 hub.wills.forget(&client_id);
             }
         };
-        smol::spawn(send).detach();
+        door::spawn(send).detach();
     }
 }
 
@@ -225,7 +225,7 @@ pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let absent = silent.chain([0]).map(|id| (id, members.changed_index));
     let absent: Absent = absent.collect();
     for (gone, _) in absent.difference(known) {
-        smol::spawn(take_care(hub.clone(), *gone)).detach();
+        door::spawn(take_care(hub.clone(), *gone)).detach();
     }
     *known = absent;
 }

@@ -33,7 +33,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
 use door::wall_ms;
-use edge_site::{Held, LossCause, Pressure, Ticket, TryAppendError};
+use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError};
 use smol::io::{AsyncRead, AsyncWrite};
 
 use self::ack_wait::AckWait;
@@ -90,6 +90,8 @@ pub(crate) struct Connection<S> {
     blocked: Blocked,
     under_way: VecDeque<UnderWay>,
     under_way_bytes: usize,
+    /// When the client connected, or its last append had its outcome.
+    answered_ms: u64,
     ack_wait: VecDeque<AckWait>,
     catch_up: Option<Box<CatchUp>>,
     spool: Option<Box<SpoolReader>>,
@@ -121,6 +123,11 @@ const READ_BYTES: usize = 64 << 10;
 /// Publishes gathered before they are handed on, though more are here.
 const GATHER_BYTES_MAX: usize = 512 << 10;
 
+/// A client that sends nothing for so long after an answer was not waiting for it. Its next message
+/// may wait a few milliseconds for a commit with those of others. A loop of requests and replies
+/// must not pass for such a pause because of that wait, so this is several times as long.
+const UNHURRIED_MS: u64 = 20;
+
 type Polled = Result<bool, Close>;
 
 fn lost() -> Close {
@@ -140,6 +147,7 @@ impl<S: Transport> Connection<S> {
         Box::new(Connection {
             kept: Held::of(hub.site.memory().kept()),
             permits: None,
+            answered_ms: hub.monitor.now_ms(),
             hub,
             stream,
             protocol,
@@ -378,6 +386,7 @@ impl<S: Transport> Connection<S> {
             Step::Unsubscribe(filters) => {
                 let subscriptions = &self.hub.subscriptions;
                 subscriptions.remove(self.mailbox.id, filters.iter());
+                self.catch_up.iter_mut().for_each(|it| it.forget_share());
                 let sessions = &self.hub.sessions;
                 sessions.leave_groups(self.mailbox.id, filters.iter());
                 filters
@@ -448,7 +457,7 @@ impl<S: Transport> Connection<S> {
         {
             progress = true;
             let sent = batch.sent;
-            match self.hub.site.try_append(batch.request) {
+            match self.try_append(now_ms, batch.request) {
                 Ok(ticket) => self.under_way(ticket, sent),
                 // Only QoS 0 is in it: it is shed rather than waited for.
                 Err(TryAppendError::Busy(_)) if sent.append.is_none() => {
@@ -471,6 +480,14 @@ impl<S: Transport> Connection<S> {
             }
         }
         Ok(progress)
+    }
+
+    fn try_append(&self, now_ms: u64, request: AppendRequest) -> Result<Ticket, TryAppendError> {
+        let has_paused = self.under_way.is_empty() && now_ms >= self.answered_ms + UNHURRIED_MS;
+        match has_paused {
+            true => self.hub.site.try_append_unhurried(request),
+            false => self.hub.site.try_append(request),
+        }
     }
 
     fn under_way(&mut self, ticket: Ticket, mut sent: Sent) {
@@ -522,6 +539,7 @@ impl<S: Transport> Connection<S> {
         let Some(append) = sent.append else {
             return Ok(());
         };
+        self.answered_ms = now_ms;
         let first_refused = match &outcome {
             Err(refused) => Some(refused),
             Ok(appended) => appended.refused.first().map(|one| &one.why),

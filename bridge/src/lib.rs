@@ -30,6 +30,7 @@ mod poll;
 mod protocol;
 mod publish;
 mod qos0;
+mod read_ahead;
 mod reload;
 mod retained;
 mod router;
@@ -151,7 +152,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     hub.wills.load(false).await;
     let has_spool = Arc::new(door::Signal::default());
     let dispatcher = delivery::dispatcher::run(hub.clone(), frames, has_spool.clone());
-    let dispatcher = hub.site.spawn("dispatcher", dispatcher);
+    let dispatcher = hub.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, asked).await;
     within(LOOK_BACK_TIMEOUT, hub.sessions.look_back(committed)).await;
     within(SPOOL_TIMEOUT, has_spool.given()).await;
@@ -173,18 +174,18 @@ impl BridgeConfig {
 
 /// Work that goes on beside the connections.
 fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
-    let (site, own) = (&hub.site, || hub.clone());
+    let own = || hub.clone();
     let (shared, retained) = (own(), hub.retained.clone());
     let release = async move { shared.sequencer.release_overdue().await };
     let maintain = async move { retained.maintain().await };
     vec![
-        site.spawn("bridge's housekeeping", keep_house(own())),
-        site.spawn("delivery of messages that waited", release),
-        site.spawn("upkeep of retained messages", maintain),
-        site.spawn("counting of waiting messages", look_back(own(), committed)),
-        site.spawn("moves of sessions", cluster::follow(own())),
-        site.spawn("check of sessions", cluster::reconcile(own())),
-        site.spawn("founding of a site", cluster::announce(own())),
+        hub.spawn("bridge's housekeeping", keep_house(own())),
+        hub.spawn("delivery of messages that waited", release),
+        hub.spawn("upkeep of retained messages", maintain),
+        hub.spawn("counting of waiting messages", look_back(own(), committed)),
+        hub.spawn("moves of sessions", cluster::follow(own())),
+        hub.spawn("check of sessions", cluster::reconcile(own())),
+        hub.spawn("founding of a site", cluster::announce(own())),
     ]
 }
 
@@ -195,7 +196,7 @@ async fn create_topics(hub: &Arc<Hub>) {
     let hub = hub.clone();
     let created = async move {
         if is_shared {
-            smol::spawn(cluster::create_topics(hub.clone())).detach();
+            door::spawn(cluster::create_topics(hub.clone())).detach();
         }
         for name in hub.router.routes().fixed_topics() {
             let mut prepared = hub.router.prepare_topic(name).await;
@@ -209,7 +210,7 @@ async fn create_topics(hub: &Arc<Hub>) {
     };
     match is_shared {
         // Only a leader makes topics, and the door does not wait for one.
-        true => smol::spawn(created).detach(),
+        true => door::spawn(created).detach(),
         false => created.await,
     }
 }
@@ -243,7 +244,7 @@ async fn keep_house(hub: Arc<Hub>) {
         cluster::look_for_absent(&hub, &mut absent);
         let wills = hub.sessions.tick().into_iter().chain(hub.wills.take_due());
         for (client_id, will) in wills {
-            smol::spawn(send_due_will(hub.clone(), client_id, will)).detach();
+            door::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
         cluster::send_deferred_wills(&hub);
     }

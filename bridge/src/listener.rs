@@ -73,7 +73,7 @@ pub(crate) async fn accept(
             let address = peer.address;
             // Greeting takes a moment and much room, serving takes long and little.
             let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), seat));
-            smol::spawn(serve(address, greeting, held)).detach();
+            door::spawn(serve(address, greeting, held)).detach();
         }
     };
     match socket {

@@ -67,7 +67,7 @@ impl Bridge {
         };
         self.listeners.commit(plan, |listener, socket| {
             let accept = listener::accept(self.hub.clone(), socket, listener, alive.clone());
-            self.hub.site.spawn("MQTT listener", accept)
+            self.hub.spawn("MQTT listener", accept)
         });
     }
 }

@@ -6,6 +6,7 @@
 
 mod disk_full;
 mod full_leader;
+mod light;
 mod other_user;
 mod read_only;
 mod small_disk;

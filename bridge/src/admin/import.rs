@@ -95,7 +95,7 @@ impl Bridge {
         // All at once, so that they share few writes.
         let adopting = sessions.into_iter().map(|(client, kept)| {
             let hub = hub.clone();
-            smol::spawn(async move { session(&hub, client, kept).await })
+            door::spawn(async move { session(&hub, client, kept).await })
         });
         let adopting: Vec<_> = adopting.collect();
         let mut outcomes = Vec::with_capacity(adopting.len());

@@ -65,7 +65,7 @@ async fn await_log(hub: &Hub) {
 
 async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {
     for some in clients.chunks(CHECKED_AT_ONCE) {
-        let spawn = |client_id: &Bytes| smol::spawn(check(hub.clone(), client_id.clone(), round));
+        let spawn = |client_id: &Bytes| door::spawn(check(hub.clone(), client_id.clone(), round));
         for task in some.iter().map(spawn).collect::<Vec<_>>() {
             task.await;
         }

@@ -306,7 +306,7 @@ impl<S> Drop for Connection<S> {
                  panic says where; what was not acknowledged has to be sent again",
                 name(&left.client_id)
             );
-            smol::spawn(left.settle()).detach();
+            door::spawn(left.settle()).detach();
         }
     }
 }

@@ -63,7 +63,7 @@ impl<S: Transport> Connection<S> {
         }
         let will = self.protocol.take_will()?;
         let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
-        Some(smol::spawn(async move {
+        Some(door::spawn(async move {
             send_will(&hub, will, &client_id).await;
         }))
     }

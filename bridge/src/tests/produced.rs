@@ -58,6 +58,11 @@ fn a_header_or_a_route_brings_a_record_to_subscribers_here_and_away() {
     for id in ["away", "away over a restart"] {
         door.subscribe_and_leave(id, "#", 1);
     }
+    // A message that the log has before it knows that the client left counts as a repeat.
+    while door.bridge.hub.sessions.counts().1 < 2 {
+        std::thread::yield_now();
+    }
+    live.expect_alive();
     let late = record(None, "2", &[("trace", b"7"), ("mqtt.topic", b"b")]);
     let quick = record(None, "3", &[("mqtt.qos", b"0"), ("mqtt.topic", b"c")]);
     let plain = record(Some("a/b"), "only for Kafka", &[]);

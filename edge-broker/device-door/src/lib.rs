@@ -137,7 +137,7 @@ async fn open(
     listeners::listen(&door, &all, bound);
     let mut lines = serial::Lines::default();
     lines.complete(&door);
-    let commands = site.spawn("commands for devices", commands.follow());
+    let commands = door::spawn(site.vital("commands for devices", commands.follow()));
     Ok(Devices {
         door,
         listeners: all,

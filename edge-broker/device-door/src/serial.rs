@@ -51,7 +51,7 @@ impl Lines {
         for line in settings.serial.iter().filter(is_missing) {
             self.started += 1;
             let serve = serve(door.clone(), self.started, line.clone());
-            let task = door.site.spawn("serial line", serve);
+            let task = door::spawn(door.site.vital("serial line", serve));
             self.served.push((line.clone(), task));
         }
     }

@@ -20,13 +20,15 @@ pub fn notify(state: &str) {
 }
 
 /// Tells the watchdog every second that the gateway lives, but only while the threads of the site
-/// turn. When one hangs for longer than `WatchdogSec=`, systemd starts the gateway anew.
+/// and of the doors turn. When one hangs for longer than `WatchdogSec=`, systemd starts the gateway
+/// anew.
 pub async fn feed_watchdog(site: Site) {
     if env::var_os("WATCHDOG_USEC").is_none() {
         return;
     }
     loop {
         site.turned().await;
+        door::spawn(async {}).await;
         notify("WATCHDOG=1");
     }
 }

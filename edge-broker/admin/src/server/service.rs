@@ -124,7 +124,7 @@ async fn route(
     }
     let board = &state.dashboard;
     match (door, name) {
-        (_, "/health") => Ok(lamp(app.health())),
+        (_, "/health") => Ok(lamp(health(app).await)),
         (_, "/ready") => Ok(lamp(app.ready().await)),
         (_, "/metrics") => Ok(metrics(app).await),
         (_, path::STATUS) => ok(&app.report().await),
@@ -169,6 +169,12 @@ async fn metrics(app: &App) -> Response<Body> {
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let body = crate::metrics::body(&app.report().await, app.kafka.metrics()).await;
     respond(StatusCode::OK, OPEN_METRICS, body)
+}
+
+/// There is no answer while the thread of the doors hangs.
+async fn health(app: &App) -> Result<(), String> {
+    door::spawn(async {}).await;
+    app.health()
 }
 
 /// `/health` and `/ready`: a word for people, a status for machines.
