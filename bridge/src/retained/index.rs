@@ -12,15 +12,15 @@
 //! topics behind them are remembered until then: an older message does not bring them back.
 //! In a site they are remembered for longer, because such a message may still be in a spool.
 
+mod search;
 mod spooled;
 mod stamp;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use door::filter_matches;
 use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
@@ -453,16 +453,10 @@ impl RetainedIndex {
         after: Option<&Bytes>,
         limits: &PageLimits,
     ) -> Page {
-        let prefix = literal_prefix(filter);
-        let from = match after {
-            Some(topic) => Bound::Excluded(&topic[..]),
-            None => Bound::Included(prefix),
-        };
-        let from = self.entries.range::<[u8], _>((from, Bound::Unbounded));
-        let from = from.take_while(|(topic, _)| topic.starts_with(prefix));
+        let from = search::candidates(&self.entries, filter, after.map(|topic| &topic[..]));
         let mut page = Page::default();
-        for (looked_at, (topic, entry)) in (1..).zip(from) {
-            if filter_matches(filter, topic)
+        for (looked_at, (topic, entry, matches)) in (1..).zip(from) {
+            if matches
                 && let Some(source) = entry.source(self.spooled.get(topic), moment, self.append)
             {
                 page.topic_bytes += topic.len();
@@ -532,16 +526,6 @@ impl Entry {
         let logged = self.logged.as_ref()?;
         let is_retained = logged.is_message && logged.since <= moment;
         is_retained.then_some(Source::Logged(logged.offset))
-    }
-}
-
-/// The text that every topic that matches begins with.
-fn literal_prefix(filter: &[u8]) -> &[u8] {
-    match filter.iter().position(|b| matches!(b, b'+' | b'#')) {
-        // `a/#` also matches `a`.
-        Some(at) if filter[at] == b'#' => filter[..at].strip_suffix(b"/").unwrap_or(&filter[..at]),
-        Some(at) => &filter[..at],
-        None => filter,
     }
 }
 
