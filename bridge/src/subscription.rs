@@ -310,8 +310,8 @@ impl Subscriptions {
     ) -> Vec<Receiver> {
         let mut all: Vec<Receiver> = Vec::new();
         let tree = self.tree();
-        tree.subscribers.matches(topic, |session, subscriber| {
-            if only.is_some_and(|only| only != session) || !wants(subscriber) {
+        let add = |session, subscriber: &Subscriber| {
+            if !wants(subscriber) {
                 return;
             }
             let Some(mailbox) = tree.mailboxes.get(&session) else {
@@ -326,7 +326,11 @@ impl Subscriptions {
                 retain_as_published: subscriber.retain_as_published,
                 subscription_ids: subscriber.subscription_id.into_iter().collect(),
             });
-        });
+        };
+        match only {
+            Some(session) => tree.subscribers.matches_of(session, topic, add),
+            None => tree.subscribers.matches(topic, add),
+        }
         drop(tree);
         if all.len() > 1 {
             merge_overlapping(&mut all);

@@ -4,7 +4,7 @@
 //! visits a node at most once, so that it costs what matches, not what is subscribed. Nodes without
 //! subscriptions are given back. Pure: what a subscription is, is the caller's business (`V`).
 
-mod node;
+pub(crate) mod node;
 
 use self::node::{Levels, Node, behind, first_level};
 use crate::fits;
@@ -62,6 +62,22 @@ impl<V> Trie<V> {
 
     /// Calls `found` for each subscription that matches the topic.
     pub fn matches<'a>(&'a self, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
+        self.lists(topic, |list| {
+            list.iter().for_each(|(id, value)| found(*id, value));
+        });
+    }
+
+    /// The same for the subscriptions with one id, however many others have the same filters.
+    pub fn matches_of<'a>(&'a self, id: u64, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
+        self.lists(topic, |list| {
+            if let Ok(at) = list.binary_search_by_key(&id, |(id, _)| *id) {
+                found(id, &list[at].1);
+            }
+        });
+    }
+
+    /// Calls `found` with the subscriptions of each filter that matches the topic.
+    fn lists<'a>(&'a self, topic: &[u8], mut found: impl FnMut(&'a [(u64, V)])) {
         if self.len == 0 {
             return;
         }
@@ -111,17 +127,17 @@ fn visit<'a, V>(
     node: &'a Node<V>,
     levels: Levels,
     wildcards: bool,
-    found: &mut impl FnMut(u64, &'a V),
+    found: &mut impl FnMut(&'a [(u64, V)]),
 ) {
     let is_match = |own: &[u8], level: &[u8]| own == level || own == b"+";
     let Some(levels) = behind(node.tail.as_deref(), levels, is_match) else {
         return;
     };
     if wildcards {
-        node.below.iter().for_each(|(id, value)| found(*id, value));
+        found(&node.below);
     }
     let Some((level, rest)) = levels.map(first_level) else {
-        return node.here.iter().for_each(|(id, value)| found(*id, value));
+        return found(&node.here);
     };
     if let Some(child) = node.named(level) {
         visit(child, rest, true, found);

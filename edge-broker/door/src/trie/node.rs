@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 /// Levels joined by slashes. `None` is no level at all, an empty text is one empty level.
-pub(super) type Levels<'l> = Option<&'l [u8]>;
+pub(crate) type Levels<'l> = Option<&'l [u8]>;
 
 pub(super) struct Node<V> {
     /// The levels behind the one by which its parent knows it.
@@ -210,7 +210,7 @@ impl<V> Node<V> {
 }
 
 /// The first level, and those behind it.
-pub(super) fn first_level(levels: &[u8]) -> (&[u8], Levels<'_>) {
+pub(crate) fn first_level(levels: &[u8]) -> (&[u8], Levels<'_>) {
     match levels.iter().position(|byte| *byte == b'/') {
         Some(slash) => (&levels[..slash], Some(&levels[slash + 1..])),
         None => (levels, None),

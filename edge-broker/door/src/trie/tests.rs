@@ -181,3 +181,18 @@ fn every_filter_can_be_asked_for() {
     expected.sort_unstable();
     assert_eq!(seen, expected);
 }
+
+#[test]
+fn the_subscriptions_of_one_id_are_found_among_those_of_others() {
+    let mut trie = Trie::default();
+    for id in 0..100 {
+        trie.insert(b"a/#", id, "a/#");
+    }
+    trie.insert(b"a/+", 7, "a/+");
+    trie.insert(b"a/b", 8, "a/b");
+    trie.insert(b"c", 7, "c");
+    let mut found = Vec::new();
+    trie.matches_of(7, b"a/b", |id, filter| found.push((id, *filter)));
+    trie.matches_of(100, b"a/b", |id, filter| found.push((id, *filter)));
+    assert_eq!(found, [(7, "a/#"), (7, "a/+")]);
+}
