@@ -2,6 +2,7 @@
 
 use super::Dollar;
 use crate::access::{covers, fits};
+use crate::trie::node::{Levels, first_level};
 use crate::{filters_overlap, stands_for};
 
 /// The names of Kafka's resources begin with this.
@@ -13,11 +14,18 @@ const ADMIN: &str = "$admin/";
 /// The average memory that an allocation takes beyond its size.
 pub(super) const ALLOCATION_BYTES: usize = 16;
 
+/// A list of so many rules is walked, which is faster than a search.
+const FEW_RULES: usize = 8;
+
+/// Rules that begin with the same text of this length are walked, too. That bounds the stack.
+const SEARCHED_BYTES_MAX: usize = 512;
+
 /// The rules about reading, or those about writing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Side {
     /// Every topic is allowed: most clients need no list.
     is_open: bool,
+    /// Both lists are sorted by filter.
     allowed: Vec<Rule>,
     denied: Vec<Rule>,
 }
@@ -74,6 +82,9 @@ impl Side {
         let denied = denied.iter().filter_map(expand);
         self.denied
             .extend(denied.map(|one| one.into_denial(dollar)));
+        for rules in [&mut self.allowed, &mut self.denied] {
+            rules.sort_unstable_by(|one, other| one.filter.cmp(&other.filter));
+        }
     }
 
     /// Whether it allows everything.
@@ -84,12 +95,12 @@ impl Side {
 
     #[inline]
     pub(super) fn allows_topic(&self, topic: &[u8]) -> bool {
-        self.decides(|rule| rule.matches(topic))
+        self.decides(topic, |rule| rule.matches(topic))
     }
 
     /// Whether one rule allows all that a filter can match, and none denies all of that.
     pub(super) fn allows_filter(&self, filter: &[u8]) -> bool {
-        self.decides(|rule| rule.covers(filter))
+        self.decides(filter, |rule| rule.covers(filter))
     }
 
     /// Whether one rule allows a part of what a filter can match, and none denies all of it.
@@ -127,9 +138,39 @@ impl Side {
     }
 
     #[inline]
-    fn decides(&self, applies: impl Fn(&Rule) -> bool) -> bool {
-        (self.is_open || self.allowed.iter().any(&applies)) && !self.denied.iter().any(&applies)
+    fn decides(&self, topic: &[u8], applies: impl Fn(&Rule) -> bool) -> bool {
+        // As a filter, `#` is the same as `+/#`.
+        let levels = Some(if topic == b"#" { b"+/#" } else { topic });
+        let any = |rules| any_near(rules, 0, levels, &applies);
+        (self.is_open || any(&self.allowed)) && !any(&self.denied)
     }
+}
+
+/// Whether one of the sorted rules applies. Their filters share the first `at` bytes. It asks only
+/// about those that go on with `levels` or with wildcards, so its cost follows the levels of the
+/// topic and not the number of rules.
+fn any_near(rules: &[Rule], at: usize, levels: Levels, applies: &impl Fn(&Rule) -> bool) -> bool {
+    if rules.len() <= FEW_RULES || at > SEARCHED_BYTES_MAX {
+        return rules.iter().any(applies);
+    }
+    if going_on_with(rules, at, b"#").iter().any(applies) {
+        return true;
+    }
+    let Some((level, rest)) = levels.map(first_level) else {
+        return false;
+    };
+    let any_with = |own: &[u8]| {
+        let (rules, end) = (going_on_with(rules, at, own), at + own.len());
+        let mut ending = rules.iter().take_while(|rule| rule.filter.len() == end);
+        ending.any(applies) || any_near(going_on_with(rules, end, b"/"), end + 1, rest, applies)
+    };
+    any_with(level) || level != b"+" && any_with(b"+")
+}
+
+/// The rules whose filter has a text behind the `at` bytes that they all share.
+fn going_on_with<'a>(rules: &'a [Rule], at: usize, text: &[u8]) -> &'a [Rule] {
+    let rules = &rules[rules.partition_point(|rule| rule.filter.as_bytes()[at..] < *text)..];
+    &rules[..rules.partition_point(|rule| rule.filter.as_bytes()[at..].starts_with(text))]
 }
 
 impl Rule {
@@ -216,5 +257,55 @@ impl<'a> Expanded<'a> {
             is_pattern: self.filter.starts_with('$'),
             filter: self.filter.into(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    fn side(allowed: &[String], denied: &[String]) -> Side {
+        let mut side = Side::default();
+        side.add((allowed, denied), None, Dollar::Named);
+        side
+    }
+
+    #[test]
+    fn a_search_decides_as_a_walk_over_all_rules_does() {
+        const LEVELS: [&str; 9] = ["a", "a-", "ab", "b", "", "$s", "+", "+", "#"];
+        let mut rng = fastrand::Rng::with_seed(7);
+        let mut draw = || {
+            let levels = (0..rng.usize(1..6)).map(|_| LEVELS[rng.usize(..LEVELS.len())]);
+            levels.collect::<Vec<_>>().join("/")
+        };
+        for _ in 0..200 {
+            // Wide rules would allow everything.
+            let narrow = |rule: &String| !rule.get(..4).unwrap_or(rule).contains('#');
+            let rules: Vec<_> = (0..120).map(|_| draw()).filter(narrow).collect();
+            let side = side(&rules[20..], &rules[..20]);
+            let walk = |applies: &dyn Fn(&Rule) -> bool| {
+                side.allowed.iter().any(applies) && !side.denied.iter().any(applies)
+            };
+            for text in (0..100).map(|_| draw()) {
+                let asked = text.as_bytes();
+                let found = (side.allows_topic(asked), side.allows_filter(asked));
+                let expected = (walk(&|it| it.matches(asked)), walk(&|it| it.covers(asked)));
+                assert_eq!(found, expected, "{text} with {rules:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn few_of_many_rules_are_asked() {
+        let both = |n| [format!("plant/dev{n}/#"), format!("+/dev{n}/+/state")];
+        let rules: Vec<_> = (0..10_000).flat_map(both).collect();
+        let (side, asked) = (side(&rules, &[]), Cell::new(0));
+        let allows = side.decides(b"hall/dev9999/door/state", |rule| {
+            asked.set(asked.get() + 1);
+            rule.matches(b"hall/dev9999/door/state")
+        });
+        assert!(allows && asked.get() <= FEW_RULES, "{asked:?}");
     }
 }
