@@ -8,14 +8,21 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 
 use crate::TopicPartition;
 use crate::compaction::CompactTo;
+use crate::compaction::dead::DeadSet;
 use crate::compaction::markers::{Emptied, Markers};
-use crate::compaction::offset_map::OffsetMap;
+use crate::compaction::offset_map::{OffsetMap, Share};
 
 /// The newest offsets, and up to where they may be used.
 #[derive(Clone, Debug)]
 pub struct Filter {
     pub to: Arc<BTreeMap<TopicPartition, CompactTo>>,
     pub map: OffsetMap,
+    /// The findings of the rounds since the last rewriting.
+    pub dead: DeadSet,
+    /// The shares that have no round yet, apart from those that the map has left out.
+    pub shares: Vec<Share>,
+    /// The part of all keys that those earlier rounds have covered, from 0 to 1.
+    pub covered: f64,
     pub markers: Markers,
     /// There may be records that were not read, so nobody knows what a tombstone still hides,
     /// nor which marker follows which.
@@ -30,6 +37,47 @@ pub enum Left {
 }
 
 impl Filter {
+    /// The filter of the first round of a run.
+    pub fn new(to: Arc<BTreeMap<TopicPartition, CompactTo>>, keys_max: usize, salt: u64) -> Filter {
+        Filter {
+            to,
+            map: OffsetMap::new(Share::default(), keys_max, salt),
+            dead: DeadSet::new(keys_max),
+            shares: Vec::new(),
+            covered: 0.0,
+            markers: Markers::default(),
+            tombstones_stay: false,
+        }
+    }
+
+    /// Whether the slices are rewritten after this round, because its findings cannot wait.
+    pub fn is_rewriting_due(&self) -> bool {
+        self.is_last() || self.dead.has_overflowed()
+    }
+
+    /// The part of all keys whose dead records it knows, from 0 to 1.
+    pub fn known_part(&self) -> f64 {
+        self.covered + 1.0 / self.map.share().of() as f64
+    }
+
+    /// The filter of the next round, if a share is left. It keeps the findings that no rewriting
+    /// has used, and with them any doubt about tombstones.
+    pub fn next_round(mut self, to: Arc<BTreeMap<TopicPartition, CompactTo>>) -> Option<Filter> {
+        self.covered = self.known_part();
+        if self.is_rewriting_due() {
+            self.dead.clear();
+            (self.covered, self.tombstones_stay) = (0.0, false);
+        }
+        self.shares.extend(self.map.left_out());
+        self.map.begin(self.shares.pop()?);
+        (self.to, self.markers) = (to, Markers::default());
+        Some(self)
+    }
+
+    fn is_last(&self) -> bool {
+        self.shares.is_empty() && self.map.left_out().is_empty()
+    }
+
     /// Leaves out what is dead. A batch that cannot be read stays. Batches come in the order of
     /// their offsets.
     pub fn reduce(&self, partition: TopicPartition, batch: &[u8], emptied: &mut Emptied) -> Left {
@@ -93,7 +141,11 @@ impl Filter {
         let mut dead = 0;
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
-            dead += u64::from(self.is_dead(partition, to, &view));
+            let is_dead = self.is_dead(partition, to, &view);
+            dead += u64::from(is_dead);
+            if is_dead && !self.is_last() {
+                self.dead.insert(partition, view.offset);
+            }
             let newest = view.key.and_then(|key| self.map.get(partition, key));
             if let Some((key, newest)) = view.key.zip(newest)
                 && view.offset < newest.offset()
@@ -129,7 +181,8 @@ impl Filter {
             return false;
         };
         let Some(newest) = self.map.get(partition, key) else {
-            return false;
+            let stays = view.value.is_none() && self.tombstones_stay;
+            return !stays && self.dead.contains(partition, view.offset);
         };
         let expired = view.value.is_none()
             && view.timestamp_ms < to.delete_before_ms

@@ -3,17 +3,17 @@
 //! With `compact,delete` the newest one expires as well. That is retention's business.
 //!
 //! ```text
-//! set_compaction ─> due? ─> round over a share of the keys ─> … ─> until no share is left
-//!                             │
-//!      map      slice by slice: newest offset of each key          (reads)
-//!      measure  slice by slice: how much of it is dead by the map  (reads)
-//!      rewrite  neighbours that are dead enough, into one slice    (as retention's rewriting)
+//! set_compaction ─> due? ─> a round for each share of the keys ─> rewrite
+//!
+//!      map      in each round, slice by slice: the newest offset of each key   (reads)
+//!      measure  in each round, slice by slice: the records that are dead       (reads)
+//!      rewrite  neighbours that are dead enough, into one slice                (as retention does)
 //! ```
 //! As Kafka's log cleaner works, with three differences. The log is one for all partitions, so one
 //! map serves them all, and a slice is rewritten for what all of them free. A map that is full
-//! covers a share of the keys of the whole log, not all keys of a part of it. And what a rewriting
-//! frees is measured first, because cards wear: half of a slice is worth it, or a tenth when the
-//! store is nearly full.
+//! covers a share of the keys of the whole log, not all keys of a part of it, and the rounds collect
+//! their dead records for one rewriting (`dead`). And what a rewriting frees is measured first,
+//! because cards wear: half of a slice is worth it, or a tenth when the store is nearly full.
 //!
 //! Only slices that retention may take are looked at: sealed, covered by a checkpoint, below raft's
 //! window (`storage.raft_window_bytes`). Only offsets below the site's limit go.
@@ -29,6 +29,7 @@
 //! It all runs on the upkeep's thread, a slice at a time. How far partitions were looked at is in
 //! the plain file `compacted`; without it they are looked at once more.
 
+pub mod dead;
 pub mod filter;
 pub mod markers;
 pub mod offset_map;

@@ -59,8 +59,7 @@ impl Newest {
     }
 }
 
-/// Key hash → newest offset. 57,344 keys, the default of `keys_max`, take 1.6 MB, and half as much
-/// again while the table grows.
+/// Key hash → newest offset. A key takes 29 bytes, and half as much again while the table grows.
 #[derive(Clone, Debug)]
 pub struct OffsetMap {
     keys_max: usize,
@@ -80,6 +79,13 @@ impl OffsetMap {
             left_out: Vec::new(),
             newest: HashMap::new(),
         }
+    }
+
+    /// Empties it for another share. The salt stays, because it decides which keys a share has.
+    pub fn begin(&mut self, share: Share) {
+        self.share = share;
+        self.left_out.clear();
+        self.newest.clear();
     }
 
     /// The share it has come down to.

@@ -392,6 +392,24 @@ fn more_keys_than_fit_the_memory_are_compacted_too() {
 }
 
 #[test]
+fn the_rounds_for_many_keys_share_one_rewriting() {
+    let rewritten = |compaction_keys_max| {
+        let mut world = World::new(StoreConfig {
+            compaction_keys_max,
+            ..config()
+        });
+        fill(&mut world, 600, 1000);
+        world.settle();
+        let rewritten = world.maintain().rewritten;
+        world.check("compacted");
+        (rewritten, world.read(partition(0)).len())
+    };
+    let in_one_round = rewritten(10_000);
+    assert!(in_one_round.0 > 0);
+    assert_eq!(rewritten(200), in_one_round);
+}
+
+#[test]
 fn what_frees_nothing_is_not_rewritten_again_nor_after_a_restart() {
     let mut world = settled(1_000_000);
     assert_eq!(world.maintain().rewritten, 0, "all keys are different");

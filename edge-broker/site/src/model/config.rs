@@ -218,6 +218,9 @@ impl Default for SiteConfig {
 /// Places and index of a slice are to the slice as one to this, with values of about 1 KiB.
 const SLICE_PER_INDEX: usize = 8;
 
+/// While compaction runs, a key takes up to 64 bytes, so all of them a sixteenth of the budget.
+const BUDGET_PER_COMPACTION_KEY: u64 = 1024;
+
 impl SiteConfig {
     /// A site with these settings; what is "auto" is as on a large disk that does not wear out.
     pub fn of(
@@ -236,6 +239,8 @@ impl SiteConfig {
                 raft_window_bytes: storage.raft_window_bytes,
                 bytes_max: storage.bytes_max.unwrap_or(store.bytes_max),
                 free_bytes_min: storage.free_bytes_min.unwrap_or(store.free_bytes_min),
+                compaction_keys_max: (store.compaction_keys_max)
+                    .max((memory_bytes / BUDGET_PER_COMPACTION_KEY).min(1 << 24) as usize),
                 ..store
             },
             wear_gb_per_day: storage.wear_gb_per_day.unwrap_or(0.0),

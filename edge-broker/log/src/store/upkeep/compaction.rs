@@ -11,8 +11,6 @@ use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
 use crate::compaction::filter::Filter;
-use crate::compaction::markers::Markers;
-use crate::compaction::offset_map::{OffsetMap, Share};
 use crate::compaction::pass::{Pass, Phase};
 use crate::jobs::{Job, Kind};
 use crate::{Disk, Store, TopicPartition};
@@ -53,7 +51,6 @@ pub struct Compacting {
 
 /// One run.
 struct Run {
-    shares: Vec<Share>,
     /// The round under way, while no job has it.
     pass: Option<Box<Pass>>,
     /// How far every round of it looked.
@@ -153,10 +150,8 @@ impl<D: Disk> Store<D> {
             run.disturbed |= !all_gone;
             let disturbed = run.disturbed;
             let Some(mut pass) = run.pass.take() else {
-                match run.shares.pop() {
-                    Some(share) => self.begin_pass(share),
-                    None => return self.end_run(),
-                }
+                let (to, salt) = (self.upkeep.compacting.to.clone(), self.shared.disk.random());
+                self.begin_pass(Filter::new(to, self.config.compaction_keys_max, salt));
                 continue;
             };
             if disturbed && !pass.filter.tombstones_stay {
@@ -165,13 +160,15 @@ impl<D: Disk> Store<D> {
             if pass.phase != Phase::Rewrite {
                 return Some(Job::Compact(pass));
             }
-            let job = self.next_group(&mut pass);
-            let run = self.upkeep.compacting.run.as_mut()?;
-            if job.is_some() {
-                run.pass = Some(pass);
-                return job;
+            if let Some(job) = self.next_group(&mut pass) {
+                self.upkeep.compacting.take_back(pass);
+                return Some(job);
             }
-            run.shares.extend(pass.filter.map.left_out());
+            let to = Arc::clone(&self.upkeep.compacting.to);
+            match Arc::unwrap_or_clone(pass.filter).next_round(to) {
+                Some(filter) => self.begin_pass(filter),
+                None => return self.end_run(),
+            }
         }
     }
 
@@ -187,7 +184,6 @@ impl<D: Disk> Store<D> {
             false => self.due_extent()?,
         };
         self.upkeep.compacting.run = Some(Run {
-            shares: vec![Share::default()],
             pass: None,
             reached: extent.reached,
             disturbed: false,
@@ -273,18 +269,12 @@ impl<D: Disk> Store<D> {
         settled.map(|entry| entry.number).collect()
     }
 
-    fn begin_pass(&mut self, share: Share) {
+    fn begin_pass(&mut self, mut filter: Filter) {
         let Some((extent, starts)) = self.extent().zip(self.starts.clone()) else {
             return self.upkeep.compacting.give_up();
         };
-        let salt = self.shared.disk.random();
-        let filter = Filter {
-            to: Arc::clone(&self.upkeep.compacting.to),
-            map: OffsetMap::new(share, self.config.compaction_keys_max, salt),
-            markers: Markers::default(),
-            // The round does not read held slices, which may have what a tombstone hides.
-            tombstones_stay: !self.upkeep.held.is_empty(),
-        };
+        // The round does not read held slices, which may have what a tombstone hides.
+        filter.tombstones_stay |= !self.upkeep.held.is_empty();
         let pass = Pass::new(filter, starts, extent.slices);
         if let Some(run) = self.upkeep.compacting.run.as_mut() {
             run.pass = Some(Box::new(pass));
@@ -294,7 +284,8 @@ impl<D: Disk> Store<D> {
 
     /// Rewrites neighbouring slices into one: each frees enough, or is small.
     fn next_group(&mut self, pass: &mut Pass) -> Option<Job> {
-        let percent = (self.dirty_percent() / pass.filter.map.share().of()).max(1);
+        pass.filter.is_rewriting_due().then_some(())?;
+        let percent = ((self.dirty_percent() as f64 * pass.filter.known_part()) as u64).max(1);
         let (bytes_max, frees_all) = (self.config.slice_bytes, self.upkeep.compacting.frees_all());
         let catalog = self.shared.catalog();
         let settled = self.settled_numbers(&catalog);

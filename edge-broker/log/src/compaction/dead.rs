@@ -1,0 +1,70 @@
+//! The records that earlier rounds have found dead, one bit for each offset. Pure.
+//!
+//! With it, a log with more keys than one map holds is rewritten once, and not once for each share
+//! of the keys.
+
+use std::collections::HashMap;
+
+use crate::TopicPartition;
+
+/// Neighbouring offsets that share an entry.
+const BLOCK_OFFSETS: i64 = 256;
+
+/// An entry takes the memory of about this many keys of the map.
+const KEYS_PER_BLOCK: usize = 4;
+
+type Block = [u64; BLOCK_OFFSETS as usize / 64];
+
+/// A set of offsets that takes no more memory than the map of a round.
+#[derive(Clone, Debug)]
+pub struct DeadSet {
+    blocks: HashMap<(TopicPartition, i64), Block>,
+    blocks_max: usize,
+    has_overflowed: bool,
+}
+
+impl DeadSet {
+    /// An empty set beside a map of so many keys.
+    pub fn new(keys_max: usize) -> DeadSet {
+        DeadSet {
+            blocks: HashMap::new(),
+            blocks_max: keys_max.div_ceil(KEYS_PER_BLOCK),
+            has_overflowed: false,
+        }
+    }
+
+    /// Adds a record, if there is room.
+    pub fn insert(&mut self, partition: TopicPartition, offset: i64) {
+        let (block, word, bit) = place(offset);
+        let key = (partition, block);
+        match self.blocks.len() < self.blocks_max || self.blocks.contains_key(&key) {
+            true => self.blocks.entry(key).or_default()[word] |= bit,
+            false => self.has_overflowed = true,
+        }
+    }
+
+    /// Forgets all records.
+    pub fn clear(&mut self) {
+        self.blocks.clear();
+        self.has_overflowed = false;
+    }
+
+    /// Whether a record was added.
+    pub fn contains(&self, partition: TopicPartition, offset: i64) -> bool {
+        let (block, word, bit) = place(offset);
+        let found = self.blocks.get(&(partition, block));
+        found.is_some_and(|block| block[word] & bit != 0)
+    }
+
+    /// Whether a record has found no room, so that only the map of this round knows it.
+    pub fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+}
+
+/// The block of an offset, its word there, and its bit in that word.
+fn place(offset: i64) -> (i64, usize, u64) {
+    let within = offset.rem_euclid(BLOCK_OFFSETS) as usize;
+    let block = offset.div_euclid(BLOCK_OFFSETS);
+    (block, within / 64, 1 << (within % 64))
+}
