@@ -2,7 +2,6 @@
 //!
 //! Every part of the core reads it, and only the core itself changes it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use edge_log::{Recovery, TopicPartition};
@@ -47,7 +46,7 @@ impl Replica {
             store_id: recovery.store_id,
             previous_id: recovery.previous_store_id,
             boot_count: recovery.boot_count,
-            table: Arc::new(table(&state)),
+            table: Arc::new(table(&state, TopicTable::default())),
             state,
             halted: None,
             stopping: false,
@@ -60,9 +59,15 @@ impl Replica {
         self.config.site = site;
     }
 
-    /// Rebuilds the table of topics from the state, and returns it.
+    /// Makes every topic of the table anew, so that the shell publishes the marks of all of them.
     pub fn refresh_table(&mut self) -> Arc<TopicTable> {
-        self.table = Arc::new(table(&self.state));
+        self.table = Arc::default();
+        self.update_table()
+    }
+
+    /// Makes those topics anew that differ from the state, and returns the table.
+    pub fn update_table(&mut self) -> Arc<TopicTable> {
+        self.table = Arc::new(table(&self.state, TopicTable::clone(&self.table)));
         self.table.clone()
     }
 
@@ -138,19 +143,26 @@ fn settle_uplinks(site: &mut SiteConfig) -> Vec<CursorConfig> {
     cursors
 }
 
-fn table(state: &State) -> TopicTable {
-    let topics = state.topics.iter().map(|(&id, topic)| {
-        Arc::new(Topic {
-            id,
-            name: Arc::from(topic.name.as_str()),
-            partitions: topic.partitions.len() as u32,
-            config: topic.config.clone(),
-        })
-    });
-    let by_id: HashMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
-    let by_name = by_id
-        .values()
-        .map(|topic| (topic.name.clone(), topic.clone()))
-        .collect();
-    TopicTable { by_name, by_id }
+/// Brings a table up to the state.
+fn table(state: &State, mut table: TopicTable) -> TopicTable {
+    let mut kept = 0;
+    let mut new = Vec::new();
+    for (&id, topic) in &state.topics {
+        let partitions = topic.partitions.len() as u32;
+        let is_same = |it: &&Arc<Topic>| it.partitions == partitions && it.config == topic.config;
+        match table.by_id(id).filter(is_same) {
+            Some(_) => kept += 1,
+            None => new.push(Arc::new(Topic {
+                id,
+                name: Arc::from(topic.name.as_str()),
+                partitions,
+                config: topic.config.clone(),
+            })),
+        }
+    }
+    if kept < table.len() {
+        table.retain(|topic| state.topics.contains_key(&topic.id));
+    }
+    new.into_iter().for_each(|topic| table.insert(topic));
+    table
 }

@@ -189,13 +189,11 @@ impl State {
 
     /// Start offsets of all partitions, for the store.
     pub fn starts(&self) -> BTreeMap<TopicPartition, i64> {
-        let mut starts = BTreeMap::new();
-        for (&topic, state) in &self.topics {
-            for (partition, marks) in (0..).zip(&state.partitions) {
-                starts.insert(TopicPartition { topic, partition }, marks.start);
-            }
-        }
-        starts
+        let starts = self.topics.iter().flat_map(|(&topic, state)| {
+            let all = (0..).zip(&state.partitions);
+            all.map(move |(partition, marks)| (TopicPartition { topic, partition }, marks.start))
+        });
+        starts.collect()
     }
 
     /// Applies one entry's data; an error leaves the state as it was.

@@ -203,6 +203,10 @@ impl Topic {
         }
     }
 
+    fn all_partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        (0..self.partitions).map(|at| self.partition(at))
+    }
+
     /// Whether it is one of the gateway's own.
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
@@ -248,8 +252,24 @@ impl TopicTable {
 
     /// All partitions of all topics.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        self.iter()
-            .flat_map(|topic| (0..topic.partitions).map(|at| topic.partition(at)))
+        self.iter().flat_map(|topic| topic.all_partitions())
+    }
+
+    /// The partitions of the topics that it does not share with another table.
+    pub(crate) fn partitions_not_in(&self, other: &Self) -> impl Iterator<Item = TopicPartition> {
+        let is_shared = |it: &Arc<Topic>| other.by_id(it.id).is_some_and(|to| Arc::ptr_eq(it, to));
+        let own = self.iter().filter(move |topic| !is_shared(topic));
+        own.flat_map(|topic| topic.all_partitions())
+    }
+
+    pub(crate) fn insert(&mut self, topic: Arc<Topic>) {
+        self.by_name.insert(topic.name.clone(), topic.clone());
+        self.by_id.insert(topic.id, topic);
+    }
+
+    pub(crate) fn retain(&mut self, stays: impl Fn(&Topic) -> bool) {
+        self.by_name.retain(|_, topic| stays(topic));
+        self.by_id.retain(|_, topic| stays(topic));
     }
 
     /// How many.

@@ -457,13 +457,14 @@ impl SiteThread {
     }
 
     fn publish_topics(&self, table: Arc<crate::model::topics::TopicTable>) {
-        // Those of before, too: their topics may be gone.
         let before = self.shared.topics();
-        self.publish_aborted(before.partitions().chain(table.partitions()));
+        let gone: Vec<_> = before.partitions_not_in(&table).collect();
+        let new: Vec<_> = table.partitions_not_in(&before).collect();
+        self.publish_aborted(gone.iter().chain(&new).copied());
         let mut marks = self.shared.marks.write();
-        marks.clear();
+        gone.iter().for_each(|tp| _ = marks.remove(tp));
         let current = |tp| Some((tp, self.core.marks(tp)?));
-        marks.extend(table.partitions().filter_map(current));
+        marks.extend(new.into_iter().filter_map(current));
         drop(marks);
         let cursor_marks = &self.shared.cursor_marks;
         cursor_marks.publish_all(&self.core, table.partitions());

@@ -77,8 +77,10 @@ impl<T> SiteCore<T> {
         self.out.touch(applied.touched.iter().copied());
         self.reported.handle_applied(applied, &self.replica.state);
         self.out.note_mends(applied.mends_changed);
-        if applied.topics_changed || applied.cursors_changed {
+        if applied.cursors_changed {
             self.out.push(Output::Topics(self.replica.refresh_table()));
+        } else if applied.topics_changed {
+            self.out.push(Output::Topics(self.replica.update_table()));
         }
         if applied.starts_changed {
             self.out.push(Output::Starts(self.replica.state.starts()));
