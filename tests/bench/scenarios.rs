@@ -5,6 +5,7 @@ mod connections;
 mod dashboard;
 mod devices;
 mod drain;
+mod growth;
 mod handshakes;
 mod kafka_door;
 mod latency;
@@ -145,6 +146,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "storm",
         about: "the CPU for 5 000 sessions that come back to 100 messages each, beside Mosquitto",
         run: storm::run,
+    },
+    Scenario {
+        name: "growth",
+        about: "the CPU for one job among few and among ten times as many things of each kind",
+        run: growth::run,
     },
     Scenario {
         name: "handshakes",

@@ -1,0 +1,69 @@
+//! The bytes and the CPU time that it takes to compact a topic with many keys.
+
+use std::io;
+use std::time::Duration;
+
+use kafka_wire::{Compression, Record};
+use test_support::gateway::Gateway;
+use test_support::raw_kafka::topics::{batch_of, record};
+
+use super::{await_idle, compare};
+use crate::Options;
+use crate::peers::{self, gateway};
+use crate::table::Table;
+
+/// Each key is written so often.
+const VERSIONS: usize = 3;
+
+/// The topic may be as large as it gets, and the newest slices are compacted too.
+const CONFIG: &str = "[storage]\nbytes_max = '8GiB'\nraft_window_bytes = '16MiB'\n";
+
+pub fn run(options: &Options, table: &mut Table) -> io::Result<()> {
+    let few = compact(options, table, 100_000)?;
+    let many = compact(options, table, 1_000_000)?;
+    compare(
+        table,
+        "compact 1,000 keys, 100000 → 1000000 in all",
+        (few, many),
+    );
+    Ok(())
+}
+
+/// Returns the CPU time for a thousand keys.
+fn compact(options: &Options, table: &mut Table, keys: usize) -> io::Result<Duration> {
+    let folder = peers::folder(options, "growth")?;
+    let gateway = gateway::starter(options, &folder).config(CONFIG).start();
+    fill(&gateway, keys);
+    await_idle(&gateway);
+    let stored = || {
+        gateway.status()["log"]["bytes_used"]
+            .as_f64()
+            .unwrap_or(0.0)
+    };
+    let written = || gateway.figure("io", "wchar:").unwrap_or(0) as f64;
+    let (log, before, cpu) = (stored(), written(), gateway.cpu());
+    gateway.ask(&["topic", "set", "states", "cleanup.policy=compact"]);
+    std::thread::sleep(Duration::from_secs(3));
+    await_idle(&gateway);
+    let (ratio, cpu) = ((written() - before) / log, gateway.cpu() - cpu);
+    let (from, to) = (log / 1e6, stored() / 1e6);
+    let what = format!("compact {keys} keys, {from:.0} → {to:.0} MB: bytes written / log");
+    table.goal(what, (ratio, "x"), "<= 2", ratio <= 2.0 && to < from);
+    Ok(cpu / (keys / 1000) as u32)
+}
+
+fn fill(gateway: &Gateway, keys: usize) {
+    let (mut client, mut rng) = (gateway.kafka(), fastrand::Rng::with_seed(1));
+    client.create("states", 1, &[]);
+    let mut all: Vec<_> = (0..keys * VERSIONS).map(|n| n % keys).collect();
+    rng.shuffle(&mut all);
+    for some in all.chunks(1000) {
+        let keyed = |key| Record {
+            key: Some(format!("device-{key}").into()),
+            ..record((0..150).map(|_| rng.u8(..)).collect::<Vec<_>>())
+        };
+        let records: Vec<_> = some.iter().map(keyed).collect();
+        let stored = client.produce("states", &batch_of(Compression::None, &records));
+        stored.expect("a batch that is stored");
+    }
+}
