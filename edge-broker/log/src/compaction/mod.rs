@@ -11,9 +11,9 @@
 //! ```
 //! As Kafka's log cleaner works, with three differences. The log is one for all partitions, so one
 //! map serves them all, and a slice is rewritten for what all of them free. A map that is full
-//! covers a share of the keys of the whole log, not all keys of a part of it, and the rounds collect
-//! their dead records for one rewriting (`dead`). And what a rewriting frees is measured first,
-//! because cards wear: half of a slice is worth it, or a tenth when the store is nearly full.
+//! covers a share of the keys of the whole log, not all keys of a part of it, and the rounds
+//! collect their dead records for one rewriting (`dead`). And what a rewriting frees is measured
+//! first, because cards wear: half of a slice is worth it, or a tenth if the store is nearly full.
 //!
 //! Only slices that retention may take are looked at: sealed, covered by a checkpoint, below raft's
 //! window (`storage.raft_window_bytes`). Only offsets below the site's limit go.

@@ -137,9 +137,7 @@ impl<D: Disk> Store<D> {
 
     /// The next piece of compaction, if there is any.
     pub(crate) fn next_compaction(&mut self, now_ms: u64) -> Option<Job> {
-        if !self.upkeep.may(Kind::Compact, now_ms) {
-            return None;
-        }
+        self.upkeep.may(Kind::Compact, now_ms).then_some(())?;
         if self.upkeep.compacting.run.is_none() {
             self.begin_run(now_ms)?;
         }
@@ -148,13 +146,12 @@ impl<D: Disk> Store<D> {
             let all_gone = self.upkeep.all_gone();
             let run = self.upkeep.compacting.run.as_mut()?;
             run.disturbed |= !all_gone;
-            let disturbed = run.disturbed;
             let Some(mut pass) = run.pass.take() else {
                 let (to, salt) = (self.upkeep.compacting.to.clone(), self.shared.disk.random());
                 self.begin_pass(Filter::new(to, self.config.compaction_keys_max, salt));
                 continue;
             };
-            if disturbed && !pass.filter.tombstones_stay {
+            if run.disturbed && !pass.filter.tombstones_stay {
                 Arc::make_mut(&mut pass.filter).tombstones_stay = true;
             }
             if pass.phase != Phase::Rewrite {
