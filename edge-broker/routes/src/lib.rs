@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use bytes::Bytes;
-use door::check_filter;
+use door::{Trie, check_filter};
 use edge_site::{AckLevel, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
@@ -31,10 +31,15 @@ pub use topic_settings::RouteSetting;
 use topic_settings::TopicSettings;
 pub use topic_template::TopicTemplate;
 
+/// So many routes are tried in turn sooner than they are looked up.
+const TRIED_IN_TURN_MAX: usize = 8;
+
 /// All routes, compiled; the built-in one is last.
 pub struct Routes {
     site: Bytes,
     routes: Vec<Route>,
+    /// The filter of each route, with its place as the id.
+    filters: Trie<()>,
     /// Settings of topics that they name.
     settings: HashMap<String, TopicSettings>,
     /// See [`Routes::withholding_misrouted`].
@@ -108,9 +113,14 @@ impl Routes {
         if !problems.is_empty() {
             return Err(problems);
         }
+        let mut filters = Trie::default();
+        for (at, route) in (0..).zip(&routes) {
+            filters.insert(&route.filter, at, ());
+        }
         Ok(Routes {
             site: Bytes::copy_from_slice(site.as_bytes()),
             routes,
+            filters,
             withholds_misrouted: false,
             settings: topic_settings::gather(configs).map_err(|conflict| vec![conflict])?,
         })
@@ -175,9 +185,21 @@ impl Routes {
         Some(leading.map(|route| route.filter.clone()).collect())
     }
 
+    /// The number of routes that certainly do not match a topic, ahead of the first that may.
+    fn passed_by(&self, mqtt_topic: &[u8]) -> usize {
+        // The wildcards of routes also match topics that begin with `$`, unlike those of the trie.
+        if self.routes.len() <= TRIED_IN_TURN_MAX || mqtt_topic.starts_with(b"$") {
+            return 0;
+        }
+        let mut first = self.routes.len() - 1;
+        (self.filters).matches(mqtt_topic, |at, ()| first = first.min(at as usize));
+        first
+    }
+
     /// The way of a message; and the reason, if its first matching route did not decide it.
     pub fn decide(&self, mqtt_topic: &Bytes, client: &Bytes) -> (Decision, Option<Fallback>) {
-        for (index, route) in self.routes.iter().enumerate() {
+        let passed = self.passed_by(mqtt_topic);
+        for (index, route) in (passed..).zip(&self.routes[passed..]) {
             let Some(wildcards) = capture(&route.filter, mqtt_topic) else {
                 continue;
             };

@@ -283,3 +283,28 @@ fn filters_into_a_topic_are_as_narrow_as_its_name_says() {
         );
     }
 }
+
+#[test]
+fn among_many_routes_the_first_that_matches_is_looked_up() {
+    let own = ["+/state", "line7/+", "$aws/#", "+/+/#"].map(String::from);
+    let filters = (0..50).map(|n| format!("line{n}/temp/#")).chain(own);
+    let route = |filter| RouteConfig {
+        filter,
+        ..RouteConfig::default()
+    };
+    let routes = Routes::compile("", &Vec::from_iter(filters.map(route))).unwrap();
+    for (topic, first) in [
+        ("line7/temp", 7),
+        ("line49/temp/a", 49),
+        ("line7/state", 50),
+        ("line7/", 51),
+        ("$aws/state", 50),
+        ("$other/a", 53),
+        ("/", 53),
+        ("alone", 54),
+    ] {
+        let decision = routes.decide(&Bytes::from(topic), &Bytes::new()).0;
+        assert_eq!(decision.route, first, "{topic}");
+    }
+    assert_eq!(routes.passed_by(b"line49/temp"), 49);
+}

@@ -32,6 +32,7 @@ const CASES: &[Case] = &[
         surroundings::ABSENT,
     ),
     ("publishes of one user", jobs::publish, surroundings::ACL),
+    ("publishes", jobs::publish, surroundings::ROUTES),
     (MIX, jobs::mix, surroundings::TOPICS),
     (MIX, jobs::mix, surroundings::ROUTES),
     (MIX, jobs::mix, surroundings::CONNECTIONS),
