@@ -168,8 +168,8 @@ impl Accounts {
             let lines = unit.into_iter().flat_map(str::lines);
             lines.filter_map(move |line| line.trim().strip_prefix(key))
         };
-        let is_dynamic = matches!(values("DynamicUser=").last(), Some("yes" | "true"));
-        let name = match (unit, values("User=").last()) {
+        let is_dynamic = matches!(values("DynamicUser=").next_back(), Some("yes" | "true"));
+        let name = match (unit, values("User=").next_back()) {
             (Some(_), named) => named.or(is_dynamic.then_some(SERVICE))?.to_owned(),
             (None, _) => self.name_of(owner?.0).unwrap_or(owner?.0.to_string()),
         };

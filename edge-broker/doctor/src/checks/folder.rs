@@ -40,7 +40,7 @@ enum Folder {
     Missing,
     /// It is not there, and the user may not write to the folder above it.
     Unmakeable,
-    NoFolder,
+    NoDirectory,
     ReadOnly,
     /// The user may not use it or this file in it, which has that owner.
     Closed(PathBuf, String),
@@ -58,7 +58,7 @@ impl Folder {
             };
         };
         if !found.is_dir() {
-            return Folder::NoFolder;
+            return Folder::NoDirectory;
         }
         if flags.is_ok_and(|it| it.contains(StatVfsMountFlags::RDONLY)) {
             return Folder::ReadOnly;
@@ -103,7 +103,7 @@ fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
             format!("{shown} does not exist, and user {name} cannot make it"),
             for_user(user, &format!("sudo install -d -m 700 -o {name} {word}")),
         ),
-        Folder::NoFolder => (
+        Folder::NoDirectory => (
             format!("{shown} is no folder"),
             "name a folder in storage.dir".to_owned(),
         ),
