@@ -149,7 +149,11 @@ fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
             });
         });
         witness.until_closed(AGREED).unwrap();
-        eventually("it is back", AGREED, || Client::dial(joins.mqtt()).ok());
+        // The old listener can outlive its clients by a moment, so only a CONNACK shows the restart.
+        eventually("it is back", AGREED, || {
+            let mut client = Client::dial(joins.mqtt()).ok()?;
+            client.greet(&Hello::v3("witness")).ok()
+        });
         publish_numbers(joins, numbers.clone());
     });
     let stored = eventually("all messages", AGREED, || {

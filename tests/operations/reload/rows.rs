@@ -223,6 +223,10 @@ fn every_row_of_the_settings_applies_now_or_says_that_it_needs_a_restart() {
             .strip_suffix(".name")
             .filter(|it| it.starts_with("uplink"))
             .unwrap_or(key);
+        if told != key {
+            fs::write(plant.file(), as_toml(&whole, "\n")).unwrap();
+            reload(&gateway, &[]);
+        }
         let mut changes = answer["changes"].as_array().unwrap().iter();
         match changes.find(|change| change["key"] == told) {
             Some(change) => assert_eq!(change["needs_restart"], needs_restart(key), "{key}"),

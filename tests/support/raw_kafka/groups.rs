@@ -15,6 +15,8 @@ use kafka_wire::{Bytes, RecordBatch};
 
 use super::topics::producing;
 use super::{Client, text};
+use crate::eventually;
+use crate::mqtt::SOON;
 
 /// A member of a group in one generation.
 #[derive(Clone, Debug)]
@@ -207,9 +209,15 @@ impl Client {
         ErrorCode(self.ask(8, request).topics[0].partitions[0].error_code)
     }
 
+    /// Asks again while there is no coordinator, as any client does just after a start.
     #[track_caller]
     pub fn committed(&mut self, request: &OffsetFetchRequest) -> OffsetFetchResponsePartition {
-        self.ask(7, request).topics.remove(0).partitions.remove(0)
+        let mut answer = eventually("a coordinator", SOON, || {
+            let answer = self.ask(7, request);
+            (answer.error_code != ErrorCode::COORDINATOR_NOT_AVAILABLE.0).then_some(answer)
+        });
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        answer.topics.remove(0).partitions.remove(0)
     }
 
     /// Takes a transactional id.

@@ -107,7 +107,7 @@ fn a_store_without_room_overtakes_the_snapshot_that_wants_the_records() {
         history(&mut world);
     }
     clean_up(&mut world);
-    assert!(world.store().append_bytes_left() > bytes_max / 2);
+    assert!(world.store().usage().bytes_used < bytes_max / 2);
     let overtaken = SnapshotError::Overtaken(partition(1));
     assert_eq!(rest(&mut whole), Err(overtaken));
     assert_eq!(rest(&mut state), Ok(Vec::new()));
