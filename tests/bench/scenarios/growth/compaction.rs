@@ -40,16 +40,26 @@ fn compact(options: &Options, table: &mut Table, keys: usize) -> io::Result<Dura
             .as_f64()
             .unwrap_or(0.0)
     };
-    let written = || gateway.figure("io", "wchar:").unwrap_or(0) as f64;
+    let written = || gateway.figure("io", "write_bytes:").unwrap_or(0) as f64;
     let (log, before, cpu) = (stored(), written(), gateway.cpu());
     gateway.ask(&["topic", "set", "states", "cleanup.policy=compact"]);
-    std::thread::sleep(Duration::from_secs(3));
-    await_idle(&gateway);
+    await_no_writes(&gateway, written);
     let (ratio, cpu) = ((written() - before) / log, gateway.cpu() - cpu);
     let (from, to) = (log / 1e6, stored() / 1e6);
     let what = format!("compact {keys} keys, {from:.0} → {to:.0} MB: bytes written / log");
     table.goal(what, (ratio, "x"), "<= 2", ratio <= 2.0 && to < from);
     Ok(cpu / (keys / 1000) as u32)
+}
+
+/// Compaction pauses between its steps, so an idle moment does not mean that it is through.
+fn await_no_writes(gateway: &Gateway, written: impl Fn() -> f64) {
+    loop {
+        let (bytes, cpu) = (written(), gateway.cpu());
+        std::thread::sleep(Duration::from_secs(10));
+        if written() - bytes < 1e6 && gateway.cpu() - cpu < Duration::from_millis(200) {
+            return;
+        }
+    }
 }
 
 fn fill(gateway: &Gateway, keys: usize) {
