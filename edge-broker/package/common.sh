@@ -43,6 +43,15 @@ triple() {
   esac
 }
 
+# budget TARGET: the most bytes that its program may have. Raise one only for a reason that you state.
+budget() {
+  case $1 in
+    amd64) echo 20000000 ;;
+    aarch64) echo 17000000 ;;
+    armv7 | armv6) echo 17000000 ;;
+  esac
+}
+
 # emulator TARGET: sets `emulator` to the words that run its program here. They may be none.
 emulator() {
   case $1-$(uname -m) in
