@@ -149,7 +149,7 @@ fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
             });
         });
         witness.until_closed(AGREED).unwrap();
-        // The old listener can outlive its clients by a moment, so only a CONNACK shows the restart.
+        // The old listener can outlive its clients for a moment, so a dial proves nothing.
         eventually("it is back", AGREED, || {
             let mut client = Client::dial(joins.mqtt()).ok()?;
             client.greet(&Hello::v3("witness")).ok()
