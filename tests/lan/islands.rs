@@ -237,8 +237,8 @@ fn the_rest_waits<T>(gateway: &Gateway, address: SocketAddr, heal: impl FnOnce()
     kafka[0].send(9, &producing("mqtt", batch(&["waits"]).bytes().clone()));
     let commit = Member::outside("group").committing("mqtt", 0, "");
     assert_eq!(
-        kafka[1].commit(&commit),
-        ErrorCode::COORDINATOR_NOT_AVAILABLE
+        kafka[1].ask(8, &commit).topics[0].partitions[0].error_code,
+        ErrorCode::COORDINATOR_NOT_AVAILABLE.0
     );
     scope(|scope| {
         let creation = scope.spawn(|| gateway.run(&["topic", "create", "by-hand"]));

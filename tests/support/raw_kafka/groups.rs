@@ -204,18 +204,29 @@ impl Client {
         ErrorCode(self.ask(4, &member.beating()).error_code)
     }
 
-    #[track_caller]
-    pub fn commit(&mut self, request: &OffsetCommitRequest) -> ErrorCode {
-        ErrorCode(self.ask(8, request).topics[0].partitions[0].error_code)
-    }
-
     /// Asks again while there is no coordinator, as any client does just after a start.
     #[track_caller]
+    pub fn ask_coordinator<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        code: fn(&R::Response) -> i16,
+    ) -> R::Response {
+        eventually("a coordinator", SOON, || {
+            let answer = self.ask(version, request);
+            (code(&answer) != ErrorCode::COORDINATOR_NOT_AVAILABLE.0).then_some(answer)
+        })
+    }
+
+    #[track_caller]
+    pub fn commit(&mut self, request: &OffsetCommitRequest) -> ErrorCode {
+        let code = |answer: &OffsetCommitResponse| answer.topics[0].partitions[0].error_code;
+        ErrorCode(code(&self.ask_coordinator(8, request, code)))
+    }
+
+    #[track_caller]
     pub fn committed(&mut self, request: &OffsetFetchRequest) -> OffsetFetchResponsePartition {
-        let mut answer = eventually("a coordinator", SOON, || {
-            let answer = self.ask(7, request);
-            (answer.error_code != ErrorCode::COORDINATOR_NOT_AVAILABLE.0).then_some(answer)
-        });
+        let mut answer = self.ask_coordinator(7, request, |answer| answer.error_code);
         assert_eq!(answer.error_code, 0, "{answer:?}");
         answer.topics.remove(0).partitions.remove(0)
     }
@@ -223,7 +234,7 @@ impl Client {
     /// Takes a transactional id.
     #[track_caller]
     pub fn transactor(&mut self, name: &str) -> Transactor {
-        let given = self.ask(4, &initing(Some(name)));
+        let given = self.ask_coordinator(4, &initing(Some(name)), |given| given.error_code);
         assert_eq!(given.error_code, 0, "{given:?}");
         Transactor::of(name, &given)
     }
