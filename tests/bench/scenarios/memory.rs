@@ -30,8 +30,8 @@ pub fn run(options: &Options) -> io::Result<Table> {
         table.goal(
             "idle, 5 s after the start",
             (idle, "MB"),
-            "< 30",
-            idle < 30.0,
+            "<= 12",
+            idle <= 12.0,
         );
         let rate = fill(
             &gateway,
