@@ -180,8 +180,9 @@ fn the_count_is_within_a_quarter_of_the_truth_for_every_kind() {
         let clients = crowd(100, || dial_tls(address), |n| (clean("tls", n), vec![]));
         bench.sockets.extend(clients.map(|one| one.sock));
     });
+    // Their number nearly doubles, so the growth of the tables that they share is always included.
     bench.measure("WebSocket connections", |bench| {
-        for number in 0..300 {
+        for number in 0..1000 {
             bench.sockets.push(websocket(bench.address(2), number));
         }
     });
