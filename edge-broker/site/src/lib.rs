@@ -40,9 +40,10 @@ pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
 pub use model::config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings};
 pub use model::control::Level;
 pub use model::cursor::{
-    CENTRAL, CURSOR_NAME_BYTES_MAX, CURSOR_PLAN_BYTES_MAX, CURSORS_MAX, CommittedPlans,
-    CursorChange, CursorConfig, CursorKind, CursorPhase, CursorStart, CursorStatus, ForgetError,
-    PLAN_BYTES_MAX, PartitionPlan, PlanError, PlanRequest,
+    CENTRAL, COMMANDS_SENDER, COMMANDS_TOPIC, CURSOR_NAME_BYTES_MAX, CURSOR_PLAN_BYTES_MAX,
+    CURSORS_MAX, CommittedPlans, CursorChange, CursorConfig, CursorKind, CursorMove, CursorPhase,
+    CursorStart, CursorStatus, ForgetError, PLAN_BYTES_MAX, PartitionPlan, PlanError, PlanRequest,
+    READ_BY_HEADER,
 };
 pub use model::error::{
     COMPACTED_PERCENT_MAX, FrameReadError, OpenError, ReadError, Refused, TopicError,

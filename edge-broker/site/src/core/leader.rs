@@ -63,6 +63,8 @@ pub struct Leader<T> {
     proposed: BTreeMap<Writer, (u64, Written)>,
     /// The same for the sessions of MQTT clients.
     fences: Fences,
+    /// The local cursors that have a step in flight, each with the index of its frame.
+    moving: BTreeMap<String, u64>,
     spans: OpenSpans,
 }
 
@@ -87,6 +89,7 @@ impl<T> Leader<T> {
             ends: HashMap::new(),
             proposed: BTreeMap::new(),
             fences: Fences::default(),
+            moving: BTreeMap::new(),
             spans: OpenSpans::default(),
         }
     }
@@ -168,6 +171,7 @@ impl<T> Leader<T> {
         self.moves_proposed &= !applied.starts_changed;
         self.proposed.retain(|_, (last, _)| *last > index);
         self.fences.forget_up_to(index);
+        self.moving.retain(|_, frame| *frame > index);
         self.release_replies(replica, out);
     }
 }

@@ -71,12 +71,16 @@ impl Replica {
         self.table.clone()
     }
 
-    /// The uplinks that this gateway writes to the log when it leads. A configuration that has only
-    /// `forwarding` leaves the cursors as they are.
+    /// The cursors that this gateway writes to the log when it leads, as far as all gateways can
+    /// read them. A configuration that has only `forwarding` leaves the cursors as they are.
     pub fn declared_cursors(&self) -> Option<&[CursorConfig]> {
-        match self.config.site.uplinks.is_empty() {
-            true => (!self.config.site.forwarding).then_some(&[]),
-            false => Some(&self.cursors),
+        let site = &self.config.site;
+        let unreadable = site.local_cursors.len() * usize::from(self.state.level < Level::NINTH);
+        let readable = &self.cursors[..self.cursors.len() - unreadable];
+        match site.uplinks.is_empty() {
+            true if !site.forwarding => Some(&readable[1..]),
+            true if site.local_cursors.is_empty() => None,
+            _ => Some(readable),
         }
     }
 

@@ -29,6 +29,7 @@ mod notes;
 mod plans;
 mod read_only;
 mod refusal;
+mod steps;
 
 struct Driver {
     core: SiteCore<u32>,

@@ -7,6 +7,7 @@ use kafka_wire::{Record, RecordBatch};
 
 use crate::model::clients::ClientChange;
 use crate::model::control::Control;
+use crate::model::cursor::CursorMove;
 use crate::model::error::Refused;
 use crate::model::items::Items;
 use crate::model::sessions::Session;
@@ -160,6 +161,13 @@ impl Change {
     /// Central needs nothing below these offsets any more, now that the records are there.
     pub fn forwarded(progress: Vec<(TopicPartition, i64)>) -> Change {
         let entry = Control::Forwarded { progress };
+        Change { item: None, entry }
+    }
+
+    /// A local cursor moves with the records. The request is refused as [`Refused::Fenced`] unless
+    /// the step begins where the cursor stands.
+    pub fn moved(step: CursorMove) -> Change {
+        let entry = Control::Moved(step);
         Change { item: None, entry }
     }
 

@@ -200,6 +200,8 @@ pub struct SiteConfig {
     /// All uplinks of this gateway, including `central`. Without any, `forwarding` decides whether
     /// there is a `central`, which then takes all forwarded topics.
     pub uplinks: Vec<CursorConfig>,
+    /// The cursors of this gateway's rules and commands.
+    pub local_cursors: Vec<CursorConfig>,
     /// How far the wall clock can be believed when it shows so many milliseconds since 1970;
     /// asked about once a second.
     pub clock_trust: fn(i64) -> ClockTrust,
@@ -271,6 +273,7 @@ impl SiteConfig {
             compacted_percent_max: storage.compacted_percent_max,
             forwarding: true,
             uplinks: Vec::new(),
+            local_cursors: Vec::new(),
             clock_trust: |_| ClockTrust::Right,
         }
     }
@@ -291,6 +294,7 @@ impl SiteConfig {
             when_full: new.when_full,
             forwarding: new.forwarding,
             uplinks: new.uplinks.clone(),
+            local_cursors: new.local_cursors.clone(),
             ..self.clone()
         }
     }
@@ -305,6 +309,7 @@ impl SiteConfig {
         if cursors[0].is_central() {
             cursors[0].start = CursorStart::Oldest;
         }
+        cursors.extend(self.local_cursors.iter().cloned());
         cursors
     }
 

@@ -22,7 +22,9 @@ use crate::model::age::Moment;
 use crate::model::clients::ClientChange;
 use crate::model::clock::ClockTrust;
 use crate::model::coordinated::Decision;
-use crate::model::cursor::{CENTRAL, CursorChange, CursorConfig, PartitionPlan, join_marks};
+use crate::model::cursor::{
+    CENTRAL, CursorChange, CursorConfig, CursorMove, PartitionPlan, join_marks,
+};
 use crate::model::ledger::LossCause;
 pub use crate::model::level::Level;
 use crate::model::link_usage::LinkUse;
@@ -254,6 +256,8 @@ pub enum Control {
         /// Each plan replaces the partition's last one; `None` removes it.
         plans: Vec<(TopicPartition, Option<PartitionPlan>)>,
     },
+    /// A local cursor has delivered the records of this frame.
+    Moved(CursorMove),
 }
 
 impl Control {
@@ -281,8 +285,12 @@ impl Control {
             Control::TopicSettings { .. } => Level::SIXTH,
             Control::Decided { decision, .. } => decision.level(),
             Control::Dropped { .. } | Control::Overwritten { .. } => Level::SEVENTH,
-            Control::CursorsDeclared { .. } | Control::Cursor { .. } => Level::EIGHTH,
-            Control::Planned { .. } => Level::EIGHTH,
+            Control::CursorsDeclared { cursors } => {
+                let levels = cursors.iter().map(|cursor| cursor.kind.level());
+                levels.max().unwrap_or(Level::EIGHTH)
+            }
+            Control::Cursor { .. } | Control::Planned { .. } => Level::EIGHTH,
+            Control::Moved(_) => Level::NINTH,
         }
     }
 

@@ -7,6 +7,9 @@
 //! A cursor has a mark for each partition that it takes, and may have a plan there: bytes that only
 //! its uplink reads, committed before the batches that they describe are sent. The replicated part
 //! is in `state::cursors`.
+//!
+//! A *local* cursor delivers into this log: that of a rule, or of the commands from central. It
+//! needs no plan, because its [`CursorMove`] is in the same frame as its records.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::error::TopicError;
 use crate::model::ledger::{LossCause, LossEntry};
+use crate::model::level::Level;
 use crate::model::link_usage::{LinkMonth, LinkUse};
 use crate::model::topics::{TopicConfig, is_internal};
 
@@ -23,8 +27,21 @@ use crate::model::topics::{TopicConfig, is_internal};
 /// site's own ledger.
 pub const CENTRAL: &str = "central";
 
+/// The topic in which commands from central are stored.
+pub const COMMANDS_TOPIC: &str = "commands";
+
+/// The client id under which commands from central are stored. No client can have it.
+pub const COMMANDS_SENDER: &[u8] = b"\0central";
+
+/// A record that a gateway brought when it joined has this header once for each rule that had read
+/// it there. The value is the name of the rule's cursor.
+pub const READ_BY_HEADER: &[u8] = b"edge-read-by";
+
 /// The most cursors of a site beside [`CENTRAL`], including those that are in no file any more.
 pub const CURSORS_MAX: usize = 16;
+
+/// The same for local cursors.
+pub const LOCAL_CURSORS_MAX: usize = 128;
 
 /// The longest name of a cursor.
 pub const CURSOR_NAME_BYTES_MAX: usize = 64;
@@ -43,12 +60,43 @@ pub enum CursorKind {
     Kafka,
     /// An MQTT broker.
     Mqtt,
+    /// A rule, which reads a topic whether that is forwarded or not.
+    Rule,
+    /// The commands that an uplink fetches. It takes no topic.
+    Commands,
 }
 
 settings::names!(CursorKind {
     Kafka = "kafka",
     Mqtt = "mqtt",
+    Rule = "rule",
+    Commands = "commands",
 });
+
+impl CursorKind {
+    /// Whether it delivers into this log, and so is no uplink.
+    pub fn is_local(self) -> bool {
+        matches!(self, CursorKind::Rule | CursorKind::Commands)
+    }
+
+    /// The level that a reader of such a cursor needs.
+    pub(crate) fn level(self) -> Level {
+        if self.is_local() {
+            Level::NINTH
+        } else {
+            Level::EIGHTH
+        }
+    }
+
+    /// The most cursors that a site has of this kind and of those that count with it.
+    pub(crate) fn count_max(self) -> usize {
+        if self.is_local() {
+            LOCAL_CURSORS_MAX
+        } else {
+            CURSORS_MAX
+        }
+    }
+}
 
 /// The first record of a new cursor. The order is the stored form: append only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +162,7 @@ impl CursorConfig {
 
     /// Whether the records of a topic go to this uplink.
     pub(crate) fn takes(&self, topic: &str, config: &TopicConfig) -> bool {
-        config.forward && !is_internal(topic) && self.selects(topic)
+        (config.forward || self.kind.is_local()) && !is_internal(topic) && self.selects(topic)
     }
 }
 
@@ -171,6 +219,21 @@ pub struct PlanRequest {
     pub plans: Vec<(TopicPartition, Option<PartitionPlan>)>,
     /// Whether it asks for a frame at once, instead of waiting 20 ms for one.
     pub is_urgent: bool,
+}
+
+/// A step of a local cursor. This is a stored form.
+///
+/// The leader refuses it, together with its records, unless it begins where the cursor stands. So a
+/// step that is submitted twice, or by a deposed leader, is stored once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CursorMove {
+    /// The name of the cursor.
+    pub cursor: String,
+    /// For each partition, the offsets `from..to` that the step has read.
+    pub marks: Vec<(TopicPartition, i64, i64)>,
+    /// The cursor's place in a log elsewhere, before and after the step. It is empty at first.
+    pub place: Option<(Bytes, Bytes)>,
 }
 
 /// The plans of a cursor, as a leader finds them.

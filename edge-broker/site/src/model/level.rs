@@ -23,8 +23,10 @@ impl Level {
     pub const SEVENTH: Level = Level(7);
     /// Cursors: several uplinks, and their plans.
     pub const EIGHTH: Level = Level(8);
+    /// Cursors of rules and of commands, which move in the frame of their records.
+    pub const NINTH: Level = Level(9);
     /// The level of this program.
-    pub const NEWEST: Level = Level::EIGHTH;
+    pub const NEWEST: Level = Level::NINTH;
 }
 
 impl Default for Level {

@@ -329,6 +329,7 @@ impl State {
             Control::CursorsDeclared { .. } | Control::Cursor { .. } | Control::Planned { .. } => {
                 self.apply_to_cursors(control, applied);
             }
+            Control::Moved(step) => self.move_cursor(step, applied),
             Control::Shed {
                 cause,
                 topic,

@@ -131,9 +131,9 @@ impl<T> SiteCore<T> {
             CursorPhase::AwaitsLeader
         } else if state.cursors().knows(&config.name) {
             CursorPhase::Active
-        } else if state.level < Level::EIGHTH && self.consensus.has_peers() {
+        } else if state.level < config.kind.level() && self.consensus.has_peers() {
             CursorPhase::AwaitsUpdate
-        } else if state.cursors().has_room() {
+        } else if state.cursors().has_room(config.kind) {
             CursorPhase::AwaitsLeader
         } else {
             CursorPhase::NoRoom

@@ -10,9 +10,10 @@ use super::Leader;
 use super::topics::Planned;
 use crate::core::{FRAME_BYTES_MAX, Outbox, Replica};
 use crate::model::cursor::{
-    CURSOR_PLAN_BYTES_MAX, CursorChange, PLAN_BYTES_MAX, PartitionPlan, PlanError, PlanRequest,
+    CURSOR_PLAN_BYTES_MAX, CursorChange, CursorMove, PLAN_BYTES_MAX, PartitionPlan, PlanError,
+    PlanRequest,
 };
-use crate::model::{Applied, Control, Level, Now, TopicError};
+use crate::model::{AppendRequest, Applied, Control, Level, Now, Refused, TopicError};
 
 /// A plan that is not urgent waits so long for a frame that is written anyway.
 const PLAN_WAIT_MS: u64 = 20;
@@ -153,6 +154,29 @@ impl<T> Leader<T> {
         self.plans.push(now.mono_ms + wait_ms, ticket, request);
     }
 
+    /// Refuses a request whose step does not begin where its cursor stands, or that would follow
+    /// another step of that cursor which is not applied yet. `framed` are the changes of the frame.
+    pub(super) fn check_steps(
+        &self,
+        request: &AppendRequest,
+        framed: &[Control],
+        replica: &Replica,
+    ) -> Result<(), Refused> {
+        let follows = |step: &CursorMove| {
+            !self.moving.contains_key(&step.cursor)
+                && steps_in(framed).all(|earlier| earlier.cursor != step.cursor)
+                && replica.state.admits(step)
+        };
+        let mut steps = steps_in(request.changes.iter().map(|change| &change.entry));
+        steps.all(follows).then_some(()).ok_or(Refused::Fenced)
+    }
+
+    /// Raft took these changes in the frame of this index.
+    pub(super) fn note_steps(&mut self, index: u64, changes: &[Control]) {
+        let steps = steps_in(changes).map(|step| (step.cursor.clone(), index));
+        self.moving.extend(steps);
+    }
+
     /// Whether plans wait for a frame.
     pub fn has_plans(&self) -> bool {
         self.plans.queued().next().is_some()
@@ -179,6 +203,15 @@ impl<T> Leader<T> {
             self.push_control(Control::CursorsDeclared { cursors });
         }
     }
+}
+
+fn steps_in<'c>(
+    entries: impl IntoIterator<Item = &'c Control>,
+) -> impl Iterator<Item = &'c CursorMove> {
+    entries.into_iter().filter_map(|entry| match entry {
+        Control::Moved(step) => Some(step),
+        _ => None,
+    })
 }
 
 /// Removes a cursor, unless the leader would write it again at once.

@@ -189,6 +189,7 @@ impl<T> Leader<T> {
         if !left.items.is_empty() && !request.apart {
             return Err(Refused::UnknownTopic);
         }
+        self.check_steps(request, &draft.changes, replica)?;
         self.fence(by, request, &mut draft.fences, &mut left.items, replica)?;
         self.leave_out_repeats(request, &mut draft.writers, &mut left, replica)?;
         left.items.sort_unstable_by_key(|&(item, _)| item);
@@ -224,6 +225,7 @@ impl<T> Leader<T> {
         proposer.count_records(records.map(u64::from).sum(), payload_bytes);
         self.resumes = false;
         out.touch(draft.ends.keys().copied());
+        self.note_steps(index, &draft.changes);
         self.spans.note(index, &draft.batches);
         self.ends.extend(draft.ends);
         self.fences.add(draft.fences);

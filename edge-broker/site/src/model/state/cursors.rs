@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ use super::partition::{add_sample, sampled_ms};
 use super::{Applied, PartitionState, State, TopicState};
 use crate::model::control::Control;
 use crate::model::cursor::{
-    CENTRAL, CURSORS_MAX, CursorChange, CursorConfig, CursorStart, PartitionPlan,
+    CENTRAL, CursorChange, CursorConfig, CursorKind, CursorMove, CursorStart, PartitionPlan,
 };
 use crate::model::ledger::{Ledger, LossCause};
 use crate::model::link_usage::LinkMonth;
@@ -116,6 +117,11 @@ impl Cursors {
         self.by_name.values().filter(|it| !it.config.is_central())
     }
 
+    /// All uplinks but `central`.
+    pub fn other_uplinks(&self) -> impl Iterator<Item = &CursorState> {
+        self.others().filter(|it| !it.config.kind.is_local())
+    }
+
     /// Whether the marks of a cursor are kept.
     pub fn knows(&self, name: &str) -> bool {
         name == CENTRAL || self.by_name.contains_key(name)
@@ -123,11 +129,12 @@ impl Cursors {
 
     /// Whether the log has other uplinks, and a leader has written them without `central`.
     pub fn lacks_central(&self) -> bool {
-        self.is_central_dropped && self.others().next().is_some()
+        self.is_central_dropped && self.other_uplinks().next().is_some()
     }
 
-    pub fn has_room(&self) -> bool {
-        self.others().count() < CURSORS_MAX
+    pub fn has_room(&self, kind: CursorKind) -> bool {
+        let is_alike = |it: &&CursorState| it.config.kind.is_local() == kind.is_local();
+        self.others().filter(is_alike).count() < kind.count_max()
     }
 
     /// Whether `central` is an uplink, as far as the log tells.
@@ -141,7 +148,7 @@ impl Cursors {
         let is_news = |config: &CursorConfig| match self.get(&config.name) {
             Some(known) => known.config != *config,
             None if config.is_central() => *config != CursorConfig::central(),
-            None => self.has_room(),
+            None => self.has_room(config.kind),
         };
         let has_central = configs.iter().any(CursorConfig::is_central);
         configs.iter().any(is_news)
@@ -159,7 +166,7 @@ impl Cursors {
     /// Whether the site's own ledger counts what goes of a topic. It does unless the topic goes to
     /// other uplinks only.
     pub(super) fn is_in_site_ledger(&self, topic: &TopicState) -> bool {
-        let is_taken = self.by_name.values().any(|cursor| cursor.takes(topic));
+        let is_taken = self.other_uplinks().any(|cursor| cursor.takes(topic));
         !is_taken || self.central_holds(topic, self.has_central()).is_some()
     }
 
@@ -223,6 +230,18 @@ impl State {
         }
     }
 
+    /// The name and the mark of the cursor of each rule that reads a partition.
+    pub fn rule_marks(&self, tp: TopicPartition) -> Vec<(String, i64)> {
+        let Some((topic, partition)) = lookup(&self.topics, tp) else {
+            return Vec::new();
+        };
+        let reads = |it: &&CursorState| it.config.kind == CursorKind::Rule && it.takes(topic);
+        let rules = self.cursors().others().filter(reads);
+        rules
+            .map(|it| (it.config.name.clone(), it.mark(tp, partition)))
+            .collect()
+    }
+
     /// The offset at which a cursor began in a partition. It never delivers earlier records.
     pub fn cursor_origin(&self, name: &str, tp: TopicPartition) -> i64 {
         let cursor = self.cursors().get(name);
@@ -245,14 +264,53 @@ impl State {
         sampled_ms(samples, mark)
     }
 
-    /// How far the uplinks have come with a partition.
+    /// The place of a local cursor in a log elsewhere; empty if it has none yet.
+    pub fn cursor_place(&self, name: &str) -> Bytes {
+        let plan = self.cursor_plan(name, PartitionPlan::OF_CURSOR);
+        plan.map(|plan| plan.bytes.clone()).unwrap_or_default()
+    }
+
+    /// Whether a step begins where its cursor stands.
+    pub(crate) fn admits(&self, step: &CursorMove) -> bool {
+        let name = &step.cursor;
+        let is_next = |&(tp, from, _): &_| self.cursor_mark(name, tp).is_some_and(|it| it <= from);
+        let place = step.place.as_ref();
+        self.cursors().get(name).is_some()
+            && step.marks.iter().all(is_next)
+            && place.is_none_or(|(before, _)| *before == self.cursor_place(name))
+    }
+
+    pub(super) fn move_cursor(&mut self, step: CursorMove, applied: &mut Applied) {
+        let marks = step.marks.into_iter().map(|(tp, _, to)| (tp, to));
+        self.move_marks(&step.cursor, marks.collect(), applied);
+        if let Some((_, after)) = step.place {
+            let plan = Some(PartitionPlan::new(Vec::new(), after));
+            self.set_plans(&step.cursor, vec![(PartitionPlan::OF_CURSOR, plan)]);
+        }
+    }
+
+    /// How far the uplinks and the rules have come with a partition.
     pub(crate) fn delivery(&self, tp: TopicPartition, has_central: bool) -> Delivery {
+        self.delivery_of(tp, has_central, self.cursors().others())
+    }
+
+    /// The same for the uplinks alone.
+    pub(super) fn delivery_upstream(&self, tp: TopicPartition, has_central: bool) -> Delivery {
+        self.delivery_of(tp, has_central, self.cursors().other_uplinks())
+    }
+
+    fn delivery_of<'s>(
+        &self,
+        tp: TopicPartition,
+        has_central: bool,
+        others: impl Iterator<Item = &'s CursorState>,
+    ) -> Delivery {
         let Some((topic, partition)) = lookup(&self.topics, tp) else {
             return Delivery::default();
         };
         let central = self.cursors().central_holds(topic, has_central);
         let central = central.map(|holds| (partition.forwarded, holds));
-        let others = self.cursors().by_name.values().filter(|it| it.takes(topic));
+        let others = others.filter(|it| it.takes(topic));
         let others = others.map(|cursor| (cursor.mark(tp, partition), cursor.config.hold));
         let mut delivery = Delivery::default();
         for (mark, holds) in others.chain(central) {
@@ -272,9 +330,12 @@ impl State {
     pub(crate) fn first_undelivered(&self, tp: TopicPartition) -> Option<i64> {
         let (topic, partition) = lookup(&self.topics, tp)?;
         let (cursors, start) = (self.cursors(), partition.start);
-        let delivery = self.delivery(tp, cursors.has_central());
+        let delivery = self.delivery_upstream(tp, cursors.has_central());
         let skipped = |it: &CursorState| it.positions.get(&tp).is_some_and(|it| it.began > start);
-        let all_skipped = cursors.others().filter(|it| it.takes(topic)).all(skipped);
+        let all_skipped = cursors
+            .other_uplinks()
+            .filter(|it| it.takes(topic))
+            .all(skipped);
         match all_skipped && !cursors.is_in_site_ledger(topic) {
             true => Some(start),
             false => delivery.least.or(delivery.released),
@@ -283,7 +344,8 @@ impl State {
 
     /// The first offset that one of the log's uplinks lacks; none if no uplink takes the topic.
     pub fn first_waiting(&self, tp: TopicPartition) -> Option<i64> {
-        self.delivery(tp, self.cursors().has_central()).least
+        self.delivery_upstream(tp, self.cursors().has_central())
+            .least
     }
 
     /// The first offset whose timestamp an uplink may still have to correct.
@@ -320,7 +382,7 @@ impl State {
                     (known.plans, known.plan_bytes) = (BTreeMap::new(), 0);
                 }
                 known.config = config;
-            } else if config.is_central() || self.cursors().has_room() {
+            } else if config.is_central() || self.cursors().has_room(config.kind) {
                 let (name, cursor) = (config.name.clone(), self.new_cursor(config));
                 self.ledger.cursors.by_name.insert(name, cursor);
             }

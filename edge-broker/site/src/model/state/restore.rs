@@ -51,7 +51,7 @@ impl State {
     pub fn undelivered(&self, has_central: bool) -> Vec<Undelivered> {
         let central = self.cursors().get(CENTRAL).map(|it| it.config.clone());
         let central = has_central.then(|| central.unwrap_or_else(CursorConfig::central));
-        let others = self.cursors().others().map(|it| it.config.clone());
+        let others = self.cursors().other_uplinks().map(|it| it.config.clone());
         let mut all = Vec::new();
         for uplink in central.into_iter().chain(others) {
             let topics = self.topics.iter();
@@ -84,7 +84,7 @@ impl State {
         let ends = self.ends_of(|name| !is_internal(name));
         self.drop_plans(|tp| ends.iter().any(|(emptied, _)| *emptied == tp));
         for (tp, end) in ends {
-            let loss = self.delivery(tp, has_central).least;
+            let loss = self.delivery_upstream(tp, has_central).least;
             let loss = loss.map(|_| LossCause::DiskLoss);
             self.move_start(tp, end, loss, &mut Applied::default());
             // An offset below the start would make a consumer skip to the end.

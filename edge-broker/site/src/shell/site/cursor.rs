@@ -8,8 +8,8 @@ use edge_log::{TopicId, TopicPartition};
 use super::Site;
 use crate::core::SiteOp;
 use crate::model::cursor::{
-    CENTRAL, CommittedPlans, CursorChange, CursorConfig, CursorStatus, ForgetError, PartitionPlan,
-    PlanError, PlanRequest,
+    CENTRAL, CommittedPlans, CursorChange, CursorConfig, CursorKind, CursorStatus, ForgetError,
+    PartitionPlan, PlanError, PlanRequest,
 };
 use crate::model::{Control, LinkMonth, LinkUse, LossCause, Marks, Topic, TopicError, TopicTable};
 use crate::shell::cursor_marks::Unseen;
@@ -51,17 +51,34 @@ impl Site {
         }
     }
 
-    /// All cursors, as they were at the last call of [`status`](Site::status): first those of this
-    /// gateway's configuration, then those that only the log has.
+    /// The cursors of all uplinks, as they were at the last call of [`status`](Site::status): first
+    /// those of this gateway's configuration, then those that only the log has.
     pub fn cursors(&self) -> Vec<CursorStatus> {
-        self.shared().life().cursors.clone()
+        self.cursors_that(|kind| !kind.is_local())
+    }
+
+    /// The same for the cursors of one kind, such as those of rules.
+    pub fn cursors_of(&self, kind: CursorKind) -> Vec<CursorStatus> {
+        self.cursors_that(|other| other == kind)
+    }
+
+    fn cursors_that(&self, is_wanted: impl Fn(CursorKind) -> bool) -> Vec<CursorStatus> {
+        let life = self.shared().life();
+        life.cursors
+            .iter()
+            .filter(|it| is_wanted(it.kind))
+            .cloned()
+            .collect()
     }
 
     /// Removes the cursor of an uplink that has left the configuration, so that nothing is kept for
     /// it any more. Returns the number of records that waited for it, once that is committed.
     pub async fn forget_cursor(&self, name: &str) -> Result<u64, ForgetError> {
         self.status().await;
-        let cursor = self.cursors().into_iter().find(|it| it.name == name);
+        let cursor = self
+            .cursors_that(|_| true)
+            .into_iter()
+            .find(|it| it.name == name);
         let waiting = cursor.ok_or(ForgetError::Unknown)?.waiting;
         if self.cursor(name).is_own(|_| true) {
             return Err(ForgetError::InUse);

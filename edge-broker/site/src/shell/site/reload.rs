@@ -20,7 +20,7 @@ impl Site {
     /// An uplink that changes or leaves has to be stopped before, and `referee` may change only
     /// while the gateway has no peers.
     pub async fn reload(&self, new: &SiteConfig) -> Result<(), OpenError> {
-        check_uplinks(&new.uplinks).map_err(OpenError::Config)?;
+        check_uplinks(new).map_err(OpenError::Config)?;
         let shared = self.shared();
         let config = Arc::new(shared.config.reloaded(new));
         *shared.own_cursors.write() = config.cursors();

@@ -30,14 +30,15 @@ pub(super) fn check(config: &SiteConfig) -> Result<Memory, OpenError> {
     if let Some((name, _)) = positive.iter().find(|(_, value)| *value == 0) {
         return Err(OpenError::Config(format!("{name} must be more than 0")));
     }
-    check_uplinks(&config.uplinks).map_err(OpenError::Config)?;
+    check_uplinks(config).map_err(OpenError::Config)?;
     let shares = config.memory_shares();
     let shares = shares.map_err(|shortage| OpenError::Config(shortage.to_string()))?;
     Ok(Memory::new(config.memory_bytes_max, &shares))
 }
 
-pub(super) fn check_uplinks(uplinks: &[CursorConfig]) -> Result<(), String> {
-    let count = uplinks.iter().filter(|it| !it.is_central()).count();
+pub(super) fn check_uplinks(config: &SiteConfig) -> Result<(), String> {
+    let uplinks = [&config.uplinks[..], &config.local_cursors].concat();
+    let count = config.uplinks.iter().filter(|it| !it.is_central()).count();
     if count > CURSORS_MAX {
         return Err(format!(
             "{count} uplinks: a gateway has at most {CURSORS_MAX}"
