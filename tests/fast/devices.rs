@@ -12,6 +12,7 @@ use firmware_client::wire::down::{Denial, Refusal};
 use firmware_client::{Event, Level};
 use kafka_wire::{Compression, Header};
 
+use test_support::commands::command;
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::SOON;
 use test_support::process::Process;
@@ -166,6 +167,33 @@ fn commands_wait_for_a_device_that_sleeps() {
     assert_eq!(obey(&mut sensor, address, 40), texts(41)[1..]);
     gateway.ask(&["publish", SET, "41"]);
     assert_eq!(obey(&mut sensor, address, 1), ["41"]);
+}
+
+#[test]
+fn a_device_gets_no_command_that_has_expired() {
+    const SET: &str = "dev/press-7/set";
+    let dir = scratch();
+    let (gateway, address) = start(dir.path());
+    add(&gateway, "press-7");
+    let mut sensor = Sensor::new("press-7");
+    sensor.client.subscribe(SET).unwrap();
+    let own = sensor.client.topic("dev/press-7/count").unwrap();
+    sensor.publish(address, own, "behind its subscription");
+    sensor.drive_until(address, |sensor| sensor.client.is_empty());
+    sensor.cut();
+    gateway.kafka().create("orders", 1, &[]);
+    for (text, expiry_s) in [
+        ("brief", "1"),
+        ("patient", "600"),
+        ("brief", "1"),
+        ("last", "600"),
+    ] {
+        let order = command(SET, text, 0, &[("mqtt.expiry_s", expiry_s)]);
+        gateway.kafka().produce("orders", &order).unwrap();
+    }
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(obey(&mut sensor, address, 2), ["patient", "last"]);
+    gateway.expect_counted("expired", 2);
 }
 
 #[test]

@@ -16,11 +16,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bridge::Bridge;
-use door::lock;
+use door::{lock, wall_ms};
 use edge_site::state::Session;
 use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
-    LossCause, Refused, Site, TopicPartition, Unpacked,
+    LossCause, Refused, Site, TopicPartition, Unpacked, mended_ms,
 };
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -149,17 +149,18 @@ impl Commands {
     ) {
         let (topics, routes) = (self.site.topics(), self.bridge.routes_at(frame.index));
         // Commands of a deleted topic are shown, too, so that they can be counted.
-        let is_wanted = |tp: TopicPartition| {
-            topics
-                .by_id(tp.topic)
-                .is_none_or(|topic| !topic.is_internal())
-        };
+        let is_wanted =
+            |tp: TopicPartition| !topics.by_id(tp.topic).is_some_and(|it| it.is_internal());
         for (first, batch) in frame.batches_from(from, is_wanted) {
             let topic = topics.by_id(first.partition.topic);
             let name = topic.map_or("", |topic| &topic.name);
             let produced = batch.is_of_client().then(|| routes.mqtt_topics(name));
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
-                let Ok(record) = record else { continue };
+                let Ok(mut record) = record else { continue };
+                if produced.is_some() {
+                    // Expiry counts from the arrival. The producer's stamp may be any time.
+                    record.timestamp_ms = frame.site_time_ms;
+                }
                 let named = produced.as_ref().map(|topics| topics.of(&record));
                 let message = match &named {
                     Some(topic) => Message::produced(topic.as_deref(), &record),
@@ -283,11 +284,37 @@ impl Commands {
     pub async fn next(&self, name: &str) -> Command {
         loop {
             match self.look(name) {
+                Look::Command(command) if self.has_expired(&command) => {
+                    self.expire(name, command).await
+                }
                 Look::Command(command) => return command,
                 Look::Nothing(bell) => drop(bell.recv().await),
                 Look::Behind(from) => self.read_again(name, from).await,
                 Look::Unknown => return std::future::pending().await,
             }
+        }
+    }
+
+    fn has_expired(&self, command: &Command) -> bool {
+        command.expiry.is_some_and(|(stored_ms, seconds)| {
+            let LogPosition {
+                partition, offset, ..
+            } = command.place;
+            let stored_ms = mended_ms(&self.site.mends(partition), offset, stored_ms);
+            wall_ms() - stored_ms >= i64::from(seconds) * 1000
+        })
+    }
+
+    /// Passes a command without using up its number. That is stored before the next one is sent,
+    /// because after a crash the number that the device tells would else be taken for this one.
+    async fn expire(&self, name: &str, mut command: Command) {
+        command.id -= 1;
+        match self.done(name, &command).await {
+            Ok(()) => {
+                let topic = Some(command.place.partition.topic);
+                self.site.count_dropped(LossCause::Expired, topic, 1);
+            }
+            Err(_) => drop(smol::Timer::after(Duration::from_secs(1)).await),
         }
     }
 

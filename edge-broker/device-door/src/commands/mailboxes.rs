@@ -34,6 +34,8 @@ pub struct Command {
     pub payload: Vec<u8>,
     /// Its place in the log.
     pub place: LogPosition,
+    /// The wall clock when it was stored, and the seconds after which it expires, if it does.
+    pub expiry: Option<(i64, u32)>,
 }
 
 /// A message in the log, as far as devices care.
@@ -42,6 +44,7 @@ pub struct Message<'r> {
     /// None for a Kafka client.
     sender: Option<&'r [u8]>,
     payload: &'r [u8],
+    expiry: Option<(i64, u32)>,
 }
 
 /// All mailboxes.
@@ -301,6 +304,7 @@ impl Mailbox {
             topic: message.topic.to_owned(),
             payload,
             place,
+            expiry: message.expiry,
         });
         true
     }
@@ -391,7 +395,10 @@ impl<'r> Message<'r> {
 
     /// The message in a record of a Kafka client, if that has an MQTT topic.
     pub fn produced(topic: Option<&'r [u8]>, record: &RecordView<'r>) -> Option<Message<'r>> {
+        let expiry_s = record.headers().find(|(name, _)| *name == b"mqtt.expiry_s");
+        let expiry_s = expiry_s.and_then(|(_, text)| std::str::from_utf8(text?).ok()?.parse().ok());
         Some(Message {
+            expiry: expiry_s.map(|seconds| (record.timestamp_ms, seconds)),
             topic: std::str::from_utf8(topic?).ok()?,
             sender: None,
             payload: record.value.unwrap_or_default(),
