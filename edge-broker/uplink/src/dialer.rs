@@ -1,8 +1,9 @@
-//! Opens a connection to an uplink's server: the name, the socket, and TLS.
+//! Opens a connection to an uplink's server: the name, the socket, a proxy, and TLS.
 //!
 //! Each stage fails with its own [`Stage`], so that a person knows where to look. The protocol and
 //! the login are left to the caller.
 
+mod proxy;
 mod tls;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -14,13 +15,17 @@ use smol::{
     net::TcpStream,
 };
 
-pub use self::tls::TlsOptions;
+pub use self::{proxy::Proxy, tls::TlsOptions};
 use crate::{
-    ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_words, timeout::stalled,
+    ConnectError, Label, Meter, Stage, Traffic, causes, meter::Metered, plain_words,
+    timeout::stalled, url::Server,
 };
 
 /// For a name and a socket, and for a TLS handshake in which nothing moves.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For a proxy, which has to resolve a name and to connect before it answers.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stream with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -30,6 +35,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 #[derive(Debug)]
 pub struct Dialer {
     label: Label,
+    proxy: Option<Proxy>,
     tls: Option<tls::Tls>,
     meter: Arc<Meter>,
 }
@@ -43,17 +49,34 @@ pub struct Dialed {
     pub traffic: Arc<Traffic>,
     /// `host:port`, for messages.
     pub address: String,
-    /// The address that the name was resolved to.
-    pub peer: SocketAddr,
     /// Nobody on a network can read it: it has TLS, or it leads to this machine.
     pub is_private: bool,
 }
+
+/// A socket, its counters, and the address at its other end.
+type Opened = (Metered, Arc<Traffic>, SocketAddr);
 
 impl Dialer {
     /// A dialer whose connections all count on `meter`.
     pub fn new(label: Label, tls: Option<TlsOptions>, meter: Arc<Meter>) -> Self {
         let tls = tls.map(|options| tls::Tls::new(label.clone(), options));
-        Self { label, tls, meter }
+        Self {
+            label,
+            proxy: None,
+            tls,
+            meter,
+        }
+    }
+
+    /// The same dialer, whose connections go through a proxy if there is one.
+    #[must_use]
+    pub fn through(self, proxy: Option<Proxy>) -> Self {
+        Self { proxy, ..self }
+    }
+
+    /// A dialer for another server on the same link.
+    pub(crate) fn with_tls(&self, tls: Option<TlsOptions>) -> Self {
+        Self::new(self.label.clone(), tls, self.meter.clone()).through(self.proxy.clone())
     }
 
     /// The uplink that it belongs to.
@@ -61,26 +84,62 @@ impl Dialer {
         &self.label
     }
 
-    /// Connects to the first address of `host` that answers.
+    pub(crate) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    pub(crate) fn proxy(&self) -> Option<&Server> {
+        self.proxy.as_ref().map(Proxy::server)
+    }
+
+    /// Connects to the first address of `host` that answers, or has the proxy do so.
     pub async fn dial(&self, host: &str, port: u16) -> Result<Dialed, ConnectError> {
         let address = format!("{host}:{port}");
-        let failed = |stage, reason: String| ConnectError::new(stage, &address, reason);
-        let resolved = timed(smol::net::resolve((host, port))).await;
-        let resolved = resolved.map_err(|why| failed(Stage::Dns, why))?;
-        if resolved.is_empty() {
-            return Err(failed(Stage::Dns, "the name has no address".into()));
-        }
-        let connected = connect(&resolved).await;
-        let (socket, peer) = connected.map_err(|why| failed(Stage::Tcp, why))?;
-        let (metered, traffic) = Metered::new(socket, self.meter.clone());
-        let stream = self.secure(host, metered, &traffic).await;
+        let failed = |(stage, reason)| ConnectError::new(stage, &address, reason);
+        let opened = match &self.proxy {
+            None => self.open(host, port).await,
+            Some(proxy) => self.open_tunnel(proxy, host, port).await.map_err(|why| {
+                let reason = format!("{}{} {why}", causes::PROXY, proxy.server());
+                (Stage::Tcp, reason)
+            }),
+        };
+        let (socket, traffic, peer) = opened.map_err(failed)?;
+        let stream = self.secure(host, socket, &traffic).await.map_err(failed)?;
+        let is_local = self.proxy.is_none() && peer.ip().is_loopback();
         Ok(Dialed {
-            stream: stream.map_err(|(stage, why)| failed(stage, why))?,
+            stream,
             traffic,
             address,
-            peer,
-            is_private: self.tls.is_some() || peer.ip().is_loopback(),
+            is_private: self.has_tls() || is_local,
         })
+    }
+
+    async fn open(&self, host: &str, port: u16) -> Result<Opened, (Stage, String)> {
+        let resolved = timed(smol::net::resolve((host, port))).await;
+        let resolved = resolved.map_err(|why| (Stage::Dns, why))?;
+        if resolved.is_empty() {
+            return Err((Stage::Dns, "the name has no address".into()));
+        }
+        let (socket, peer) = connect(&resolved).await.map_err(|why| (Stage::Tcp, why))?;
+        let (socket, traffic) = Metered::new(socket, self.meter.clone());
+        Ok((socket, traffic, peer))
+    }
+
+    /// An error is the rest of a sentence about the proxy.
+    async fn open_tunnel(&self, proxy: &Proxy, host: &str, port: u16) -> Result<Opened, String> {
+        let password = match proxy.password_file.as_str() {
+            "" => Ok(String::new()),
+            path => self.read_secret(Proxy::PASSWORD_FILE, path, "").await,
+        };
+        let password = password.map_err(|it| format!("{}: {}", causes::PROXY_LOGIN, it.reason))?;
+        let opened = self.open(&proxy.server().host, proxy.server().port).await;
+        let mut opened = opened.map_err(|(_, why)| format!("cannot be reached: {why}"))?;
+        let host = host.to_owned();
+        let target = Server { host, port };
+        let tunnel = proxy.tunnel(&mut opened.0, &target, &password);
+        let late = || format!("gives no answer within {} s", PROXY_TIMEOUT.as_secs());
+        let outcome = within(PROXY_TIMEOUT, tunnel).await.ok_or_else(late)?;
+        outcome.map(|()| opened).map_err(|refusal| refusal.0)
     }
 
     async fn secure(

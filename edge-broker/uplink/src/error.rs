@@ -3,12 +3,16 @@
 //! An answer about one topic or record is no error of the connection, but a state of that topic
 //! (see [`crate::TopicStatus`]).
 
+pub mod causes;
+
 use std::{fmt, io};
 
 use alarm_codes::AlarmCode;
 use door::pki::words::{self, tls_error};
 
 use crate::{Label, Protocol};
+
+const QUOTE_BYTES_MAX: usize = 400;
 
 /// How far a connection came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -194,7 +198,7 @@ impl ConnectError {
     /// The remedy for the uplink `central`.
     pub fn hint(&self) -> &'static str {
         let advertised = self.stage.hint_advertised().filter(|_| self.advertised);
-        let special = self.hint_tls().or(advertised);
+        let special = self.hint_of_cause().or(advertised);
         special.unwrap_or_else(|| self.stage.hint())
     }
 
@@ -202,7 +206,12 @@ impl ConnectError {
     pub fn hint_for(&self, label: &Label) -> String {
         let for_mqtt = self.stage.hint_mqtt();
         let for_mqtt = for_mqtt.filter(|_| label.protocol() == Protocol::Mqtt);
-        label.with_own_keys(self.hint_tls().or(for_mqtt).unwrap_or_else(|| self.hint()))
+        let special = self.hint_of_cause().or(for_mqtt);
+        label.with_own_keys(special.unwrap_or_else(|| self.hint()))
+    }
+
+    fn hint_of_cause(&self) -> Option<&'static str> {
+        causes::hint(&self.reason).or_else(|| self.hint_tls())
     }
 
     /// The remedy for a failure of TLS that another authority or another name would not mend.
@@ -244,6 +253,7 @@ impl ConnectError {
             Stage::TlsDate => "certificate is not valid now",
             Stage::LocalFile => "file cannot be used",
             Stage::PasswordFile => "password file cannot be used",
+            Stage::Sasl if self.reason.starts_with(causes::NO_TOKEN) => "no login",
             Stage::Sasl => "authentication refused",
             Stage::Refused if label.protocol() == Protocol::Mqtt => "refused by the broker",
             Stage::Refused => "refused by the cluster",
@@ -263,6 +273,13 @@ impl fmt::Display for ConnectError {
 }
 
 impl std::error::Error for ConnectError {}
+
+/// The words of another program, on one line and of a length that suits an alarm.
+pub fn quote(text: &str) -> String {
+    let end = text.floor_char_boundary(QUOTE_BYTES_MAX);
+    let cut = if end < text.len() { "…" } else { "" };
+    format!("{}{cut}", door::escape(&text[..end]))
+}
 
 /// An IO error without the operating system's number, and without the names of rustls.
 pub fn plain_words(error: &io::Error) -> String {

@@ -6,7 +6,8 @@
 //! | job | start at |
 //! |---|---|
 //! | naming an uplink and its keys in messages | [`Label`] |
-//! | connecting, with TLS | [`Dialer`], [`ConnectError`], [`check_tls_files`] |
+//! | connecting, with a proxy and TLS | [`Dialer`], [`ConnectError`], [`check_tls_files`] |
+//! | getting a bearer token | [`token`] |
 //! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`] |
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused | [`dead_letter`] |
@@ -29,10 +30,12 @@ mod report;
 mod retry;
 mod status;
 pub mod timeout;
+pub mod token;
+pub mod url;
 
 pub use crate::{
-    dialer::{Dialed, Dialer, Stream, TlsOptions},
-    error::{ConnectError, Stage, plain_words},
+    dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
+    error::{ConnectError, Stage, causes, plain_words, quote},
     files::{FileProblem, check_secret_file, check_tls_files},
     guard::Guard,
     label::{Label, Protocol},
@@ -47,3 +50,10 @@ pub use crate::{
 
 /// Milliseconds on the monotonic clock.
 pub type Ms = u64;
+
+/// The first header of a rule's output, with the rule's name. Such a record is for uplinks only:
+/// subscribers on the site have had the message that it was made of.
+pub const RULE_HEADER: &str = "edge-rule";
+
+/// The header of a command from central and of its receipt, with the id of the command.
+pub const COMMAND_HEADER: &str = "edge-command";

@@ -15,6 +15,15 @@ use serde_json::{Value, json};
 
 use super::Part;
 
+/// The endings of keys whose files hold secrets.
+pub(super) const SECRET_FILES: [&str; 5] = [
+    "password_file",
+    "key_file",
+    "secret_file",
+    "token_file",
+    "credentials_file",
+];
+
 /// Files whose name and size are listed.
 const FILES_MAX: usize = 5000;
 
@@ -83,7 +92,7 @@ impl Material {
             ("log.txt", json!(log.or_else(|| is_service.then(journal)?))),
             ("files.txt", json!(files(data))),
         ];
-        let secrets = named(&settings, &["password_file", "key_file"]).flat_map(read);
+        let secrets = named(&settings, &SECRET_FILES).flat_map(read);
         Material {
             parts,
             secrets: secrets.collect(),

@@ -8,7 +8,7 @@ use std::path::Path;
 use admin::api::{Setting, SettingSource};
 use serde_json::Value;
 
-use super::material::{Material, named};
+use super::material::{Material, SECRET_FILES, named};
 use crate::line::Examination;
 
 const MARK: &str = "[left out]";
@@ -50,8 +50,9 @@ impl Secrets {
     pub fn new(material: &Material, found: &Examination) -> Secrets {
         let settings = &material.settings;
         let lines = material.secrets.iter().flat_map(|text| text.lines());
-        // A line of a password file for clients has a name first. Hashes go by their shape.
-        let lines = lines.flat_map(|line| [line, line.split_once(':').map_or("", |it| it.1)]);
+        // A line of a password file or of AWS keys has a name first. Hashes go by their shape.
+        let value = |line: &'_ str| line.find([':', '=']).map_or(0, |at| at + 1);
+        let lines = lines.flat_map(|line| [line, &line[value(line)..]]);
         let lines = lines
             .map(str::trim)
             .filter(|it| it.len() >= LETTERS_MIN && !is_hash(it));
@@ -135,8 +136,12 @@ fn misplaced(setting: &Setting) -> Vec<&str> {
     let (key, list) = (&setting.key, setting.value.as_array());
     let values = list.map_or(std::slice::from_ref(&setting.value), Vec::as_slice);
     let mut found = Vec::new();
+    if key.ends_with(".token_command") {
+        let arguments = values.iter().skip(1).filter_map(Value::as_str);
+        found.extend(arguments.filter(|it| it.len() >= LETTERS_MIN));
+    }
     for value in values.iter().filter_map(Value::as_str) {
-        let wants_file = key.ends_with("password_file") || key.ends_with("key_file");
+        let wants_file = SECRET_FILES.iter().any(|ending| key.ends_with(ending));
         // The secret itself stands where the path of its file belongs.
         let is_no_file = wants_file && value != "none" && !value.starts_with('/');
         let is_token = key.ends_with(".user") && value.len() >= TOKEN_LETTERS_MIN;
@@ -198,6 +203,11 @@ mod tests {
                 setting("central.sasl.password_file", json!("hunter3")),
                 setting("uplink[0].user", json!("A1b2hunterC3d4E5f6G7")),
                 setting("uplink[1].user", json!("edge")),
+                setting("central.sasl.secret_file", json!("hunter4")),
+                setting(
+                    "central.sasl.token_command",
+                    json!(["get", "-p", "hunter567"]),
+                ),
                 setting("mqtt.acl_file", json!("/etc/acl")),
             ],
             secrets: vec!["correct hunter staple\n".into(), "mqtt\n".into()],
@@ -220,6 +230,8 @@ mod tests {
             "a key hunter0123456789abcdef0123456789abcdef.",
             "hunter2@kafka has no address",
             "there is no such file: hunter3",
+            "there is no such file: hunter4",
+            "get -p hunter567",
             "accepted as A1b2hunterC3d4E5f6G7",
             "it said correct hunter staple.",
             "nothing changed: gw.toml:3: hunter is wrong\n  hunter",

@@ -1,0 +1,128 @@
+//! Bearer tokens for a login by OAUTHBEARER, from one of four sources.
+//!
+//! All connections of an uplink share one token, which is renewed after four fifths of its life. A
+//! file is read and a signature is made for each connection, because neither costs anything.
+
+mod command;
+pub mod msk;
+mod oauth;
+mod response;
+
+use std::fmt;
+use std::time::Instant;
+
+use door::wall_ms;
+use smol::lock::Mutex;
+
+pub use self::oauth::ClientCredentials;
+use self::response::Token;
+use crate::error::causes::NO_TOKEN;
+use crate::{ConnectError, Dialer, Stage};
+
+/// The key of the client's secret within the uplink's table.
+pub const SECRET_FILE: &str = "sasl.secret_file";
+/// The key of a file that holds a token.
+pub const TOKEN_FILE: &str = "sasl.token_file";
+/// The key of the file with AWS access keys.
+pub const AWS_CREDENTIALS_FILE: &str = "sasl.aws_credentials_file";
+
+/// The source of tokens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TokenSource {
+    /// A token server.
+    Server(ClientCredentials),
+    /// A signature for Amazon MSK.
+    Msk(msk::Signer),
+    /// A file that somebody else keeps current.
+    File(String),
+    /// A program and its arguments.
+    Command(Vec<String>),
+}
+
+/// The tokens of one uplink.
+pub struct Tokens {
+    source: TokenSource,
+    /// Locked while a token is fetched, so that the connections to all brokers ask only once.
+    kept: Mutex<Option<Kept>>,
+}
+
+struct Kept {
+    text: String,
+    renew_at: Instant,
+    expires_at: Instant,
+}
+
+impl Tokens {
+    /// Asks nobody yet.
+    pub fn new(source: TokenSource) -> Self {
+        let kept = Mutex::new(None);
+        Self { source, kept }
+    }
+
+    /// A token for the connection to `address`. A token server is reached as `dialer` would.
+    pub async fn get(&self, dialer: &Dialer, address: &str) -> Result<String, ConnectError> {
+        let mut kept = self.kept.lock().await;
+        let asked_at = Instant::now();
+        if let Some(kept) = kept.as_ref().filter(|kept| asked_at < kept.renew_at) {
+            return Ok(kept.text.clone());
+        }
+        match self.fetch(dialer).await {
+            Ok(Token { text, life }) => {
+                *kept = Some(Kept {
+                    text: text.clone(),
+                    renew_at: asked_at + life * 4 / 5,
+                    expires_at: asked_at + life,
+                });
+                Ok(text)
+            }
+            Err(why) => {
+                let valid = kept.as_ref().filter(|it| Instant::now() < it.expires_at);
+                let failed = || ConnectError::new(Stage::Sasl, address, format!("{NO_TOKEN}{why}"));
+                valid.map(|kept| kept.text.clone()).ok_or_else(failed)
+            }
+        }
+    }
+
+    /// Forgets a token that a broker has refused, so that the next connection gets another one.
+    pub async fn discard(&self, token: &str) {
+        self.kept.lock().await.take_if(|kept| kept.text == token);
+    }
+
+    /// An error says from where there is no token, and why.
+    async fn fetch(&self, dialer: &Dialer) -> Result<Token, String> {
+        let from = |key| move |why| format!("from {}: {why}", dialer.label().key(key));
+        match &self.source {
+            TokenSource::Server(server) => Box::pin(server.fetch(dialer)).await,
+            TokenSource::Msk(signer) => {
+                let text = read(&signer.credentials_file).await;
+                let signed = text.and_then(|text| signer.sign(&text, wall_ms() / 1000));
+                signed.map(Token::once).map_err(from(AWS_CREDENTIALS_FILE))
+            }
+            TokenSource::File(path) => {
+                let token = read(path).await.and_then(|it| Token::parse(&it, wall_ms()));
+                let token = token.map(|token| Token::once(token.text));
+                token.map_err(from(TOKEN_FILE))
+            }
+            TokenSource::Command(words) => {
+                let output = command::output(words, command::TIMEOUT).await;
+                let token = output.and_then(|output| Token::parse(&output, wall_ms()));
+                token.map_err(|why| format!("from the command: {why}"))
+            }
+        }
+    }
+}
+
+/// Never shows the token.
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.source.fmt(f)
+    }
+}
+
+async fn read(path: &str) -> Result<String, String> {
+    let path = path.to_owned();
+    smol::unblock(move || door::read_secret(&path)).await
+}
+
+#[cfg(test)]
+mod tests;

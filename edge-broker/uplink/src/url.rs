@@ -1,0 +1,141 @@
+//! The parts of a URL, and percent-encoding. Pure.
+
+use std::fmt::{self, Write};
+use std::net::IpAddr;
+
+/// A URL of a proxy or of a token server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Url {
+    /// In small letters.
+    pub scheme: String,
+    /// Decoded; empty if there is none.
+    pub user: String,
+    pub server: Server,
+    /// With its query; at least `/`.
+    pub path: String,
+}
+
+/// A host and a port, shown as they stand in a URL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Server {
+    pub host: String,
+    pub port: u16,
+}
+
+impl Url {
+    /// Reads a URL with one of these schemes, each with its default port. An error is the rest of a
+    /// sentence about the key. It never quotes the text, which may have a password in it.
+    pub fn parse(text: &str, schemes: &[(&str, u16)], example: &str) -> Result<Url, String> {
+        let wrong = |what: &str| format!("{what}: write it as in {example:?}");
+        let split = text.trim().split_once("://");
+        let (scheme, rest) = split.ok_or_else(|| wrong("has no scheme"))?;
+        let scheme = scheme.to_ascii_lowercase();
+        let known = schemes.iter().find(|(name, _)| *name == scheme);
+        let (_, default_port) = known.ok_or_else(|| wrong("has a scheme that is not supported"))?;
+        if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(wrong("has a space or a letter that no URL may have"));
+        }
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let (user, address) = authority.rsplit_once('@').unwrap_or(("", authority));
+        if user.contains(':') {
+            return Err("has a password in it, which belongs into a file of its own".into());
+        }
+        let behind_ipv6 = address.rsplit(']').next().unwrap_or_default();
+        let parsed = match behind_ipv6.contains(':') {
+            true => door::parse_address(address),
+            false => door::parse_address(&format!("{address}:{default_port}")),
+        };
+        let parsed = parsed.ok().filter(|it| !it.0.is_empty() && it.1 > 0);
+        let (host, port) = parsed.ok_or_else(|| wrong("needs a host, and a port up to 65535"))?;
+        let path = path.split('#').next().unwrap_or_default();
+        Ok(Url {
+            scheme,
+            user: percent_decode(user.as_bytes()),
+            server: Server { host, port },
+            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+        })
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "[{}]:{}", self.host, self.port),
+            false => write!(f, "{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// Whether a host is this machine, without asking a resolver.
+pub fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+}
+
+/// Encodes every byte but the unreserved characters of RFC 3986.
+pub fn percent_encode(text: &[u8]) -> String {
+    let mut encoded = String::with_capacity(text.len());
+    for byte in text {
+        match byte.is_ascii_alphanumeric() || b"-_.~".contains(byte) {
+            true => encoded.push(char::from(*byte)),
+            // Writing to a String cannot fail.
+            false => _ = write!(encoded, "%{byte:02X}"),
+        }
+    }
+    encoded
+}
+
+/// Undoes [`percent_encode`]. Bytes that are no UTF-8 are replaced.
+pub fn percent_decode(mut text: &[u8]) -> String {
+    let mut decoded = Vec::with_capacity(text.len());
+    while let Some((first, rest)) = text.split_first() {
+        let digits = rest.get(..2).filter(|_| *first == b'%');
+        let escaped = digits.and_then(|two| u8::from_str_radix(str::from_utf8(two).ok()?, 16).ok());
+        decoded.push(escaped.unwrap_or(*first));
+        text = &rest[escaped.map_or(0, |_| 2)..];
+    }
+    String::from_utf8_lossy(&decoded).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<String, String> {
+        let url = Url::parse(text, &[("http", 80)], "http://host")?;
+        Ok(format!("{}|{}|{}", url.user, url.server, url.path))
+    }
+
+    #[test]
+    fn a_url_is_read_as_people_write_it() {
+        for (text, parts) in [
+            ("http://proxy", "|proxy:80|/"),
+            (" HTTP://proxy:3128/ ", "|proxy:3128|/"),
+            ("http://[::1]", "|[::1]:80|/"),
+            ("http://PLANT%5Cgw@[::1]:8", "PLANT\\gw|[::1]:8|/"),
+            (
+                "http://gw@plant.example@proxy",
+                "gw@plant.example|proxy:80|/",
+            ),
+            ("http://id/a/token?p=b#c", "|id:80|/a/token?p=b"),
+            ("http://id?p=b", "|id:80|/?p=b"),
+        ] {
+            assert_eq!(parse(text).as_deref(), Ok(parts));
+        }
+    }
+
+    #[test]
+    fn a_wrong_url_is_never_quoted() {
+        for text in [
+            "gw:hunter@proxy:3128",
+            "ftp://hunter",
+            "http://gw:hunter@proxy",
+            "http://gw:hunter/2@proxy",
+            "http://hunter:99999",
+            "http://hunter\r\n",
+            "http://hunter two",
+        ] {
+            let why = parse(&format!("{text}x")).unwrap_err();
+            assert!(!why.contains("hunter"), "{why}");
+        }
+    }
+}
