@@ -56,6 +56,7 @@ pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
+pub use message::command::command_record;
 pub use metrics::{AckTimes, BridgeStats};
 pub use publish::Published;
 pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};

@@ -8,6 +8,7 @@
 //!
 //! Records of Kafka clients have other rules: `produced`.
 
+pub(crate) mod command;
 pub(crate) mod expiry;
 pub(crate) mod produced;
 
@@ -21,6 +22,7 @@ use edge_site::{
     Appended, LogPosition, RecordParts, RecordView, Refused, TopicConfig, record_bytes,
 };
 use routes::TOPIC_HEADER as TOPIC;
+use uplink::RULE_HEADER;
 use uplink::dead_letter::{ERROR_HEADER, SOURCE_HEADER};
 
 use crate::codec::packet::{Publish, PublishProperties, QoS};
@@ -389,6 +391,21 @@ impl<'r> MqttRecord<'r> {
         Some(found)
     }
 
+    /// The output of a rule, if it has an MQTT topic. Its input may have come from a Kafka client,
+    /// so its other headers are trusted as little.
+    pub(crate) fn of_rule(record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+        let mut headers = record.headers();
+        headers
+            .next()
+            .filter(|(name, _)| *name == RULE_HEADER.as_bytes())?;
+        let topic = headers.find(|(name, _)| *name == TOPIC)?.1;
+        let topic = topic.filter(|it| produced::is_topic(it) && !it.starts_with(b"$"))?;
+        Some(MqttRecord {
+            is_retained: headers.any(|(name, _)| name == RETAIN),
+            ..MqttRecord::produced(record, Cow::Borrowed(topic))?
+        })
+    }
+
     /// The expiry interval of a message that came by MQTT, if it has one.
     pub(crate) fn expiry_s(&self) -> Option<u32> {
         let mut ours = self
@@ -419,7 +436,11 @@ impl<'r> MqttRecord<'r> {
 
     fn copied(&self, copies: &mut Copies) -> Option<Message> {
         match self.is_produced {
-            true => Some(produced::copied(&self.record, &self.topic, copies)),
+            true => {
+                let mut message = produced::copied(&self.record, &self.topic, copies);
+                message.publish.retain = self.is_retained;
+                Some(message)
+            }
             false => copied(&self.record, self.parcel, copies),
         }
     }

@@ -96,7 +96,7 @@ fn header<'r>(record: &RecordView<'r>, wanted: &[u8]) -> Option<&'r [u8]> {
     record.headers().find(|(name, _)| *name == wanted)?.1
 }
 
-fn is_topic(name: &[u8]) -> bool {
+pub(super) fn is_topic(name: &[u8]) -> bool {
     is_text(name) && check_name(name).is_ok()
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use door::{filters_overlap, lock};
-use edge_site::{LossCause, Refused, TopicPartition};
+use edge_site::{COMMANDS_SENDER, COMMANDS_TOPIC, LossCause, Refused, TopicPartition};
 
 use super::Router;
 use crate::codec::packet::{Publish, QoS};
@@ -70,7 +70,11 @@ impl Router {
     fn partition_of(&self, publish: &Publish, client_id: &Bytes) -> Option<TopicPartition> {
         let (decision, _) = self.routes().decide(&publish.topic, client_id);
         let table = self.site.topics();
-        table.get(&decision.topic).map(|topic| topic.partition(0))
+        let name = match client_id == COMMANDS_SENDER {
+            true => COMMANDS_TOPIC,
+            false => &decision.topic,
+        };
+        table.get(name).map(|topic| topic.partition(0))
     }
 
     /// A QoS 0 message that found no room in the mailbox of a subscriber.

@@ -20,7 +20,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use door::{Trie, check_filter};
-use edge_site::{AckLevel, check_topic_name};
+use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
 pub use history::RouteHistory;
@@ -173,9 +173,10 @@ impl Routes {
         })
     }
 
-    /// Filters of the routes that lead to this topic; `None` where a template could, too.
+    /// Filters of the routes that lead to this topic; `None` where a template could, too, and for
+    /// the commands from central, which come by no route.
     pub fn filters_of(&self, topic: &str) -> Option<Vec<Bytes>> {
-        if self.routes.iter().any(|route| !route.topic.is_fixed()) {
+        if topic == COMMANDS_TOPIC || self.routes.iter().any(|route| !route.topic.is_fixed()) {
             return None;
         }
         let leading = self

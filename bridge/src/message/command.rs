@@ -1,0 +1,41 @@
+//! A command from central as the record of an MQTT message.
+
+use bytes::Bytes;
+use edge_site::{COMMANDS_SENDER, Header, Record, RecordView};
+use uplink::COMMAND_HEADER;
+
+use super::{AsRecord, Copies, produced};
+use crate::codec::packet::QoS;
+
+/// The record under which subscribers get a command at `topic`, without a timestamp. The command's
+/// headers count as those of a Kafka client do. An error is the reason why it is no message.
+pub fn command_record(
+    command: &RecordView<'_>,
+    topic: &[u8],
+    id: &str,
+    expiry_s: u32,
+) -> Result<Record, &'static str> {
+    if !produced::is_topic(topic) || topic.starts_with(b"$") {
+        return Err("no client could publish to its MQTT topic");
+    }
+    let mut publish = produced::copied(command, topic, &mut Copies::sized(0)).publish;
+    // A record at QoS 0 counts as delivered when it is stored.
+    publish.qos = publish.qos.max(QoS::AtLeastOnce);
+    let properties = publish.properties.get_or_insert_default();
+    properties.expiry_s = Some(expiry_s);
+    properties
+        .user
+        .push((COMMAND_HEADER.into(), id.to_owned().into()));
+    let record = AsRecord::retained(&publish, COMMANDS_SENDER);
+    let parts = record.parts();
+    let header = |(name, value): (&[u8], Option<&[u8]>)| Header {
+        key: Bytes::copy_from_slice(name),
+        value: value.map(Bytes::copy_from_slice),
+    };
+    Ok(Record {
+        timestamp_ms: 0,
+        key: Some(publish.topic.clone()),
+        value: Some(publish.payload.clone()),
+        headers: parts.headers.map(header).collect(),
+    })
+}
