@@ -13,10 +13,12 @@ mod check;
 mod config;
 mod dial;
 mod driver;
+mod fleet;
 mod iot_hub;
 mod limits;
 mod mapping;
 mod place;
+mod probe;
 mod profile;
 mod session;
 mod settings;
@@ -32,6 +34,7 @@ pub use self::config::{
 };
 pub use self::dial::check_files;
 use self::driver::Shared;
+pub use self::fleet::{StatusMessage, follow_status};
 use crate::Bridge;
 
 /// Starts the uplink that the cursor is named after, on smol's global executor.
@@ -59,6 +62,11 @@ impl Upstream {
     /// Tries a parked topic again at once. Returns false if the uplink takes no such topic.
     pub async fn retry(&self, topic: &str) -> bool {
         self.shared.retry(topic)
+    }
+
+    /// Publishes a retained message at `status_topic`. Returns false if there is no connection.
+    pub fn publish_status(&self, payload: Vec<u8>) -> bool {
+        self.shared.publish_status(payload)
     }
 
     /// Stops sending, waits up to four seconds for the answers under way, and records the progress

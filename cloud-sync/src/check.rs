@@ -102,14 +102,15 @@ impl Checker<'_> {
             .collect();
         let dialed = self.dial_all(&addresses).await;
         let is_reachable = dialed.iter().any(Result::is_ok);
-        let (tls, user) = (self.config.tls.enabled, self.config.sasl.user.as_str());
-        let (label, user) = (&self.label, Some(user).filter(|user| !user.is_empty()));
+        let (transport, user) = (self.dialer.transport(), &self.config.sasl.user);
+        let login = (!user.is_empty()).then(|| format!("as {user}"));
+        let (label, login) = (&self.label, login.as_deref());
         let mut first = None;
         for ((host, port), dialed) in addresses.iter().zip(dialed) {
             match dialed {
                 Ok(_) if first.is_some() => {}
                 Ok(connection) => {
-                    self.check.push_dial(label, host, *port, tls, user, None);
+                    self.check.push_dial(transport, (host, *port), login, None);
                     first = Some(connection);
                 }
                 Err(error) if is_reachable => {
@@ -117,7 +118,7 @@ impl Checker<'_> {
                     step.outcome = Outcome::Warning;
                     self.check.push(step);
                 }
-                Err(error) => (self.check).push_dial(label, host, *port, tls, user, Some(&error)),
+                Err(error) => (self.check).push_dial(transport, (host, *port), login, Some(&error)),
             }
         }
         first

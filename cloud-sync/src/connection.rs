@@ -110,6 +110,11 @@ impl Dialer {
         self.transport.label()
     }
 
+    /// The dialer of its sockets.
+    pub fn transport(&self) -> &uplink::Dialer {
+        &self.transport
+    }
+
     /// Connects, and logs in.
     pub async fn dial(&self, host: &str, port: u16) -> Result<Connection, ConnectError> {
         let dialed = self.transport.dial(host, port).await?;

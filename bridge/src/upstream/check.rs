@@ -4,26 +4,18 @@
 //! check logs in under an id of its own and without a will. It publishes nothing, and leaves no
 //! session behind.
 
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::BytesMut;
-use door::within;
-use smol::io::{AsyncReadExt, AsyncWriteExt};
 use uplink::check::{Check, Step};
-use uplink::timeout::ANSWER_TIMEOUT;
-use uplink::{ConnectError, Dialed, Guarantee, Stage, plain_words};
+use uplink::{ConnectError, Guarantee};
 
 use super::config::{Profile, UpstreamConfig};
-use super::dial::{Endpoint, stage_of};
+use super::dial::Endpoint;
 use super::limits::Granted;
 use super::mapping::Subscription;
-use super::settings::{Dialect, Login, Settings};
-use crate::codec::client::{
-    DISCONNECT, Decoder, ServerConnAck, ServerPacket, ServerProperties, encode_connect,
-    encode_subscribe, explain,
-};
+use super::probe::Probe;
+use super::settings::{Dialect, Settings};
+use crate::codec::client::{ServerConnAck, ServerPacket, ServerProperties, explain};
 use crate::codec::packet::{QoS, Reason, RetainHandling, Version};
 
 const FOREIGN_SESSION: &str = "the broker has a session for this login, so it seems to ignore the \
@@ -69,26 +61,14 @@ struct Checker<'a> {
     check: &'a mut Check,
 }
 
-/// A connection that asks one thing at a time.
-struct Probe {
-    dialed: Dialed,
-    decoder: Decoder,
-    received: BytesMut,
-    dialect: Dialect,
-}
-
 impl Checker<'_> {
     fn push_dial(&mut self, error: Option<&ConnectError>) {
         let (address, user) = (&self.endpoint.address, self.endpoint.user(self.settings));
-        let (label, host) = (&self.settings.label, &address.host);
-        self.check.push_dial(
-            label,
-            host,
-            address.port,
-            address.has_tls,
-            user.as_deref(),
-            error,
+        let (server, login) = (
+            (&*address.host, address.port),
+            user.map(|it| format!("as {it}")),
         );
+        (self.check).push_dial(&self.endpoint.dialer, server, login.as_deref(), error);
     }
 
     /// IoT Hub takes no other client id than that of the device, and one connection of it.
@@ -162,43 +142,8 @@ impl Checker<'_> {
         self.connect(true).await
     }
 
-    fn connect_packet(&self, dialect: Dialect, login: &Login, is_clean: bool) -> BytesMut {
-        let mut connect = self.settings.connect(dialect, login);
-        connect.client_id = self.client_id().into();
-        (connect.clean, connect.will) = (is_clean, None);
-        if is_clean {
-            connect.properties.session_expiry_s = 0;
-        }
-        let mut packet = BytesMut::new();
-        encode_connect(&connect, &mut packet);
-        packet
-    }
-
-    /// Connects in the best dialect that the broker takes.
     async fn connect(&self, is_clean: bool) -> Result<(Probe, ServerConnAck), ConnectError> {
-        let (address, mut dialects) = (&self.endpoint.address, self.settings.dialects());
-        loop {
-            let dialect = dialects.remove(0);
-            let (dialed, login) = self.endpoint.dial(self.settings).await?;
-            let mut probe = Probe::new(dialed, dialect);
-            let packet = self.connect_packet(dialect, &login, is_clean);
-            let (is_about_dialect, mut error) = match probe.ask(&packet).await {
-                Ok(ServerPacket::ConnAck(connack)) => {
-                    match self.settings.refusal(address, dialect, &connack) {
-                        None => return Ok((probe, connack)),
-                        Some(error) => (dialect.is_refused_by(&connack), error),
-                    }
-                }
-                Ok(_) => (true, probe.error(Stage::Protocol, "no CONNACK came")),
-                Err(error) => (error.stage == Stage::Broken, error),
-            };
-            if error.stage == Stage::Broken {
-                error.stage = Stage::Protocol;
-            }
-            if !is_about_dialect || dialects.is_empty() {
-                return Err(error);
-            }
-        }
+        Probe::connect(self.settings, &self.endpoint, &self.client_id(), is_clean).await
     }
 
     fn push_limits(&mut self, version: Version, broker: &ServerProperties) {
@@ -241,7 +186,8 @@ impl Checker<'_> {
             return Step::failed(name, format!("{filter} {why}"))
                 .fix("give the in and out lines different topics at the broker, by remote_prefix");
         }
-        match probe.subscribe(subscription).await {
+        probe.subscribe(subscription, RetainHandling::Never).await;
+        match probe.answer().await.map(granted) {
             Err(error) => Step::of_error(name, &error, &self.settings.label),
             Ok(code) if code.is_error() => {
                 Step::failed(name, format!("{filter} is refused: {}", explain(code)))
@@ -256,67 +202,11 @@ impl Checker<'_> {
     }
 }
 
-impl Probe {
-    fn new(dialed: Dialed, dialect: Dialect) -> Probe {
-        // With a limit of 0 bytes, every message is read past.
-        let decoder = Decoder::new(dialect.version(), 0);
-        Probe {
-            dialed,
-            decoder,
-            received: BytesMut::new(),
-            dialect,
-        }
-    }
-
-    fn error(&self, stage: Stage, reason: &str) -> ConnectError {
-        ConnectError::new(stage, &self.dialed.address, reason)
-    }
-
-    async fn send(&mut self, packet: &[u8]) -> io::Result<()> {
-        self.dialed.stream.write_all(packet).await?;
-        self.dialed.stream.flush().await
-    }
-
-    async fn subscribe(&mut self, subscription: &Subscription) -> Result<Reason, ConnectError> {
-        let (mut packet, request) = (BytesMut::new(), subscription.request(RetainHandling::Never));
-        encode_subscribe(self.dialect.version(), 1, &[request], &mut packet);
-        let code = match self.ask(&packet).await? {
-            ServerPacket::SubAck(_, codes) => codes.first().copied(),
-            ServerPacket::Disconnect(reason, _) if reason.is_error() => Some(reason),
-            _ => None,
-        };
-        Ok(code.unwrap_or(Reason::UNSPECIFIED))
-    }
-
-    /// Says goodbye, and waits a moment until the broker has closed the connection.
-    async fn disconnect(mut self) {
-        within(Duration::from_secs(1), self.ask(DISCONNECT)).await;
-    }
-
-    /// Sends a packet, and returns the next one that is no message.
-    async fn ask(&mut self, packet: &[u8]) -> Result<ServerPacket, ConnectError> {
-        // After a failed write, the read says more.
-        drop(self.send(packet).await);
-        let answer = within(ANSWER_TIMEOUT, self.next()).await;
-        let answer = answer.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
-        answer.map_err(|error| self.error(stage_of(&error), &plain_words(&error)))
-    }
-
-    async fn next(&mut self) -> io::Result<ServerPacket> {
-        let mut chunk = vec![0; 4096];
-        loop {
-            match self
-                .decoder
-                .decode(&mut self.received)
-                .map_err(|wrong| io::Error::other(wrong.what))?
-            {
-                Some(ServerPacket::Publish(_) | ServerPacket::Unusable(..)) => {}
-                Some(packet) => return Ok(packet),
-                None => match self.dialed.stream.read(&mut chunk).await? {
-                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    count => self.received.extend_from_slice(&chunk[..count]),
-                },
-            }
-        }
+/// The broker's answer to a subscription.
+fn granted(answer: ServerPacket) -> Reason {
+    match answer {
+        ServerPacket::SubAck(_, codes) => codes.first().copied().unwrap_or(Reason::UNSPECIFIED),
+        ServerPacket::Disconnect(reason, _) if reason.is_error() => reason,
+        _ => Reason::UNSPECIFIED,
     }
 }

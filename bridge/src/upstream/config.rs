@@ -77,6 +77,11 @@ settings::settings! {
         state_local_only: Option<bool> = None, Bool,
             "true = state_topic is published only here, for a broker that refuses wills",
             unset "false";
+        status_topic: String = String::new(), Text,
+            "topic at the broker with a retained report of this site for edge-broker fleet, as in \
+             \"edge-status/{site}\"; \"\" = no reports";
+        status_interval_s: u64 = 300, Int(1, 86_400),
+            "the site reports this often, and when its alarms change";
         #[serde(with = "settings::number")]
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
             "sent and received; more only raises an alarm; 0 = no alarm";
@@ -84,6 +89,11 @@ settings::settings! {
             "wait after the first failure";
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
             "longest wait between tries; a sixth of it while nobody answers";
+        proxy: String = String::new(), Text,
+            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
+             login; \"\" = none, whatever the environment says";
+        proxy_password_file: String = String::new(), Text,
+            "file with the password at the proxy; only its owner may read it (chmod 600)";
         ..
         /// `[uplink.tls]`.
         tls: UpstreamTls = UpstreamTls::default();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use door::wall_ms;
 use uplink::{
-    ConnectError, Dialed, Dialer, FileProblem, Label, Meter, Stage, TlsOptions, check_secret_file,
-    check_tls_files,
+    ConnectError, Dialed, Dialer, FileProblem, Label, Meter, Proxy, Stage, TlsOptions,
+    check_secret_file, check_tls_files,
 };
 
 use super::address::Address;
@@ -21,7 +21,7 @@ const NO_KEY: &str = "holds neither a device's key in Base64 nor its connection 
 /// One address of an uplink, with the way to it.
 pub(super) struct Endpoint {
     pub(super) address: Address,
-    dialer: Dialer,
+    pub(super) dialer: Dialer,
 }
 
 pub(super) fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
@@ -46,11 +46,15 @@ pub(super) fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
 /// Everything that is wrong with the files that the keys name. It reads them, and blocks for that.
 pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
     let mut problems = check_tls_files(label, &tls_options(config, 0));
-    problems.extend(check_secret_file(
-        label,
-        "password_file",
-        &config.password_file,
-    ));
+    let passwords = [
+        ("password_file", &config.password_file),
+        (Proxy::PASSWORD_FILE, &config.proxy_password_file),
+    ];
+    problems.extend(
+        passwords
+            .into_iter()
+            .filter_map(|(key, path)| check_secret_file(label, key, path)),
+    );
     let (key, path) = ("sas_key_file", &config.sas_key_file);
     problems.extend(check_secret_file(label, key, path));
     if door::read_secret(path).is_ok_and(|text| iot_hub::key_in(&text).is_none()) {
@@ -77,6 +81,9 @@ pub(super) fn stage_of(error: &io::Error) -> Stage {
 
 impl Endpoint {
     pub(super) fn all(settings: &Settings, meter: &Arc<Meter>) -> Vec<Endpoint> {
+        // A proxy that cannot be read was refused with the configuration.
+        let proxy = Proxy::of(&settings.config.proxy, &settings.config.proxy_password_file);
+        let proxy = proxy.unwrap_or_default();
         let endpoint = |address: &Address| {
             let tls = address
                 .has_tls
@@ -84,7 +91,7 @@ impl Endpoint {
             let dialer = Dialer::new(settings.label.clone(), tls, meter.clone());
             Endpoint {
                 address: address.clone(),
-                dialer,
+                dialer: dialer.through(proxy.clone()),
             }
         };
         settings.addresses.iter().map(endpoint).collect()

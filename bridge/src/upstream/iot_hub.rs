@@ -4,12 +4,11 @@
 //! `devices/ID/messages/devicebound/#`. Properties follow in the topic, encoded like the query of a
 //! URL. The MQTT topic of a message travels as one of them, in both directions.
 
-use std::fmt::Write;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ring::hmac;
+use uplink::url::{percent_decode, percent_encode as encode};
 
 use crate::codec::packet::{Publish, PublishProperties};
 
@@ -86,7 +85,9 @@ impl IotHub {
             .split(|byte| *byte == b'&')
             .filter(|pair| !pair.is_empty())
         {
-            let mut parts = pair.splitn(2, |byte| *byte == b'=').map(decode);
+            let mut parts = pair
+                .splitn(2, |byte| *byte == b'=')
+                .map(|part| Bytes::from(percent_decode(part)));
             let (name, value) = (
                 parts.next().unwrap_or_default(),
                 parts.next().unwrap_or_default(),
@@ -122,28 +123,4 @@ pub(super) fn token(host: &str, device: &str, key: &[u8], expires_s: i64) -> Str
     let signature = hmac::sign(&key, format!("{resource}\n{expires_s}").as_bytes());
     let signature = encode(STANDARD.encode(signature).as_bytes());
     format!("SharedAccessSignature sr={resource}&sig={signature}&se={expires_s}")
-}
-
-fn encode(text: &[u8]) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text {
-        match byte.is_ascii_alphanumeric() || b"-_.~".contains(byte) {
-            true => encoded.push(char::from(*byte)),
-            // Writing to a String cannot fail.
-            false => _ = write!(encoded, "%{byte:02X}"),
-        }
-    }
-    encoded
-}
-
-/// Undoes `encode`. Bytes that are no UTF-8 are replaced.
-fn decode(mut text: &[u8]) -> Bytes {
-    let mut decoded = Vec::with_capacity(text.len());
-    while let Some((first, rest)) = text.split_first() {
-        let digits = rest.get(..2).filter(|_| *first == b'%');
-        let escaped = digits.and_then(|two| u8::from_str_radix(str::from_utf8(two).ok()?, 16).ok());
-        decoded.push(escaped.unwrap_or(*first));
-        text = &rest[escaped.map_or(0, |_| 2)..];
-    }
-    String::from_utf8_lossy(&decoded).into_owned().into()
 }

@@ -105,7 +105,18 @@ impl Settings {
         })
     }
 
-    /// The same for the broker.
+    /// The message for `status_topic`.
+    pub(super) fn status(&self, payload: Bytes) -> Publish {
+        let mut publish = Publish {
+            topic: with_site(&self.config.status_topic, &self.site).into(),
+            payload,
+            ..Publish::default()
+        };
+        self.mapping.wrap(&mut publish);
+        publish
+    }
+
+    /// The message for `state_topic` at the broker.
     pub(super) fn remote_state(&self, is_connected: bool) -> Option<Publish> {
         let state = self.local_state(is_connected);
         let mut publish = state.filter(|_| !self.limits.state_local_only)?;

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ConnectError, Label, Stage};
+use crate::{ConnectError, Dialer, Label, Stage, causes};
 
 /// How a step ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,10 +60,7 @@ impl Step {
 
     /// A step that failed with a connection, and the remedy for that.
     pub fn of_error(name: impl Into<String>, error: &ConnectError, label: &Label) -> Self {
-        // The hints are written for an uplink that runs. A check tries once.
-        let hint = error.hint_for(label);
-        let hint = hint.trim_end_matches("; it is tried again by itself");
-        Self::failed(name, error.describe(label)).fix(hint)
+        Self::failed(name, error.describe(label)).fix(for_one_try(&error.hint_for(label)))
     }
 
     /// Adds a remedy.
@@ -95,33 +92,45 @@ impl Check {
         self.steps.iter().all(|it| it.outcome != Outcome::Failed)
     }
 
-    /// Adds the steps of one connection: name, TCP, TLS and login, up to the one that failed.
+    /// Adds the steps of one connection, up to the one that failed: the name and TCP or else the
+    /// proxy, TLS, and the login. `login` tells how that was accepted, as in `as anna`.
     pub fn push_dial(
         &mut self,
-        label: &Label,
-        host: &str,
-        port: u16,
-        has_tls: bool,
-        user: Option<&str>,
+        dialer: &Dialer,
+        (host, port): (&str, u16),
+        login: Option<&str>,
         error: Option<&ConnectError>,
     ) {
-        let tls = match has_tls {
+        let tls = match dialer.has_tls() {
             true => "the certificate is trusted for this server",
             false => "off",
         };
-        let login = user.map_or_else(|| "none".to_owned(), |user| format!("accepted as {user}"));
-        let steps = [
-            Step::ok("name", format!("{host} has an address")),
-            Step::ok("TCP", format!("connected to port {port}")),
-            Step::ok("TLS", tls),
-            Step::ok("login", login),
-        ];
-        let Some(error) = error else {
-            return self.steps.extend(steps);
+        let login = login.map_or_else(|| "none".to_owned(), |how| format!("accepted {how}"));
+        let [first, second] = reached(dialer, host, port);
+        let (tls, login) = (Step::ok("TLS", tls), Step::ok("login", login));
+        let steps = [first, second, Some(tls), Some(login)];
+        let (passed, name) = match error {
+            None => (steps.len(), ""),
+            Some(error) if error.reason.starts_with(causes::PROXY) => (0, "proxy"),
+            Some(error) => place(error.stage),
         };
-        let (passed, name) = place(error.stage);
-        self.steps.extend(steps.into_iter().take(passed));
-        self.push(Step::of_error(name, error, label));
+        self.steps.extend(steps.into_iter().take(passed).flatten());
+        self.steps
+            .extend(error.map(|error| Step::of_error(name, error, dialer.label())));
+    }
+}
+
+/// The steps that end with a connection to the server.
+fn reached(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
+    match dialer.proxy() {
+        None => [
+            Some(Step::ok("name", format!("{host} has an address"))),
+            Some(Step::ok("TCP", format!("connected to port {port}"))),
+        ],
+        Some(proxy) => {
+            let detail = format!("{proxy} has connected to {host}:{port}");
+            [None, Some(Step::ok("proxy", detail))]
+        }
     }
 }
 
@@ -134,4 +143,9 @@ fn place(stage: Stage) -> (usize, &'static str) {
         Stage::Sasl | Stage::PasswordFile => (3, "login"),
         _ => (3, "protocol"),
     }
+}
+
+/// Adapts a hint, which is written for an uplink that runs, to a command that tries once.
+pub fn for_one_try(hint: &str) -> &str {
+    hint.trim_end_matches("; it is tried again by itself")
 }

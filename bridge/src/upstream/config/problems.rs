@@ -138,6 +138,9 @@ impl UpstreamConfig {
         self.check_addresses(&mut found);
         self.check_tls(&mut found);
         self.check_login(&mut found);
+        if let Err((key, why)) = uplink::Proxy::of(&self.proxy, &self.proxy_password_file) {
+            found.add(key, why);
+        }
         self.check_state_topic(&mut found);
         self.check_limits(&mut found);
         let before = found.0.len();
@@ -245,6 +248,7 @@ impl UpstreamConfig {
 
     fn check_state_topic(&self, found: &mut Found) {
         found.check_topic("state_topic", &self.state_topic);
+        found.check_topic("status_topic", &self.status_topic);
         let goes_to_aws = self.profile == Profile::AwsIot && !Limits::of(self).state_local_only;
         if goes_to_aws && self.state_topic.starts_with('$') {
             let reason = "begins with $, which AWS reserves: choose another topic, or set \

@@ -92,7 +92,7 @@ fn wanted<'r>(
     topics: Option<&'r MqttTopics>,
 ) -> Option<Message> {
     let found = topics.map_or_else(
-        || MqttRecord::new(record),
+        || MqttRecord::new(record).or_else(|| MqttRecord::of_rule(record)),
         |topics| produced(record, topics),
     );
     let Some(found) = found else {

@@ -142,6 +142,12 @@ impl Shared {
         is_known.unwrap_or(false)
     }
 
+    pub(in crate::upstream) fn publish_status(&self, payload: Vec<u8>) -> bool {
+        let is_sent = self.with_session(|session, _| session.handle_status(payload.into()));
+        drop(self.events.0.try_send(Event::Wake));
+        is_sent.unwrap_or(false)
+    }
+
     pub(in crate::upstream) async fn stop(&self) {
         self.stopping.give();
         within(STOP_TIMEOUT + Duration::from_secs(1), self.stopped.given()).await;

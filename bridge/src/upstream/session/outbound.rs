@@ -18,6 +18,22 @@ const UNSENT_BYTES_HIGH: usize = 64 << 10;
 const IGNORED_MS: Ms = 25_000;
 
 impl Session {
+    /// Sends the gateway's status record at QoS 0, because the next one replaces it anyway. Returns
+    /// false if the connection is not ready.
+    pub(in crate::upstream) fn handle_status(&mut self, payload: bytes::Bytes) -> bool {
+        let is_ready = |it: &&mut super::connection::Connection| it.phase == Phase::Ready;
+        let Some(connection) = self.connection.as_mut().filter(is_ready) else {
+            return false;
+        };
+        let how = Delivered {
+            qos: QoS::AtMostOnce,
+            retain: connection.granted.retain,
+            ..Delivered::default()
+        };
+        connection.publish(&self.settings.status(payload), how);
+        true
+    }
+
     /// Fills the window.
     pub(super) fn send_messages(&mut self, now: Ms) {
         while self.may_send(now) {

@@ -1,0 +1,150 @@
+//! A connection to a broker for a command that a person runs. It has no will, and no session unless
+//! it asks for one.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use door::within;
+use smol::io::{AsyncReadExt, AsyncWriteExt};
+use uplink::timeout::ANSWER_TIMEOUT;
+use uplink::{ConnectError, Dialed, Stage, plain_words};
+
+use super::dial::{Endpoint, stage_of};
+use super::mapping::Subscription;
+use super::settings::{Dialect, Login, Settings};
+use crate::codec::client::{
+    DISCONNECT, Decoder, ServerConnAck, ServerPacket, encode_connect, encode_subscribe,
+};
+use crate::codec::packet::RetainHandling;
+
+/// A larger message is read past.
+const MESSAGE_BYTES_MAX: usize = 4096;
+
+pub(super) struct Probe {
+    pub dialed: Dialed,
+    pub dialect: Dialect,
+    decoder: Decoder,
+    received: BytesMut,
+}
+
+fn connect_packet(
+    settings: &Settings,
+    (dialect, login): (Dialect, &Login),
+    client_id: &str,
+    is_clean: bool,
+) -> BytesMut {
+    let mut connect = settings.connect(dialect, login);
+    connect.client_id = client_id.to_owned().into();
+    (connect.clean, connect.will) = (is_clean, None);
+    if is_clean {
+        connect.properties.session_expiry_s = 0;
+    }
+    let mut packet = BytesMut::new();
+    encode_connect(&connect, &mut packet);
+    packet
+}
+
+impl Probe {
+    /// Connects in the best dialect that the broker takes.
+    pub async fn connect(
+        settings: &Settings,
+        endpoint: &Endpoint,
+        client_id: &str,
+        is_clean: bool,
+    ) -> Result<(Probe, ServerConnAck), ConnectError> {
+        let mut dialects = settings.dialects();
+        loop {
+            let dialect = dialects.remove(0);
+            let (dialed, login) = endpoint.dial(settings).await?;
+            let mut probe = Probe::new(dialed, dialect);
+            let packet = connect_packet(settings, (dialect, &login), client_id, is_clean);
+            probe.send(&packet).await;
+            let (is_about_dialect, mut error) = match probe.answer().await {
+                Ok(ServerPacket::ConnAck(connack)) => {
+                    match settings.refusal(&endpoint.address, dialect, &connack) {
+                        None => return Ok((probe, connack)),
+                        Some(error) => (dialect.is_refused_by(&connack), error),
+                    }
+                }
+                Ok(_) => (true, probe.error(Stage::Protocol, "no CONNACK came")),
+                Err(error) => (error.stage == Stage::Broken, error),
+            };
+            if error.stage == Stage::Broken {
+                error.stage = Stage::Protocol;
+            }
+            if !is_about_dialect || dialects.is_empty() {
+                return Err(error);
+            }
+        }
+    }
+
+    fn new(dialed: Dialed, dialect: Dialect) -> Probe {
+        Probe {
+            dialed,
+            dialect,
+            decoder: Decoder::new(dialect.version(), MESSAGE_BYTES_MAX),
+            received: BytesMut::new(),
+        }
+    }
+
+    pub fn error(&self, stage: Stage, reason: impl std::fmt::Display) -> ConnectError {
+        ConnectError::new(stage, &self.dialed.address, reason)
+    }
+
+    /// After a failed write, the next read says more.
+    pub async fn send(&mut self, packet: &[u8]) {
+        if self.dialed.stream.write_all(packet).await.is_ok() {
+            drop(self.dialed.stream.flush().await);
+        }
+    }
+
+    pub async fn subscribe(&mut self, subscription: &Subscription, retained: RetainHandling) {
+        let (mut packet, request) = (BytesMut::new(), subscription.request(retained));
+        encode_subscribe(self.dialect.version(), 1, &[request], &mut packet);
+        self.send(&packet).await;
+    }
+
+    /// Says goodbye, and waits a moment until the broker has closed the connection.
+    pub async fn disconnect(mut self) {
+        self.send(DISCONNECT).await;
+        within(Duration::from_secs(1), self.answer()).await;
+    }
+
+    /// The next packet that is no message.
+    pub async fn answer(&mut self) -> Result<ServerPacket, ConnectError> {
+        let answer = async {
+            loop {
+                match self.receive().await? {
+                    ServerPacket::Publish(_) | ServerPacket::Unusable(..) => {}
+                    packet => return Ok(packet),
+                }
+            }
+        };
+        let answer = within(ANSWER_TIMEOUT, answer).await;
+        answer.unwrap_or_else(|| Err(self.of_io(&io::ErrorKind::TimedOut.into())))
+    }
+
+    /// The next packet. Safe to drop.
+    pub async fn receive(&mut self) -> Result<ServerPacket, ConnectError> {
+        self.read().await.map_err(|error| self.of_io(&error))
+    }
+
+    fn of_io(&self, error: &io::Error) -> ConnectError {
+        self.error(stage_of(error), plain_words(error))
+    }
+
+    async fn read(&mut self) -> io::Result<ServerPacket> {
+        let mut chunk = vec![0; 4096];
+        loop {
+            let decoded = self.decoder.decode(&mut self.received);
+            if let Some(packet) = decoded.map_err(|wrong| io::Error::other(wrong.what))? {
+                return Ok(packet);
+            }
+            match self.dialed.stream.read(&mut chunk).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                count => self.received.extend_from_slice(&chunk[..count]),
+            }
+        }
+    }
+}
