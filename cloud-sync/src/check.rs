@@ -66,12 +66,7 @@ pub async fn check(
     topics: &[CheckedTopic],
 ) -> Check {
     let label = Label::kafka(name);
-    let dialer = Dialer::labelled(
-        label.clone(),
-        &config.tls,
-        &config.sasl,
-        Arc::<Meter>::default(),
-    );
+    let dialer = Dialer::new(label.clone(), config, Arc::<Meter>::default());
     let mut checker = Checker {
         config,
         label,
@@ -102,8 +97,7 @@ impl Checker<'_> {
             .collect();
         let dialed = self.dial_all(&addresses).await;
         let is_reachable = dialed.iter().any(Result::is_ok);
-        let (transport, user) = (self.dialer.transport(), &self.config.sasl.user);
-        let login = (!user.is_empty()).then(|| format!("as {user}"));
+        let (transport, login) = (self.dialer.transport(), self.config.sasl.describe());
         let (label, login) = (&self.label, login.as_deref());
         let mut first = None;
         for ((host, port), dialed) in addresses.iter().zip(dialed) {

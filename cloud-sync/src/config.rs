@@ -3,12 +3,15 @@
 //! Read and checked by `edge-broker`, handed to [`crate::start`]. Nothing here opens a file or a
 //! socket: secrets are read when a connection is made, so a rotated password needs no restart.
 
-use std::net::IpAddr;
+mod commands;
+mod login;
 
 use door::pki::TlsVersion;
 use edge_site::Compression;
-use uplink::TlsOptions;
+use uplink::{Proxy, TlsOptions};
 
+pub use self::commands::CommandsConfig;
+pub use self::login::{Mechanism, SaslConfig};
 use crate::{error::ConfigError, mapping::TopicTemplate};
 
 const KIB: i64 = 1 << 10;
@@ -71,14 +74,48 @@ settings::settings! {
             "longest wait between tries; a sixth of it while nobody answers";
         source_headers: bool = false, Bool,
             "header of each message: edge-src = site/topic/partition/offset";
+        status_topic: String = "edge-status".into(), Text,
+            "compacted topic there in which each gateway reports itself, for edge-broker fleet; \
+             \"\" = no reports";
+        status_interval_s: u64 = 300, Int(1, 86_400),
+            "a gateway reports this often, and when its alarms change";
+        idle_s_max: u64 = 0, Int(0, 86_400),
+            "a connection that was idle for so long is not used again, for a network that drops \
+             such connections in silence; 0 = no limit";
+        #[serde(with = "settings::text")]
+        profile: Profile = Profile::None, Choice(Profile::NAMES),
+            "azure-event-hubs = other defaults, which suit that service; \"\" = any other cluster";
+        proxy: String = String::new(), Text,
+            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
+             login; \"\" = none, whatever the environment says";
+        proxy_password_file: String = String::new(), Text,
+            "file with the password at the proxy; only its owner may read it (chmod 600)";
         ..
         /// Encryption.
         tls: TlsConfig = TlsConfig::default();
         ..
         /// Authentication.
         sasl: SaslConfig = SaslConfig::default();
+        ..
+        /// Commands for devices.
+        commands: CommandsConfig = CommandsConfig::default();
     }
 }
+
+/// A hosted service whose limits are known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Profile {
+    /// Any other cluster.
+    None,
+    /// The Kafka endpoint of Azure Event Hubs.
+    AzureEventHubs,
+}
+
+settings::names!(Profile {
+    None = "",
+    AzureEventHubs = "azure-event-hubs",
+});
 
 /// How often a record of the log reaches central.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,18 +170,6 @@ settings::settings! {
     }
 }
 
-settings::settings! {
-    /// `[central.sasl]`.
-    pub struct SaslConfig {
-        #[serde(with = "settings::text")]
-        mechanism: Mechanism = Mechanism::None, Choice(Mechanism::NAMES),
-            r#""" = no login | PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512"#;
-        user: String = String::new(), Text, "user name at central";
-        password_file: String = String::new(), Text,
-            "file with the password; only its owner may read it (chmod 600)";
-    }
-}
-
 impl TlsConfig {
     /// The settings for the dialer; none without TLS.
     pub(crate) fn options(&self) -> Option<TlsOptions> {
@@ -162,27 +187,6 @@ impl TlsConfig {
 }
 
 impl Eq for TlsConfig {}
-impl Eq for SaslConfig {}
-
-/// How to prove who we are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mechanism {
-    /// No SASL.
-    None,
-    /// User and password as they are: only over TLS, or to this machine.
-    Plain,
-    /// RFC 5802 with SHA-256.
-    ScramSha256,
-    /// RFC 5802 with SHA-512.
-    ScramSha512,
-}
-
-settings::names!(Mechanism {
-    None = "",
-    Plain = "PLAIN",
-    ScramSha256 = "SCRAM-SHA-256",
-    ScramSha512 = "SCRAM-SHA-512",
-});
 
 impl CentralConfig {
     /// Checks what values alone can be wrong about. Files are read when a
@@ -199,7 +203,10 @@ impl CentralConfig {
             TopicTemplate::parse(&self.topic).map(drop),
             self.validate_retries(),
             self.validate_tls(),
-            self.validate_sasl(),
+            self.validate_login(),
+            self.proxy().map(drop),
+            self.commands.validate(),
+            self.validate_status_topic(),
         ];
         let outside = self.outside().into_iter();
         let outside =
@@ -217,6 +224,16 @@ impl CentralConfig {
             self.retry_ms_max
         );
         Err(ConfigError::new("central.retry_ms_max", reason))
+    }
+
+    fn validate_status_topic(&self) -> Result<(), ConfigError> {
+        let name = &self.status_topic;
+        if name.is_empty() || edge_site::check_topic_name(name).is_ok() {
+            return Ok(());
+        }
+        let reason =
+            format!("may have letters, digits and . _ -, and is shared by all sites: {name:?}");
+        Err(ConfigError::new("central.status_topic", reason))
     }
 
     fn validate_tls(&self) -> Result<(), ConfigError> {
@@ -239,47 +256,10 @@ impl CentralConfig {
         }
     }
 
-    fn validate_sasl(&self) -> Result<(), ConfigError> {
-        let sasl = &self.sasl;
-        match sasl.mechanism {
-            Mechanism::None if sasl.user.is_empty() && sasl.password_file.is_empty() => Ok(()),
-            Mechanism::None => Err(ConfigError::new(
-                "central.sasl.mechanism",
-                "is empty, but user or password_file is set: PLAIN, SCRAM-SHA-256 or \
-                 SCRAM-SHA-512",
-            )),
-            _ if sasl.user.is_empty() => Err(ConfigError::new(
-                "central.sasl.user",
-                "is empty: set the user name",
-            )),
-            _ if sasl.password_file.is_empty() => Err(ConfigError::new(
-                "central.sasl.password_file",
-                "is empty: name a file that holds the password, mode 0600",
-            )),
-            Mechanism::Plain if !self.tls.enabled && !self.is_on_this_machine() => {
-                Err(ConfigError::new(
-                    "central.sasl.mechanism",
-                    "PLAIN would send the password readable over the network: set \
-                     central.tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-impl CentralConfig {
-    /// Nothing goes over a network: a cluster for trials, or a tunnel.
-    fn is_on_this_machine(&self) -> bool {
-        let is_loopback = |host: &str| {
-            let address = host.parse::<IpAddr>();
-            host == "localhost" || address.is_ok_and(|address| address.is_loopback())
-        };
-        let mut hosts = self
-            .bootstrap
-            .iter()
-            .map(|address| split_host_port(address));
-        hosts.all(|host| host.is_ok_and(|(host, _)| is_loopback(&host)))
+    /// The proxy, if there is one.
+    pub(crate) fn proxy(&self) -> Result<Option<Proxy>, ConfigError> {
+        let proxy = Proxy::of(&self.proxy, &self.proxy_password_file);
+        proxy.map_err(|(key, why)| ConfigError::new(format!("central.{key}"), why))
     }
 }
 

@@ -32,7 +32,7 @@ use uplink::{
 };
 
 use crate::{
-    config::{Mechanism, SaslConfig, TlsConfig},
+    config::CentralConfig,
     error::{ConnectError, Stage},
 };
 
@@ -42,25 +42,34 @@ const FRAME_BYTES_MAX: usize = 8 << 20;
 pub(crate) const WRONG_ANSWER: &str = "an answer to another request";
 /// Our name in every request.
 const CLIENT_ID: &str = "edge-broker";
-/// Why PLAIN is not used.
-const READABLE_PASSWORD: &str = "PLAIN would send the password readable over the network: set \
-     central.tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512";
 /// Error of an `ApiVersions` in a version that the broker does not know.
 const UNSUPPORTED_VERSION: [u8; 2] = 35_i16.to_be_bytes();
 
 /// Makes connections as the configuration says.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Dialer {
-    transport: uplink::Dialer,
-    sasl: SaslConfig,
+    transport: Arc<uplink::Dialer>,
+    login: Arc<sasl::Login>,
+    idle_max: Option<Duration>,
+}
+
+/// For how long a connection may be used, and how to replace it then.
+///
+/// It is replaced rather than logged in again, because a broker refuses that when the new token has
+/// another principal, as one of a new AWS session does.
+pub(crate) struct Lease {
+    dialer: Dialer,
+    server: (String, u16),
+    /// Shortly after this, the broker closes the connection at the next request.
+    expires_at: Option<Instant>,
+    used_at: Instant,
 }
 
 /// A connection that is ready for requests.
 pub(crate) struct Connection {
     pub address: String,
     pub versions: Versions,
-    /// When the broker will close it unless we log in again.
-    pub expires_at: Option<Instant>,
+    lease: Lease,
     pub traffic: Arc<Traffic>,
     reader: FrameReader,
     writer: FrameWriter,
@@ -93,15 +102,14 @@ impl Versions {
 }
 
 impl Dialer {
-    /// A dialer of the uplink `central`.
-    pub fn new(tls: &TlsConfig, sasl: &SaslConfig, meter: Arc<Meter>) -> Self {
-        Self::labelled(Label::central(), tls, sasl, meter)
-    }
-
-    pub fn labelled(label: Label, tls: &TlsConfig, sasl: &SaslConfig, meter: Arc<Meter>) -> Self {
+    pub fn new(label: Label, config: &CentralConfig, meter: Arc<Meter>) -> Self {
+        // Keys that cannot be read were refused with the configuration.
+        let proxy = config.proxy().unwrap_or_default();
+        let transport = uplink::Dialer::new(label, config.tls.options(), meter);
         Self {
-            transport: uplink::Dialer::new(label, tls.options(), meter),
-            sasl: sasl.clone(),
+            transport: Arc::new(transport.through(proxy)),
+            login: Arc::new(sasl::Login::new(config)),
+            idle_max: (config.idle_s_max > 0).then(|| Duration::from_secs(config.idle_s_max)),
         }
     }
 
@@ -118,31 +126,55 @@ impl Dialer {
     /// Connects, and logs in.
     pub async fn dial(&self, host: &str, port: u16) -> Result<Connection, ConnectError> {
         let dialed = self.transport.dial(host, port).await?;
-        self.protect_password(&dialed)?;
-        let mut connection = Connection::new(dialed);
+        self.protect_secret(&dialed)?;
+        let lease = Lease {
+            dialer: self.clone(),
+            server: (host.to_owned(), port),
+            expires_at: None,
+            used_at: Instant::now(),
+        };
+        let mut connection = Connection::new(dialed, lease);
         connection.learn_versions().await?;
-        sasl::log_in(&mut connection, &self.sasl, &self.transport).await?;
+        self.login.run(&mut connection, &self.transport).await?;
         Ok(connection)
     }
 
-    /// Refuses PLAIN where everybody on the way could read the password. The configuration is
-    /// checked for it too, but brokers advertise whatever addresses they have.
-    fn protect_password(&self, dialed: &Dialed) -> Result<(), ConnectError> {
-        if dialed.is_private || self.sasl.mechanism != Mechanism::Plain {
+    /// Refuses a login where everybody on the way could read its secret. The configuration is
+    /// checked for that too, but brokers advertise whatever addresses they have.
+    fn protect_secret(&self, dialed: &Dialed) -> Result<(), ConnectError> {
+        let Some(why) = self.login.exposure().filter(|_| !dialed.is_private) else {
             return Ok(());
-        }
-        let reason = self.label().with_own_keys(READABLE_PASSWORD);
+        };
+        let reason = self.label().with_own_keys(why);
         Err(ConnectError::new(Stage::Sasl, &dialed.address, reason))
     }
 }
 
+impl Lease {
+    /// Whether the connection can take a request now. If so, that counts as a use.
+    pub fn admits_request(&mut self) -> bool {
+        let now = Instant::now();
+        let is_idle = (self.dialer.idle_max).is_some_and(|most| now >= self.used_at + most);
+        let admits = !is_idle && self.expires_at.is_none_or(|end| now < end);
+        if admits {
+            self.used_at = now;
+        }
+        admits
+    }
+
+    /// A new connection to the same broker.
+    pub async fn renew(&self) -> Result<Connection, ConnectError> {
+        Box::pin(self.dialer.dial(&self.server.0, self.server.1)).await
+    }
+}
+
 impl Connection {
-    fn new(dialed: Dialed) -> Self {
+    fn new(dialed: Dialed, lease: Lease) -> Self {
         let (reader, writer) = smol::io::split(dialed.stream);
         Self {
             address: dialed.address,
             versions: Versions::default(),
-            expires_at: None,
+            lease,
             traffic: dialed.traffic,
             reader: FrameReader {
                 half: reader,
@@ -156,8 +188,31 @@ impl Connection {
         }
     }
 
-    /// Asks one thing and waits for the answer.
+    /// Asks one thing and waits for the answer. A connection whose lease is over is replaced first.
     pub async fn call<M: Request>(
+        &mut self,
+        version: i16,
+        message: &M,
+    ) -> Result<M::Response, ConnectError> {
+        self.keep_leased().await?;
+        self.ask(version, message).await
+    }
+
+    async fn keep_leased(&mut self) -> Result<(), ConnectError> {
+        if !self.lease.admits_request() {
+            *self = self.lease.renew().await?;
+        }
+        Ok(())
+    }
+
+    /// The broker may take so much longer for the next answer, because it is asked to wait.
+    pub async fn expect_wait(&mut self, wait: Duration) -> Result<(), ConnectError> {
+        self.keep_leased().await?;
+        self.traffic.expect_silence(wait);
+        Ok(())
+    }
+
+    async fn ask<M: Request>(
         &mut self,
         version: i16,
         message: &M,
@@ -205,8 +260,8 @@ impl Connection {
     }
 
     /// Both halves, for requests in a pipeline.
-    pub fn split(self) -> (FrameReader, FrameWriter) {
-        (self.reader, self.writer)
+    pub fn split(self) -> (FrameReader, FrameWriter, Lease) {
+        (self.reader, self.writer, self.lease)
     }
 
     /// The first question: what the broker speaks. Answers also whether it is a broker.

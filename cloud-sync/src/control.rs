@@ -133,7 +133,10 @@ async fn put(
     }
 }
 
-async fn metadata(to: &mut Connection, topics: &[String]) -> Result<ControlAnswer, ConnectError> {
+pub(crate) async fn metadata(
+    to: &mut Connection,
+    topics: &[String],
+) -> Result<ControlAnswer, ConnectError> {
     let version = to.version::<MetadataRequest>(12)?;
     let named = topics
         .iter()

@@ -62,6 +62,7 @@ pub(crate) struct Shared {
     core: Mutex<Forwarder>,
     perhaps_twice: Mutex<Counted>,
     meter: Arc<Meter>,
+    pub dialer: Dialer,
     started: Instant,
     configured: bool,
     link_bytes_max: u64,
@@ -71,11 +72,13 @@ pub(crate) struct Shared {
 impl Shared {
     fn new(label: Label, config: &CentralConfig) -> Self {
         let core = Forwarder::new(settings(&label, config), fastrand::u64(..), 0);
+        let meter = Arc::<Meter>::default();
         Self {
+            dialer: Dialer::new(label.clone(), config, meter.clone()),
             label,
             core: Mutex::new(core),
             perhaps_twice: Mutex::default(),
-            meter: Arc::default(),
+            meter,
             started: Instant::now(),
             configured: !config.bootstrap.is_empty(),
             link_bytes_max: (config.link_gb_per_month_max * 1e9) as u64,
@@ -175,13 +178,12 @@ pub(crate) fn prepare(
 ) -> (Arc<Shared>, Sender<Event>, Start) {
     let shared = Arc::new(Shared::new(Label::kafka(cursor.name()), &config));
     shared.meter.resume(cursor.link());
-    let (label, meter) = (shared.label.clone(), shared.meter.clone());
     let (events, inbox) = bounded(EVENTS_MAX);
     let driver = Driver {
         shared: shared.clone(),
         site_name: site.name(),
         template: TopicTemplate::parse(&config.topic).ok(),
-        dialer: Arc::new(Dialer::labelled(label, &config.tls, &config.sasl, meter)),
+        dialer: Arc::new(shared.dialer.clone()),
         control: Arc::new(AsyncMutex::new(ControlLink::new(&config.bootstrap))),
         memory: Held::of(site.memory().forwarder()),
         config,

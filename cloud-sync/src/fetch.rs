@@ -6,6 +6,8 @@
 pub(crate) mod catch_up;
 pub(crate) mod table;
 
+use std::time::Duration;
+
 use kafka_wire::{
     BatchError, Bytes, RecordBatch,
     protocol::{
@@ -28,6 +30,8 @@ pub(crate) const END: i64 = -1;
 /// How long the broker may wait for records that should be there.
 const FETCH_WAIT_MS_MAX: i32 = 500;
 
+const READ_COMMITTED: i8 = 1;
+
 /// A partition of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Partition {
@@ -45,6 +49,15 @@ pub(crate) struct Fetched {
     pub batches: Vec<RecordBatch>,
     /// The bytes of batches that crossed the link, including a last one that was cut short.
     pub bytes: usize,
+}
+
+/// The answer to a Fetch for committed records.
+#[derive(Debug, Default)]
+pub(crate) struct Polled {
+    /// The first one may begin before the offset that was asked for.
+    pub batches: Vec<RecordBatch>,
+    /// The offset to go on from.
+    pub next: i64,
 }
 
 /// The offset at [`FIRST`] or [`END`], or of the first record that is not older than a time in
@@ -82,6 +95,64 @@ pub(crate) async fn fetch(
     from: i64,
     bytes_max: usize,
 ) -> Result<Fetched, CallError> {
+    let answer = ask(leader, partition, &request(partition, from, bytes_max)).await?;
+    let bytes = answer.records.as_ref().map_or(0, Bytes::len);
+    let batches = batches_of(leader, answer.records)?;
+    Ok(Fetched { batches, bytes })
+}
+
+/// The committed batches from an offset on. The broker waits so long for the first one.
+pub(crate) async fn poll(
+    leader: &mut Connection,
+    partition: &Partition,
+    from: i64,
+    bytes_max: usize,
+    wait: Duration,
+) -> Result<Polled, CallError> {
+    let request = request(partition, from, bytes_max).with_isolation_level(READ_COMMITTED);
+    let request = request.with_max_wait_ms(wait.as_millis() as i32);
+    leader.expect_wait(wait).await?;
+    let answer = ask(leader, partition, &request).await?;
+    let mut batches = batches_of(leader, answer.records)?;
+    let next = batches
+        .last()
+        .map_or(from, |last| last.next_offset().max(from));
+    let aborted = answer.aborted_transactions.into_iter().flatten();
+    keep_committed(
+        &mut batches,
+        aborted
+            .map(|it| (it.producer_id, it.first_offset))
+            .collect(),
+    );
+    Ok(Polled { batches, next })
+}
+
+/// Leaves out markers, and the batches of these transactions, each a producer and its first offset.
+fn keep_committed(batches: &mut Vec<RecordBatch>, mut aborted: Vec<(i64, i64)>) {
+    batches.retain(|batch| {
+        let header = batch.header();
+        let is_of =
+            |&(id, first): &(i64, i64)| id == header.producer_id && first <= header.base_offset;
+        if header.is_control() {
+            aborted.retain(|transaction| !is_of(transaction));
+        }
+        !(header.is_control() || header.is_transactional() && aborted.iter().any(is_of))
+    });
+}
+
+fn batches_of(
+    leader: &Connection,
+    records: Option<Bytes>,
+) -> Result<Vec<RecordBatch>, ConnectError> {
+    let batches = whole_batches(records.unwrap_or_default());
+    batches.map_err(|error| ConnectError::new(Stage::Protocol, &leader.address, error))
+}
+
+async fn ask(
+    leader: &mut Connection,
+    partition: &Partition,
+    request: &FetchRequest,
+) -> Result<PartitionData, CallError> {
     // From 13 on the topic goes by its id.
     let has_id = partition.topic_id != KafkaUuid::default();
     let version_max = if has_id { 13 } else { 12 };
@@ -91,15 +162,9 @@ pub(crate) async fn fetch(
         // A broker that throttles us answers so.
         None => 0,
     };
-    let request = request(partition, from, bytes_max);
-    let answer = call(leader, version_max, &request, code).await?;
+    let answer = call(leader, version_max, request, code).await?;
     leader.throttled(answer.throttle_time_ms);
-    let records = first(&answer).and_then(|partition| partition.records.clone());
-    let records = records.unwrap_or_default();
-    let bytes = records.len();
-    let batches = whole_batches(records);
-    let batches = batches.map_err(|e| ConnectError::new(Stage::Protocol, &leader.address, e))?;
-    Ok(Fetched { batches, bytes })
+    Ok(first(&answer).cloned().unwrap_or_default())
 }
 
 fn request(partition: &Partition, from: i64, bytes_max: usize) -> FetchRequest {

@@ -19,6 +19,7 @@
 
 mod call;
 mod check;
+mod commands;
 mod config;
 mod connection;
 mod control;
@@ -32,8 +33,10 @@ mod forwarder;
 mod mapping;
 mod packing;
 mod producer;
+mod remote_topic;
 mod seat;
 mod status;
+mod status_topic;
 pub mod verify;
 
 use std::sync::Arc;
@@ -45,13 +48,19 @@ pub use uplink::{FileProblem, dead_letter::letter_at};
 
 pub use crate::{
     check::{CheckedTopic, check},
-    config::{CentralConfig, Delivery, Mechanism, OnRejected, SaslConfig, TlsConfig},
+    commands::{Command, CommandCounts, Commands, Encoder},
+    config::{
+        CentralConfig, CommandsConfig, Delivery, Mechanism, OnRejected, Profile, SaslConfig,
+        TlsConfig,
+    },
     connection::{check_files, check_files_of},
     error::{ConfigError, ConnectError, Stage},
+    remote_topic::TopicFailure,
     seat::{Seat, SeatError},
     status::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
     },
+    status_topic::{StatusEvent, StatusTopic},
 };
 use crate::{driver::Shared, event::Event};
 
@@ -90,6 +99,22 @@ impl CloudSync {
     /// The same as [`Self::status`], with what only newer versions tell.
     pub fn report(&self) -> Report {
         self.shared.report()
+    }
+
+    /// Fetches commands on this uplink's link, for as long as the result is kept. Their cursor must
+    /// be in the site's configuration.
+    pub fn fetch_commands(
+        &self,
+        config: &CentralConfig,
+        site: &Site,
+        encoder: Encoder,
+    ) -> Commands {
+        Commands::start(config, self.shared.dialer.clone(), site, encoder)
+    }
+
+    /// The topic for status records, on this uplink's link.
+    pub fn status_topic(&self, config: &CentralConfig) -> StatusTopic {
+        StatusTopic::of(config, self.shared.dialer.clone())
     }
 
     /// Tries a parked topic again at once; false when no forwarded topic has that local name.

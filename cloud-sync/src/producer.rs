@@ -2,7 +2,7 @@
 //!
 //! A task per link: it dials, tells the driver, then writes requests as they come and reads
 //! answers in the same order. It keeps nothing: when it ends, the core knows what was unanswered.
-//! [`append_first`] is the other way: a single batch, outside of any pipeline.
+//! [`append`] is the other way: a single batch, outside of any pipeline.
 
 mod inquiry;
 
@@ -34,7 +34,7 @@ use uplink::{
 
 use crate::{
     call::{CallError, call},
-    connection::{Connection, Dialer, FrameReader, FrameWriter, Versions, WRONG_ANSWER},
+    connection::{Connection, Dialer, FrameReader, FrameWriter, Lease, Versions, WRONG_ANSWER},
     coordinator::TransactionalProducer,
     error::ConnectError,
     event::Event,
@@ -71,6 +71,17 @@ struct Expected {
     answer: Answer,
 }
 
+impl Expected {
+    /// For the request that `writer` has framed last.
+    fn new(number: u64, writer: &FrameWriter, answer: Answer) -> Expected {
+        Expected {
+            number,
+            correlation: writer.correlation(),
+            answer,
+        }
+    }
+}
+
 /// The kind of an expected answer.
 enum Answer {
     /// With the topic and partition of each part, in order.
@@ -102,56 +113,63 @@ pub(crate) async fn run(
     let error = match dialer.dial(&host, port).await {
         Ok(connection) => {
             let _ = events.send(Event::Connected(link)).await;
-            serve(connection, link, requests, &events).await
+            serve(connection, link, requests, &events).await.err()
         }
         Err(error) => Some(error),
     };
     let _ = events.send(Event::Disconnected(link, error)).await;
 }
 
-/// None when an idle connection was closed, by either side.
+/// Serves the link, on a new connection whenever a lease is over. The core does not learn of that,
+/// because no request is in doubt.
 async fn serve(
-    connection: Connection,
+    mut connection: Connection,
     link: LinkId,
     requests: Receiver<Request>,
     events: &Sender<Event>,
-) -> Option<ConnectError> {
-    let address = connection.address.clone();
-    let version = match connection.version::<WireProduce>(VERSION_MAX) {
-        Ok(version) => version,
-        Err(error) => return Some(error),
-    };
-    let wire = Wire {
-        link,
-        version,
-        versions: connection.versions.clone(),
-        events,
-        traffic: connection.traffic.clone(),
-        written: AtomicU64::new(0),
-    };
-    let expires_at = connection.expires_at;
-    let (reader, writer) = connection.split();
-    let (expect, expected) = bounded(PIPELINE_MAX);
-    let writing = write_requests(writer, &wire, requests, expect, expires_at);
-    let reading = read_answers(reader, &wire, expected);
-    match writing.or(reading).await {
-        Ok(()) => None,
-        Err(error) => Some(ConnectError::of_io(&address, &error)),
+) -> Result<(), ConnectError> {
+    let mut first = None;
+    loop {
+        let address = connection.address.clone();
+        let wire = Wire {
+            link,
+            version: connection.version::<WireProduce>(VERSION_MAX)?,
+            versions: connection.versions.clone(),
+            events,
+            traffic: connection.traffic.clone(),
+            written: AtomicU64::new(0),
+        };
+        let (reader, writer, mut lease) = connection.split();
+        let (expect, expected) = bounded(PIPELINE_MAX);
+        let mut held = first.take();
+        let writing = write_requests(writer, &wire, (&mut held, &requests), expect, &mut lease);
+        let outcome = writing.or(read_answers(reader, &wire, expected)).await;
+        outcome.map_err(|error| ConnectError::of_io(&address, &error))?;
+        if held.is_none() {
+            return Ok(());
+        }
+        (connection, first) = (lease.renew().await?, held);
     }
 }
 
+/// Writes the request in `held` and all further ones. When the lease is over, it leaves the next
+/// request in `held`, and lets the reader end with the last answer.
 async fn write_requests(
     mut writer: FrameWriter,
     wire: &Wire<'_>,
-    requests: Receiver<Request>,
+    (held, requests): (&mut Option<Request>, &Receiver<Request>),
     expect: Sender<Expected>,
-    expires_at: Option<Instant>,
+    lease: &mut Lease,
 ) -> io::Result<()> {
-    while let Ok(request) = requests.recv().await {
-        if expires_at.is_some_and(|at| at <= Instant::now()) {
-            // The login is about to expire: a new connection logs in again.
-            return Ok(());
-        }
+    loop {
+        let request = match held.take() {
+            Some(request) => request,
+            None => match requests.recv().await {
+                Ok(request) if lease.admits_request() => request,
+                Ok(request) => break *held = Some(request),
+                Err(_) => return Ok(()),
+            },
+        };
         let framed = match request {
             Request::Produce(request) => Some(wire.frame_produce(request, &mut writer)?),
             Request::Inquire(inquiry) => wire.frame_inquiry(inquiry, &mut writer).await?,
@@ -159,16 +177,12 @@ async fn write_requests(
         let Some((number, answer, frame)) = framed else {
             continue;
         };
-        let expected = Expected {
-            number,
-            correlation: writer.correlation(),
-            answer,
-        };
-        let _ = expect.send(expected).await;
+        let _ = expect.send(Expected::new(number, &writer, answer)).await;
         writer.send(&frame).await?;
         wire.written.store(number, Ordering::Relaxed);
     }
-    Ok(())
+    expect.close();
+    std::future::pending().await
 }
 
 /// The number of a request, the answer to expect, and its frame.
@@ -244,18 +258,23 @@ fn invalid(error: &ProtocolError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
-/// Appends one batch in a transaction, and waits until all replicas have it.
+/// Appends one batch, and waits until all replicas have it.
 ///
-/// It must be the first batch of this producer there since it took its id over.
-pub(crate) async fn append_first(
+/// In a transaction, it must be the first batch of its producer there since that took its id over.
+pub(crate) async fn append(
     leader: &mut Connection,
-    producer: &TransactionalProducer,
+    producer: Option<&TransactionalProducer>,
     (topic, partition): (&str, i32),
     batch: RecordBatch,
 ) -> Result<(), CallError> {
-    let data = data(partition, batch, Some(producer.identity()), 0);
+    let data = data(
+        partition,
+        batch,
+        producer.map(TransactionalProducer::identity),
+        0,
+    );
     let request = WireProduce {
-        transactional_id: Some(producer.id().clone()),
+        transactional_id: producer.map(|it| it.id().clone()),
         ..message([(topic.into(), data)])
     };
     let code = |answer: &ProduceResponse| {
@@ -355,17 +374,12 @@ impl Wire<'_> {
     }
 }
 
-/// The oldest request without an answer; none once an idle connection is closed.
+/// The oldest request without an answer; none once an idle connection is closed or has expired.
 async fn next_expected(
     reader: &mut FrameReader,
     expected: &Receiver<Expected>,
 ) -> io::Result<Option<Expected>> {
-    let asked = async {
-        match expected.recv().await {
-            Ok(expected) => Ok(Some(expected)),
-            Err(_) => std::future::pending().await, // the writer says why it ended
-        }
-    };
+    let asked = async { Ok(expected.recv().await.ok()) };
     let unasked = async {
         match reader.next().await {
             Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, WRONG_ANSWER)),

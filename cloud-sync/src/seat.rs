@@ -37,7 +37,7 @@ use crate::{
     coordinator::TransactionalProducer,
     error::ConnectError,
     fetch::{catch_up::catch_up, table::Table},
-    producer::append_first,
+    producer::append,
 };
 
 /// The topic of all sites' lines. Only its first partition is used: one chosen by the key would be
@@ -90,7 +90,7 @@ impl Seat {
         Self {
             bootstrap: config.bootstrap.clone(),
             creates_topics: config.create_topics,
-            dialer: Dialer::new(&config.tls, &config.sasl, Arc::default()),
+            dialer: Dialer::new(uplink::Label::central(), config, Arc::default()),
             transactional_id: format!("edge.{key}.seat"),
             deadline: DEADLINE,
             kept: Mutex::new(Kept {
@@ -288,7 +288,13 @@ impl Taken {
 
     async fn write(&mut self, batch: RecordBatch) -> Result<(), SeatError> {
         self.begin().await?;
-        append_first(&mut self.leader, &self.producer, (TOPIC, PARTITION), batch).await?;
+        append(
+            &mut self.leader,
+            Some(&self.producer),
+            (TOPIC, PARTITION),
+            batch,
+        )
+        .await?;
         Ok(self.producer.commit().await?)
     }
 }

@@ -75,6 +75,7 @@ fn a_readable_password_does_not_leave_the_machine() {
         mechanism: Mechanism::Plain,
         user: "u".into(),
         password_file: "p".into(),
+        ..SaslConfig::default()
     };
     let refused = refusal(&config);
     assert!(refused.contains("central.tls.enabled = true"), "{refused}");
@@ -107,4 +108,54 @@ fn addresses_need_a_host_and_a_port() {
     ] {
         assert!(split_host_port(bad).is_err(), "{bad}");
     }
+}
+
+#[test]
+fn keys_about_tokens_that_do_not_fit_are_named() {
+    let server = r#""token_url":"https://id/t","client_id":"gw","secret_file":"/s""#;
+    for (keys, wrong) in [
+        (server, None),
+        (
+            r#""token_file":"/t","extensions":["logicalCluster=lkc-1"]"#,
+            None,
+        ),
+        (
+            r#""aws_credentials_file":"/c","aws_region":"eu-west-1""#,
+            None,
+        ),
+        (r#""scope":"a""#, Some("mechanism")),
+        (r#""token_file":"/t","user":"gw""#, Some("user")),
+        (
+            r#""token_file":"/t","token_command":["x"]"#,
+            Some("token_command"),
+        ),
+        (r#""token_file":"/t","scope":"a""#, Some("scope")),
+        (
+            r#""token_file":"/t","extensions":["auth=x"]"#,
+            Some("extensions"),
+        ),
+        (
+            r#""token_url":"https://id/t","client_id":"gw""#,
+            Some("secret_file"),
+        ),
+        (r#""token_url":"http://id/t""#, Some("token_url")),
+        (r#""aws_credentials_file":"/c""#, Some("aws_region")),
+    ] {
+        let text = format!(r#"{{"sasl":{{"mechanism":"OAUTHBEARER",{keys}}}}}"#);
+        let key = parse(&text).unwrap().validate().err().map(|it| it.key);
+        assert_eq!(
+            key,
+            wrong.map(|key| format!("central.sasl.{key}")),
+            "{keys}"
+        );
+    }
+    let config = parse(r#"{"sasl":{"token_file":"/t"}}"#).unwrap();
+    assert!(refusal(&config).contains("OAUTHBEARER"));
+}
+
+#[test]
+fn a_proxy_on_this_machine_does_not_hide_a_token() {
+    let text = r#"{"bootstrap":["localhost:9092"],"proxy":"http://localhost:3128",
+                   "sasl":{"mechanism":"OAUTHBEARER","token_file":"/t"}}"#;
+    assert!(refusal(&parse(text).unwrap()).contains("readable"));
 }

@@ -1,8 +1,8 @@
 //! The files that a Kafka uplink names, looked at without a connection.
 
-use uplink::{FileProblem, Label, check_secret_file, check_tls_files};
+use uplink::{FileProblem, Label, Proxy, check_secret_file, check_tls_files, token};
 
-use crate::config::{CentralConfig, Mechanism};
+use crate::config::CentralConfig;
 
 /// The key of the password within the uplink's table.
 pub(super) const PASSWORD_FILE: &str = "sasl.password_file";
@@ -19,10 +19,19 @@ pub fn check_files_of(label: &Label, config: &CentralConfig) -> Vec<FileProblem>
     }
     let tls = config.tls.options();
     let mut problems = tls.map_or_else(Vec::new, |tls| check_tls_files(label, &tls));
-    if config.sasl.mechanism != Mechanism::None {
-        let path = &config.sasl.password_file;
-        problems.extend(check_secret_file(label, PASSWORD_FILE, path));
-    }
+    let sasl = &config.sasl;
+    let secrets = [
+        (PASSWORD_FILE, &sasl.password_file),
+        (token::SECRET_FILE, &sasl.secret_file),
+        (token::TOKEN_FILE, &sasl.token_file),
+        (token::AWS_CREDENTIALS_FILE, &sasl.aws_credentials_file),
+        (Proxy::PASSWORD_FILE, &config.proxy_password_file),
+    ];
+    problems.extend(
+        secrets
+            .into_iter()
+            .filter_map(|(key, path)| check_secret_file(label, key, path)),
+    );
     problems
 }
 
@@ -33,7 +42,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::config::{SaslConfig, TlsConfig};
+    use crate::config::{Mechanism, SaslConfig, TlsConfig};
 
     fn config(ca_file: &Path, password_file: &Path) -> CentralConfig {
         CentralConfig {
@@ -47,6 +56,7 @@ mod tests {
                 mechanism: Mechanism::ScramSha256,
                 user: "edge".into(),
                 password_file: password_file.to_str().unwrap().into(),
+                ..SaslConfig::default()
             },
             ..CentralConfig::default()
         }

@@ -1,4 +1,4 @@
-//! Logging in: PLAIN and SCRAM over Kafka's SaslHandshake and SaslAuthenticate.
+//! Logging in: PLAIN, SCRAM and OAUTHBEARER over Kafka's SaslHandshake and SaslAuthenticate.
 
 use std::time::{Duration, Instant};
 
@@ -8,45 +8,91 @@ use kafka_wire::{
     protocol::{ErrorCode, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
 use ring::rand::{SecureRandom, SystemRandom};
+use uplink::causes::{NO_TOKEN, TOKEN_REFUSED};
+use uplink::{Dialer, quote, token::Tokens};
 
 use super::{Connection, files::PASSWORD_FILE, scram};
 use crate::{
-    config::{Mechanism, SaslConfig},
+    config::{CentralConfig, Mechanism, SaslConfig},
     error::{ConnectError, Stage},
 };
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const NONCE_BYTES: usize = 24;
 
-/// Logs in as configured; without a mechanism there is nothing to do.
-pub(super) async fn log_in(
-    to: &mut Connection,
-    config: &SaslConfig,
-    dialer: &uplink::Dialer,
-) -> Result<(), ConnectError> {
-    let hash = match config.mechanism {
-        Mechanism::None => return Ok(()),
-        Mechanism::Plain => None,
-        Mechanism::ScramSha256 => Some(Hash::Sha256),
-        Mechanism::ScramSha512 => Some(Hash::Sha512),
-    };
-    let path = &config.password_file;
-    let password = dialer.read_secret(PASSWORD_FILE, path, &to.address).await?;
-    shake_hands(to, config.mechanism).await?;
-    match hash {
-        None => {
-            let token = format!("\0{}\0{password}", config.user);
-            exchange(to, token.into_bytes().into()).await?;
+/// Ends each part of a message of OAUTHBEARER. Alone, it acknowledges a refusal (RFC 7628).
+const SEPARATOR: &str = "\u{1}";
+
+/// The login of one uplink.
+#[derive(Debug)]
+pub(super) struct Login {
+    config: SaslConfig,
+    tokens: Option<Tokens>,
+}
+
+impl Login {
+    pub fn new(config: &CentralConfig) -> Self {
+        Self {
+            config: config.sasl.clone(),
+            tokens: config.token_source().unwrap_or_default().map(Tokens::new),
         }
-        Some(hash) => scram_log_in(to, hash, &config.user, &password).await?,
     }
-    Ok(())
+
+    /// Why it must not be used on a connection that others can read.
+    pub fn exposure(&self) -> Option<&'static str> {
+        self.config.mechanism.exposure()
+    }
+
+    /// Logs in as configured; without a mechanism there is nothing to do.
+    pub async fn run(&self, to: &mut Connection, dialer: &Dialer) -> Result<(), ConnectError> {
+        let hash = match self.config.mechanism {
+            Mechanism::None => return Ok(()),
+            Mechanism::OAuthBearer => return self.by_token(to, dialer).await,
+            Mechanism::Plain => None,
+            Mechanism::ScramSha256 => Some(Hash::Sha256),
+            Mechanism::ScramSha512 => Some(Hash::Sha512),
+        };
+        let (user, path) = (&self.config.user, &self.config.password_file);
+        let password = dialer.read_secret(PASSWORD_FILE, path, &to.address).await?;
+        shake_hands(to, self.config.mechanism).await?;
+        match hash {
+            None => exchange(to, format!("\0{user}\0{password}").into())
+                .await
+                .map(drop),
+            Some(hash) => scram_log_in(to, hash, user, &password).await,
+        }
+    }
+
+    async fn by_token(&self, to: &mut Connection, dialer: &Dialer) -> Result<(), ConnectError> {
+        let address = to.address.clone();
+        let refused = |reason: String| ConnectError::new(Stage::Sasl, &address, reason);
+        let tokens = self.tokens.as_ref();
+        let tokens = tokens.ok_or_else(|| refused(format!("{NO_TOKEN}source is named")))?;
+        let token = tokens.get(dialer, &address).await?;
+        shake_hands(to, Mechanism::OAuthBearer).await?;
+        let mut parts = vec!["n,,".to_owned(), format!("auth=Bearer {token}")];
+        parts.extend(self.config.extensions.iter().cloned());
+        let message = parts.join(SEPARATOR) + SEPARATOR + SEPARATOR;
+        let reason = match exchange(to, message.into()).await {
+            Ok(challenge) if challenge.is_empty() => return Ok(()),
+            // Kafka sends a refusal without an error code, and fails once it is acknowledged.
+            Ok(challenge) => {
+                let _ = exchange(to, SEPARATOR.into()).await;
+                String::from_utf8_lossy(&challenge).into_owned()
+            }
+            Err(error) if error.stage == Stage::Sasl => error.reason,
+            Err(error) => return Err(error),
+        };
+        tokens.discard(&token).await;
+        let reason = quote(&reason.replace(&token, "[left out]"));
+        Err(refused(format!("{TOKEN_REFUSED}: {reason}")))
+    }
 }
 
 async fn shake_hands(to: &mut Connection, mechanism: Mechanism) -> Result<(), ConnectError> {
     let version = to.version::<SaslHandshakeRequest>(1)?;
     let request = SaslHandshakeRequest::default().with_mechanism(mechanism.to_string().into());
-    let answer = to.call(version, &request).await.map_err(closed)?;
+    let answer = to.ask(version, &request).await.map_err(closed)?;
     let reason = match answer.error_code {
         0 => return Ok(()),
         UNSUPPORTED_SASL_MECHANISM => {
@@ -86,7 +132,8 @@ fn text(bytes: &Bytes) -> Result<String, String> {
 async fn exchange(to: &mut Connection, token: Bytes) -> Result<Bytes, ConnectError> {
     let version = to.version::<SaslAuthenticateRequest>(2)?;
     let request = SaslAuthenticateRequest::default().with_auth_bytes(token);
-    let answer = to.call(version, &request).await.map_err(closed)?;
+    let sent_at = Instant::now();
+    let answer = to.ask(version, &request).await.map_err(closed)?;
     if answer.error_code != 0 {
         let said = answer
             .error_message
@@ -97,7 +144,7 @@ async fn exchange(to: &mut Connection, token: Bytes) -> Result<Bytes, ConnectErr
     }
     if answer.session_lifetime_ms > 0 {
         let lifetime = Duration::from_millis(answer.session_lifetime_ms as u64);
-        to.expires_at = Some(Instant::now() + lifetime * 9 / 10);
+        to.lease.expires_at = Some(sent_at + lifetime * 9 / 10);
     }
     Ok(answer.auth_bytes)
 }

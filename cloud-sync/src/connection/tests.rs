@@ -12,7 +12,7 @@ use uplink::{Label, Meter};
 
 use super::Dialer;
 use crate::{
-    config::{Mechanism, SaslConfig, TlsConfig},
+    config::{CentralConfig, Mechanism, SaslConfig, TlsConfig},
     error::{ConnectError, Stage},
 };
 
@@ -54,8 +54,12 @@ impl Case {
     }
 
     fn dial(&self, host: &str, port: u16) -> Result<(), ConnectError> {
-        let meter = Arc::new(Meter::default());
-        let dialer = Dialer::labelled(Label::central(), &self.tls, &self.sasl, meter);
+        let config = CentralConfig {
+            tls: self.tls.clone(),
+            sasl: self.sasl.clone(),
+            ..CentralConfig::default()
+        };
+        let dialer = Dialer::new(Label::central(), &config, Arc::new(Meter::default()));
         smol::block_on(dialer.dial(host, port)).map(drop)
     }
 
@@ -223,25 +227,17 @@ fn a_password_that_others_may_read_is_refused() {
 
 /// Metadata may name an address on the network although `bootstrap` is this machine.
 #[test]
-fn plain_goes_readable_to_this_machine_only() {
-    let sasl = SaslConfig {
-        mechanism: Mechanism::Plain,
-        ..SaslConfig::default()
-    };
-    let dialer = |sasl| {
-        Dialer::labelled(
-            Label::kafka("eu"),
-            &TlsConfig::default(),
-            sasl,
-            Arc::default(),
-        )
-    };
-    let (open, without) = (dialer(&sasl), dialer(&SaslConfig::default()));
+fn a_secret_goes_readable_to_this_machine_only() {
     let port = StandIn::new().start();
-    let mut dialed = smol::block_on(open.transport.dial("127.0.0.1", port)).unwrap();
-    assert_eq!(open.protect_password(&dialed), Ok(()));
-    dialed.is_private = false;
-    let refused = open.protect_password(&dialed).unwrap_err();
-    assert!(refused.reason.contains("set uplink.eu.tls.enabled"));
-    assert_eq!(without.protect_password(&dialed), Ok(()));
+    for mechanism in [Mechanism::Plain, Mechanism::OAuthBearer, Mechanism::None] {
+        let mut config = CentralConfig::default();
+        config.sasl.mechanism = mechanism;
+        let dialer = Dialer::new(Label::kafka("eu"), &config, Arc::default());
+        let mut dialed = smol::block_on(dialer.transport.dial("127.0.0.1", port)).unwrap();
+        assert_eq!(dialer.protect_secret(&dialed), Ok(()));
+        dialed.is_private = false;
+        let refused = dialer.protect_secret(&dialed).err();
+        let names_key = refused.is_some_and(|it| it.reason.contains("set uplink.eu.tls.enabled"));
+        assert_eq!(names_key, mechanism != Mechanism::None);
+    }
 }

@@ -41,7 +41,13 @@ pub(super) async fn create(
     }
     let (mut wanted, mut fallbacks) = (Vec::new(), BTreeMap::new());
     for topic in topics {
-        let more = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
+        let mut more = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
+        more.extend(
+            topic
+                .settings
+                .iter()
+                .map(|&(key, value)| (key, value.to_owned())),
+        );
         if !more.is_empty() {
             fallbacks.insert(topic.name.clone(), basic(topic));
         }
@@ -184,6 +190,7 @@ mod tests {
             cleanup_policy,
             accepts: Some(Accepts { bytes, ahead_ms }),
             copies: None,
+            settings: &[],
         }
     }
 

@@ -94,6 +94,7 @@ impl Forwarder {
                         cleanup_policy: topic.local.cleanup_policy,
                         accepts: Some(topic.local.accepts),
                         copies: None,
+                        settings: &[],
                     });
                 }
                 Phase::Missing { not_before, .. } => {

@@ -325,6 +325,26 @@ pub(crate) struct NewTopic {
     /// Brokers that shall have each partition, as far as there are so many; none = as the cluster
     /// has it for all.
     pub copies: Option<i16>,
+    /// Further settings. If central refuses them, the topic is created without.
+    pub settings: &'static [(&'static str, &'static str)],
+}
+
+impl NewTopic {
+    /// A topic with one partition, and otherwise the cluster's defaults.
+    pub fn single(
+        name: &str,
+        cleanup_policy: CleanupPolicy,
+        settings: &'static [(&'static str, &'static str)],
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            partitions: 1,
+            cleanup_policy,
+            accepts: None,
+            copies: None,
+            settings,
+        }
+    }
 }
 
 /// Brokers and topics of central.

@@ -7,19 +7,17 @@ use std::time::{Duration, Instant};
 use edge_site::CleanupPolicy;
 use kafka_wire::protocol::{ApiKey, ErrorCode};
 
-use super::{PARTITION, Seat, SeatError, TOPIC};
+use super::{Seat, SeatError, TOPIC};
 use crate::{
     call::CallError,
     control::{ControlLink, turns::Address},
     coordinator,
     fetch::Partition,
     forwarder::{
-        outcome::{
-            LEADER_NOT_AVAILABLE, NONE, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION,
-            not_created,
-        },
-        types::{Control, ControlAnswer, CreateAnswer, Metadata, NewTopic},
+        outcome::{NONE, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, not_created},
+        types::{Control, ControlAnswer, CreateAnswer, NewTopic},
     },
+    remote_topic::first_partition,
 };
 
 /// Brokers that shall have the topic, whatever the cluster's default is: a line that is lost may
@@ -80,7 +78,7 @@ impl Seat {
             silent: Vec::new(),
         };
         match control.ask(&self.dialer, &question).await {
-            ControlAnswer::Metadata(metadata) => Ok(locate(&metadata)),
+            ControlAnswer::Metadata(metadata) => Ok(first_partition(&metadata)),
             answer => Err(failed(answer)),
         }
     }
@@ -92,11 +90,8 @@ impl Seat {
             return Err(SeatError::refused(reason, CREATE_IT));
         }
         let topic = NewTopic {
-            name: TOPIC.to_owned(),
-            partitions: 1,
-            cleanup_policy: CleanupPolicy::Compact,
-            accepts: None,
             copies: Some(COPIES),
+            ..NewTopic::single(TOPIC, CleanupPolicy::Compact, &[])
         };
         let topics = vec![topic];
         let question = Control::CreateTopics { topics };
@@ -105,26 +100,6 @@ impl Seat {
             answer => Err(failed(answer)),
         }
     }
-}
-
-/// The leader of our partition, or the code that says why there is none.
-pub(super) fn locate(metadata: &Metadata) -> Result<(Address, Partition), i16> {
-    let topic = metadata.topics.first().ok_or(UNKNOWN_TOPIC_OR_PARTITION)?;
-    if topic.error_code != NONE {
-        return Err(topic.error_code);
-    }
-    let mut leaders = topic.leaders.iter();
-    let leader = leaders.find(|leader| leader.partition == PARTITION as u32);
-    let node = leader.and_then(|leader| leader.node);
-    let mut brokers = metadata.brokers.iter();
-    let broker = brokers.find(|broker| Some(broker.node) == node);
-    let broker = broker.ok_or(LEADER_NOT_AVAILABLE)?;
-    let partition = Partition {
-        topic: TOPIC.to_owned(),
-        topic_id: topic.id,
-        index: PARTITION,
-    };
-    Ok(((broker.host.clone(), broker.port), partition))
 }
 
 fn created(answer: &CreateAnswer) -> Result<(), SeatError> {

@@ -2,7 +2,8 @@
 
 use kafka_wire::protocol::{ApiKey, ErrorCode};
 
-use super::{search::locate, *};
+use super::*;
+use crate::remote_topic::first_partition as locate;
 use crate::{
     call::CallError,
     forwarder::types::{Broker, Leader, Metadata, TopicMetadata},

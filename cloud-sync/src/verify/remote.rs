@@ -50,7 +50,7 @@ impl<'a> Remote<'a> {
         let label = Label::kafka(name);
         Self {
             config,
-            dialer: Dialer::labelled(label.clone(), &config.tls, &config.sasl, meter),
+            dialer: Dialer::new(label.clone(), config, meter),
             label,
             cluster: Cluster::default(),
             leaders: HashMap::new(),

@@ -147,6 +147,7 @@ fn a_topic_is_created_with_the_cleanup_policy_it_has_here() {
         cleanup_policy: CleanupPolicy::Compact,
         accepts: Some(Default::default()),
         copies: None,
+        settings: &[],
     };
     assert_eq!(bench.new_topics, [created]);
 }

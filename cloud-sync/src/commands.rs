@@ -1,0 +1,266 @@
+//! Commands from central: records of the site's topic there, which become messages for devices.
+//!
+//! ```text
+//! central ─ fetch ─▶ judge ─▶ one frame: the messages, their receipts, and the cursor's move
+//! ```
+//! Only the leader fetches, without a group and on a connection of its own. The leader of the log
+//! takes a frame only where the cursor stands, so each command is stored once.
+
+mod judge;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use door::{lock, wall_ms};
+use edge_site::{
+    AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
+    Refused, Site, Topic,
+};
+use kafka_wire::Bytes;
+use kafka_wire::protocol::ErrorCode;
+use serde::{Deserialize, Serialize};
+use smol::future::FutureExt;
+use smol::{Task, Timer};
+use uplink::{Guard, leadership};
+
+pub use self::judge::{Command, Encoder};
+use self::judge::{Judge, Step};
+use crate::{
+    CentralConfig,
+    call::CallError,
+    config::CommandsConfig,
+    connection::{Connection, Dialer},
+    fetch::{self, FIRST, Partition, Polled},
+    forwarder::types::NewTopic,
+    remote_topic::{RemoteTopic, TopicFailure},
+};
+
+/// An empty fetch costs about 400 bytes on the link, so this wait makes 40 MB a month.
+const FETCH_WAIT: Duration = Duration::from_secs(25);
+/// Commands in a partition that somebody has added would else wait unnoticed.
+const PARTITIONS_CHECK_INTERVAL: Duration = Duration::from_secs(900);
+/// A link of 32 kbit/s carries that in 16 s.
+const FETCH_BYTES_MAX: usize = 64 << 10;
+
+/// The topics of the log, with the settings that they get when they are created.
+const COMMANDS: (&str, [(&str, &str); 1]) = (COMMANDS_TOPIC, [("edge.forward", "false")]);
+const REPLIES: (&str, [(&str, &str); 1]) = ("replies", [("edge.priority", "high")]);
+
+/// The commands that this gateway has fetched since its start, by their receipts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CommandCounts {
+    /// They are in the log.
+    pub stored: u64,
+    /// They came too late.
+    pub expired: u64,
+    /// They were not allowed, or were no valid messages.
+    pub refused: u64,
+}
+
+/// Fetches the commands of one uplink until it is dropped.
+pub struct Commands {
+    shared: Arc<Shared>,
+    _task: Task<()>,
+}
+
+struct Shared {
+    site: Site,
+    cursor: Cursor,
+    topic: RemoteTopic,
+    config: CommandsConfig,
+    encoder: Encoder,
+    /// The shortest and the longest wait after a failure.
+    retry: (Duration, Duration),
+    counts: Mutex<CommandCounts>,
+    failure: Mutex<Option<TopicFailure>>,
+    guard: Guard,
+}
+
+impl Commands {
+    pub(crate) fn start(
+        config: &CentralConfig,
+        dialer: Dialer,
+        site: &Site,
+        encoder: Encoder,
+    ) -> Self {
+        let name = config.commands.topic.replace("{site}", &site.name());
+        let shared = Arc::new(Shared {
+            site: site.clone(),
+            cursor: site.cursor(&CommandsConfig::cursor(dialer.label().name()).name),
+            topic: RemoteTopic {
+                dialer,
+                bootstrap: config.bootstrap.clone(),
+                topic: NewTopic::single(&name, CleanupPolicy::Delete, &[]),
+                may_create: config.create_topics,
+                rights: "Describe and Read",
+                if_missing: "create it there, with one partition",
+            },
+            config: config.commands.clone(),
+            encoder,
+            retry: [config.retry_ms_min, config.retry_ms_max]
+                .map(Duration::from_millis)
+                .into(),
+            counts: Mutex::default(),
+            failure: Mutex::default(),
+            guard: Guard::default(),
+        });
+        let own = shared.clone();
+        let _task =
+            smol::spawn(async move { own.guard.run("reader of commands", own.run()).await });
+        Self { shared, _task }
+    }
+
+    /// The commands so far.
+    pub fn counts(&self) -> CommandCounts {
+        *lock(&self.shared.counts)
+    }
+
+    /// Why no command can arrive now.
+    pub fn failure(&self) -> Option<TopicFailure> {
+        let Shared {
+            guard,
+            topic,
+            failure,
+            cursor,
+            site,
+            ..
+        } = &*self.shared;
+        let ended = guard.failure(topic.dialer.label());
+        let ended = ended.map(|it| TopicFailure::new(it.message, it.hint));
+        let lacks_cursor =
+            !cursor.is_ready() && site.lead().is_here && site.members().list.len() > 1;
+        let old = || TopicFailure::new("a gateway of the site is too old", "update every gateway");
+        ended
+            .or_else(|| lock(failure).clone())
+            .or(lacks_cursor.then(old))
+    }
+}
+
+impl Shared {
+    async fn run(&self) {
+        let mut pause = self.retry.0;
+        loop {
+            leadership::gained(&self.site).await;
+            let lost = async {
+                leadership::lost(&self.site).await;
+                Err(None)
+            };
+            let Err(failure) = Box::pin(self.follow()).or(lost).await;
+            let is_first = std::mem::replace(&mut *lock(&self.failure), failure).is_none();
+            pause = if is_first {
+                self.retry.0
+            } else {
+                (pause * 2).min(self.retry.1)
+            };
+            Timer::after(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
+        }
+    }
+
+    /// Ends with a failure, or without one if it only has to read the cursor again.
+    async fn follow(&self) -> Result<Infallible, Option<TopicFailure>> {
+        self.cursor.ready().await;
+        self.cursor.plans().await.map_err(|_| None)?;
+        let name = self.cursor.name().to_owned();
+        let place = self.site.ask(move |state| state.cursor_place(&name)).await;
+        let mut place = place.map_err(|_| None)?;
+        let topics = [
+            self.local_topic(COMMANDS).await?,
+            self.local_topic(REPLIES).await?,
+        ];
+        let (mut leader, partition) = self.topic.connect().await?;
+        let (mut next, mut wait) = (judge::offset_at(&place, &partition), Duration::ZERO);
+        let mut checked = Instant::now();
+        loop {
+            if checked.elapsed() >= PARTITIONS_CHECK_INTERVAL {
+                self.topic.check_partitions(&mut leader).await?;
+                checked = Instant::now();
+            }
+            self.check_clock()?;
+            let polled = poll(&mut leader, &partition, &mut next, wait).await;
+            let polled = polled.map_err(|error| self.topic.failure(error))?;
+            self.check_clock()?;
+            let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
+            while let Some(step) = judge.next_step(wall_ms(), &polled, &mut next) {
+                let after = judge::place_at(&partition, next);
+                self.store(step, (std::mem::replace(&mut place, after.clone()), after))
+                    .await?;
+            }
+            (*lock(&self.failure), wait) = (None, FETCH_WAIT);
+        }
+    }
+
+    /// A clock that is behind would take an expired command for a fresh one.
+    fn check_clock(&self) -> Result<(), TopicFailure> {
+        match self.site.clock_trust(wall_ms()) {
+            ClockTrust::Right => Ok(()),
+            _ => Err(TopicFailure::new(
+                "the clock is not set, so nobody knows which of them have expired",
+                "let a time service set the clock (timedatectl); until then commands wait",
+            )),
+        }
+    }
+
+    async fn local_topic(
+        &self,
+        (name, settings): (&str, [(&str, &str); 1]),
+    ) -> Result<Arc<Topic>, TopicFailure> {
+        let found = match self.site.topics().get(name) {
+            Some(topic) => Ok(topic.clone()),
+            None => {
+                let settings = BTreeMap::from(settings.map(|(a, b)| (a.to_owned(), b.to_owned())));
+                self.site.create_topic(name, Some(1), &settings).await
+            }
+        };
+        let hint = "see the other alarms, and topics.count_max";
+        found.map_err(|why| TopicFailure::new(format!("the topic {name} is missing: {why}"), hint))
+    }
+
+    async fn store(&self, step: Step, place: (Bytes, Bytes)) -> Result<(), Option<TopicFailure>> {
+        let mut request = AppendRequest::records(step.records, AckLevel::Disk);
+        let mut moved = CursorMove::default();
+        (moved.cursor, moved.place) = (self.cursor.name().to_owned(), Some(place));
+        request.changes.push(Change::moved(moved));
+        request.in_log = true;
+        match async { self.site.append(request).await?.await }.await {
+            Ok(_) => {
+                let mut counts = lock(&self.counts);
+                counts.stored += step.counts.stored;
+                counts.expired += step.counts.expired;
+                counts.refused += step.counts.refused;
+                Ok(())
+            }
+            Err(Refused::Fenced | Refused::UnknownTopic) => Err(None),
+            Err(why) => Err(Some(TopicFailure::new(
+                format!("the log does not take them: {why}"),
+                "see the other alarms; the commands wait at central",
+            ))),
+        }
+    }
+}
+
+/// Fetches from `next` on. A cursor that is not within the partition moves to its start: retention
+/// has passed it, or central has lost records. Expiry bounds what is then done again.
+async fn poll(
+    leader: &mut Connection,
+    partition: &Partition,
+    next: &mut i64,
+    wait: Duration,
+) -> Result<Polled, CallError> {
+    match fetch::poll(leader, partition, *next, FETCH_BYTES_MAX, wait).await {
+        Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => {
+            let (topic, first) = (
+                &partition.topic,
+                fetch::offset(leader, partition, FIRST).await?,
+            );
+            if *next > 0 {
+                log::warn!("central has no command at {topic}@{next}; going on at {first}");
+            }
+            *next = first;
+            fetch::poll(leader, partition, first, FETCH_BYTES_MAX, wait).await
+        }
+        outcome => outcome,
+    }
+}

@@ -1,0 +1,244 @@
+//! Decides whether a record of central becomes a message, and writes its receipt. Pure.
+
+use std::sync::Arc;
+
+use door::filter_matches;
+use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
+use kafka_wire::Bytes;
+use serde_json::{Value, json};
+use uplink::COMMAND_HEADER;
+
+use super::{CommandCounts, CommandsConfig};
+use crate::fetch::{Partition, Polled};
+
+/// A frame takes 1 MB, so a step ends before a command could make it larger.
+const STEP_BYTES_MAX: usize = 256 << 10;
+const COMMAND_BYTES_MAX: usize = 512 << 10;
+
+/// A receipt repeats the key, the MQTT topic and the correlation data up to this size.
+const QUOTED_BYTES_MAX: usize = 1024;
+
+const CORRELATION_DATA: &[u8] = b"mqtt.correlation_data";
+
+/// A command that is allowed, and has not expired.
+#[non_exhaustive]
+pub struct Command<'r> {
+    /// The record at central. Nothing in it is trusted.
+    pub record: RecordView<'r>,
+    /// The MQTT topic.
+    pub topic: &'r [u8],
+    /// The same at each delivery, and in the receipt.
+    pub id: &'r str,
+    /// The seconds that it has left.
+    pub expiry_s: u32,
+}
+
+/// Makes the record that subscribers get as a message, or says why there is none.
+pub type Encoder = fn(&Command<'_>) -> Result<Record, &'static str>;
+
+/// The records of one frame.
+#[derive(Default)]
+pub(super) struct Step {
+    pub records: Vec<(TopicPartition, Record)>,
+    pub counts: CommandCounts,
+    bytes: usize,
+}
+
+enum Verdict {
+    Stored(Record),
+    Expired,
+    Refused(&'static str),
+}
+
+pub(super) struct Judge<'a> {
+    config: &'a CommandsConfig,
+    encoder: Encoder,
+    commands: &'a Topic,
+    replies: &'a Topic,
+    site: String,
+    step: Step,
+}
+
+/// The stored form of a cursor's place: the id of the topic at central, and the next offset.
+pub(super) fn place_at(partition: &Partition, next: i64) -> Bytes {
+    format!("{} {} {next}", partition.topic, partition.topic_id).into()
+}
+
+/// The next offset in a partition. In another topic than the cursor knows, that is the first one.
+pub(super) fn offset_at(place: &[u8], partition: &Partition) -> i64 {
+    let next = String::from_utf8_lossy(place)
+        .rsplit(' ')
+        .next()
+        .and_then(|it| it.parse().ok());
+    next.filter(|next| place == place_at(partition, *next))
+        .unwrap_or(0)
+}
+
+impl<'a> Judge<'a> {
+    pub fn new(
+        config: &'a CommandsConfig,
+        encoder: Encoder,
+        [commands, replies]: &'a [Arc<Topic>; 2],
+        site: &str,
+    ) -> Self {
+        let (site, step) = (site.to_owned(), Step::default());
+        Self {
+            config,
+            encoder,
+            commands,
+            replies,
+            site,
+            step,
+        }
+    }
+
+    /// The step that begins at `next`, which it moves behind that step.
+    pub fn next_step(&mut self, now_ms: i64, polled: &Polled, next: &mut i64) -> Option<Step> {
+        let from = Some(*next).filter(|from| *from < polled.next)?;
+        for batch in &polled.batches {
+            for (offset, record) in Unpacked::new(batch, from).records() {
+                if self.step.bytes >= STEP_BYTES_MAX {
+                    *next = offset;
+                    return Some(std::mem::take(&mut self.step));
+                }
+                match record {
+                    Ok(record) => self.take(now_ms, &record),
+                    Err(_) => {
+                        let id = format!("{offset}@{}", batch.max_timestamp_ms());
+                        let verdict = Verdict::Refused("its batch cannot be decoded");
+                        self.conclude(now_ms, &id, None, verdict);
+                    }
+                }
+            }
+        }
+        *next = polled.next;
+        Some(std::mem::take(&mut self.step))
+    }
+
+    fn take(&mut self, now_ms: i64, record: &RecordView<'_>) {
+        // A gateway has written it. Even a receipt for it could go round for ever.
+        if header(record, COMMAND_HEADER.as_bytes()).is_none() {
+            let id = format!("{}@{}", record.offset, record.timestamp_ms);
+            let verdict = self.judge(now_ms, &id, record);
+            self.conclude(now_ms, &id, Some(record), verdict);
+        }
+    }
+
+    fn judge(&self, now_ms: i64, id: &str, record: &RecordView<'_>) -> Verdict {
+        let Some(topic) = topic_of(record) else {
+            return Verdict::Refused("it has neither the header mqtt.topic nor a key");
+        };
+        let allows = |filter: &String| filter_matches(filter.as_bytes(), topic);
+        if !self.config.allow.iter().any(allows) {
+            return Verdict::Refused("no filter of commands.allow matches its MQTT topic");
+        }
+        let Some(expiry_s) = self.expiry_s(record) else {
+            return Verdict::Refused("mqtt.expiry_s is no whole number of seconds, as text");
+        };
+        // A timestamp in the future does not prolong it.
+        let age_ms = now_ms.saturating_sub(record.timestamp_ms).max(0);
+        let expiry_s = match (i64::from(expiry_s) * 1000 - age_ms) / 1000 {
+            ..=0 => return Verdict::Expired,
+            left_s => left_s as u32,
+        };
+        self.encode(
+            &Command {
+                record: *record,
+                topic,
+                id,
+                expiry_s,
+            },
+            now_ms,
+        )
+    }
+
+    fn encode(&self, command: &Command<'_>, timestamp_ms: i64) -> Verdict {
+        let bytes_max = COMMAND_BYTES_MAX.min(self.commands.config.max_message_bytes as usize);
+        match (self.encoder)(command) {
+            Ok(message) if record_bytes(message.parts().bytes()) > bytes_max => {
+                Verdict::Refused("it is larger than 512 KiB, or than the topic commands takes")
+            }
+            Ok(message) => Verdict::Stored(Record {
+                timestamp_ms,
+                ..message
+            }),
+            Err(why) => Verdict::Refused(why),
+        }
+    }
+
+    fn expiry_s(&self, record: &RecordView<'_>) -> Option<u32> {
+        let own = header(record, b"mqtt.expiry_s");
+        own.map_or(Some(self.config.expiry_s), |it| {
+            str::from_utf8(it).ok()?.trim().parse().ok()
+        })
+    }
+
+    /// Adds the message, if there is one, and the receipt.
+    fn conclude(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        record: Option<&RecordView<'_>>,
+        verdict: Verdict,
+    ) {
+        let mut receipt = json!({ "command": id, "site": self.site });
+        let counts = &mut self.step.counts;
+        let (status, count) = match &verdict {
+            Verdict::Stored(_) => ("stored", &mut counts.stored),
+            Verdict::Expired => ("expired", &mut counts.expired),
+            Verdict::Refused(why) => {
+                receipt["reason"] = (*why).into();
+                ("refused", &mut counts.refused)
+            }
+        };
+        (*count, receipt["status"]) = (*count + 1, status.into());
+        if let Some(topic) = quoted(record.and_then(topic_of)) {
+            receipt["topic"] = String::from_utf8_lossy(&topic).into();
+        }
+        if let Verdict::Stored(message) = verdict {
+            self.push(self.commands.partition(0), message);
+        }
+        let receipt = receipt_record(now_ms, id, record, &receipt);
+        self.push(self.replies.partition(0), receipt);
+    }
+
+    fn push(&mut self, tp: TopicPartition, record: Record) {
+        self.step.bytes += record_bytes(record.parts().bytes());
+        self.step.records.push((tp, record));
+    }
+}
+
+/// A receipt has the key and the correlation data of its command.
+fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json: &Value) -> Record {
+    let id = Bytes::from(id.to_owned());
+    let correlation = quoted(command.and_then(|it| header(it, CORRELATION_DATA)));
+    let headers = [
+        (COMMAND_HEADER.as_bytes(), Some(id.clone())),
+        (CORRELATION_DATA, correlation),
+    ];
+    let headers = headers.into_iter().filter(|(_, value)| value.is_some());
+    let headers = headers.map(|(key, value)| Header {
+        key: key.into(),
+        value,
+    });
+    Record {
+        timestamp_ms: now_ms,
+        key: quoted(command.and_then(|it| it.key)).or(Some(id)),
+        value: Some(json.to_string().into()),
+        headers: headers.collect(),
+    }
+}
+
+fn header<'r>(record: &RecordView<'r>, wanted: &[u8]) -> Option<&'r [u8]> {
+    record.headers().find(|(name, _)| *name == wanted)?.1
+}
+
+fn topic_of<'r>(record: &RecordView<'r>) -> Option<&'r [u8]> {
+    header(record, b"mqtt.topic").or(record.key)
+}
+
+fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {
+    bytes
+        .filter(|it| it.len() <= QUOTED_BYTES_MAX)
+        .map(Bytes::copy_from_slice)
+}

@@ -1,0 +1,53 @@
+//! `[central.commands]`, and its mistakes.
+
+use edge_site::{CursorConfig, CursorKind, check_topic_name};
+
+use crate::error::ConfigError;
+
+settings::settings! {
+    /// `[central.commands]`.
+    pub struct CommandsConfig {
+        allow: Vec<String> = Vec::new(), Texts,
+            "filters for the MQTT topics that central may publish to, as in [\"dev/+/set\"]; \
+             empty = no commands are fetched";
+        topic: String = "{site}.commands".into(), Text,
+            "the topic of this site's commands at central, with one partition; {site} = site.name";
+        expiry_s: u32 = 300, Int(1, 2_592_000),
+            "a command is not delivered later than this after its timestamp, unless it has the \
+             header mqtt.expiry_s";
+    }
+}
+
+impl CommandsConfig {
+    /// Whether commands are fetched.
+    pub fn is_on(&self) -> bool {
+        !self.allow.is_empty()
+    }
+
+    /// The settings of the cursor for the commands of an uplink.
+    pub fn cursor(uplink: &str) -> CursorConfig {
+        let mut cursor = CursorConfig::new(format!("commands:{uplink}"), CursorKind::Commands);
+        cursor.topics.clear();
+        cursor
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        let wrong =
+            |key, why: String| Err(ConfigError::new(format!("central.commands.{key}"), why));
+        if !self.is_on() && *self != Self::default() {
+            let why =
+                r#"is empty, so no command would pass: name MQTT topics, as in ["dev/+/set"]"#;
+            return wrong("allow", why.into());
+        }
+        for filter in &self.allow {
+            if let Err(why) = door::check_filter(filter) {
+                return wrong("allow", format!("has no MQTT filter in {filter:?}, {why}"));
+            }
+        }
+        if check_topic_name(&self.topic.replace("{site}", "site")).is_err() {
+            let why = "may have letters, digits, . _ - and {site}";
+            return wrong("topic", format!("{why}: {:?}", self.topic));
+        }
+        Ok(())
+    }
+}

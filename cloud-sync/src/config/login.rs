@@ -1,0 +1,266 @@
+//! `[central.sasl]`: the keys of a login, and the mistakes that they can have together.
+
+use uplink::token::{ClientCredentials, TokenSource, msk};
+use uplink::url::is_loopback;
+
+use super::{CentralConfig, split_host_port};
+use crate::error::ConfigError;
+
+settings::settings! {
+    /// `[central.sasl]`.
+    pub struct SaslConfig {
+        #[serde(with = "settings::text")]
+        mechanism: Mechanism = Mechanism::None, Choice(Mechanism::NAMES),
+            "\"\" = no login | PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER, with one of \
+             token_url, aws_credentials_file, token_file and token_command";
+        user: String = String::new(), Text, "user name at central";
+        password_file: String = String::new(), Text,
+            "file with the password; only its owner may read it (chmod 600)";
+        token_url: String = String::new(), Text,
+            "token endpoint of an OAuth server, which is asked with client_id and secret_file";
+        token_ca_file: String = String::new(), Text,
+            r#"certificates to trust for token_url (PEM); "" = those of the system"#;
+        client_id: String = String::new(), Text, "name of this gateway at the OAuth server";
+        secret_file: String = String::new(), Text,
+            "file with the client's secret; only its owner may read it (chmod 600)";
+        scope: String = String::new(), Text,
+            r#"scopes to ask for, with spaces between them; "" = the server's default"#;
+        aws_credentials_file: String = String::new(), Text,
+            "for Amazon MSK with IAM: file with access keys, as ~/.aws/credentials (chmod 600)";
+        aws_profile: String = "default".into(), Text, "the section of that file";
+        aws_region: String = String::new(), Text,
+            r#"region of the cluster; "" = the one in the name of its brokers"#;
+        token_file: String = String::new(), Text,
+            "file with a token, which another program renews; it is read for each connection \
+             (chmod 600)";
+        token_command: Vec<String> = Vec::new(), Texts,
+            "program that prints a token, and its arguments; it is run without a shell";
+        extensions: Vec<String> = Vec::new(), Texts,
+            r#"sent with the token, as in ["logicalCluster=lkc-1", "identityPoolId=pool-1"]"#;
+    }
+}
+
+impl Eq for SaslConfig {}
+
+/// How to prove who we are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mechanism {
+    /// No SASL.
+    None,
+    /// User and password as they are: only over TLS, or to this machine.
+    Plain,
+    /// RFC 5802 with SHA-256.
+    ScramSha256,
+    /// RFC 5802 with SHA-512.
+    ScramSha512,
+    /// A bearer token, by RFC 7628: only over TLS, or to this machine.
+    OAuthBearer,
+}
+
+settings::names!(Mechanism {
+    None = "",
+    Plain = "PLAIN",
+    ScramSha256 = "SCRAM-SHA-256",
+    ScramSha512 = "SCRAM-SHA-512",
+    OAuthBearer = "OAUTHBEARER",
+});
+
+impl Mechanism {
+    /// Why it must not be used on a connection that others can read.
+    pub(crate) fn exposure(self) -> Option<&'static str> {
+        match self {
+            Mechanism::Plain => Some(
+                "PLAIN would send the password readable over the network: set \
+                 central.tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
+            ),
+            Mechanism::OAuthBearer => Some(
+                "OAUTHBEARER would send the token readable over the network: set \
+                 central.tls.enabled = true",
+            ),
+            _ => None,
+        }
+    }
+}
+
+const SOURCES: [&str; 4] = [
+    "token_url",
+    "aws_credentials_file",
+    "token_file",
+    "token_command",
+];
+
+fn wrong<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
+    Err(ConfigError::new(
+        format!("central.sasl.{key}"),
+        reason.into(),
+    ))
+}
+
+impl SaslConfig {
+    /// How a login is accepted, for `central check`; none without a login.
+    pub(crate) fn describe(&self) -> Option<String> {
+        match self.mechanism {
+            Mechanism::None => None,
+            Mechanism::OAuthBearer => Some("with a token".into()),
+            _ => Some(format!("as {}", self.user)),
+        }
+    }
+
+    /// The keys about tokens that are set, each with the source that it belongs to.
+    fn token_keys(&self) -> Vec<(&'static str, Option<&'static str>)> {
+        let [server, aws, file, command] = SOURCES.map(Some);
+        let keys = [
+            ("token_url", server, self.token_url.is_empty()),
+            (
+                "aws_credentials_file",
+                aws,
+                self.aws_credentials_file.is_empty(),
+            ),
+            ("token_file", file, self.token_file.is_empty()),
+            ("token_command", command, self.token_command.is_empty()),
+            ("token_ca_file", server, self.token_ca_file.is_empty()),
+            ("client_id", server, self.client_id.is_empty()),
+            ("secret_file", server, self.secret_file.is_empty()),
+            ("scope", server, self.scope.is_empty()),
+            ("aws_profile", aws, self.aws_profile == "default"),
+            ("aws_region", aws, self.aws_region.is_empty()),
+            ("extensions", None, self.extensions.is_empty()),
+        ];
+        let set = keys.into_iter().filter(|(.., is_unset)| !is_unset);
+        set.map(|(key, source, _)| (key, source)).collect()
+    }
+
+    fn validate_password(&self) -> Result<(), ConfigError> {
+        if let Some((key, _)) = self.token_keys().first() {
+            return wrong(
+                key,
+                "is for tokens: set central.sasl.mechanism = \"OAUTHBEARER\"",
+            );
+        }
+        match (
+            self.mechanism,
+            self.user.is_empty(),
+            self.password_file.is_empty(),
+        ) {
+            (Mechanism::None, true, true) => Ok(()),
+            (Mechanism::None, ..) => wrong(
+                "mechanism",
+                "is empty, but user or password_file is set: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+            ),
+            (_, true, _) => wrong("user", "is empty: set the user name"),
+            (.., true) => wrong(
+                "password_file",
+                "is empty: name a file that holds the password, mode 0600",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn validate_token_keys(&self) -> Result<(), ConfigError> {
+        for (key, value) in [("user", &self.user), ("password_file", &self.password_file)] {
+            if !value.is_empty() {
+                let why = "is not used by OAUTHBEARER: use client_id and secret_file";
+                return wrong(key, why);
+            }
+        }
+        let keys = self.token_keys();
+        let Some((source, _)) = keys.first().filter(|(key, _)| SOURCES.contains(key)) else {
+            let why = format!("is OAUTHBEARER, which needs one of {}", SOURCES.join(", "));
+            return wrong("mechanism", why);
+        };
+        if let Some((key, _)) = keys.iter().find(|it| it.1.is_some_and(|it| it != *source)) {
+            let why = format!("does not go with {source}: remove one of them");
+            return wrong(key, why);
+        }
+        match self.extensions.iter().position(|it| !is_extension(it)) {
+            Some(at) => wrong(
+                "extensions",
+                format!(
+                    "needs NAME=VALUE as item {}, with a name of letters only",
+                    at + 1
+                ),
+            ),
+            None => Ok(()),
+        }
+    }
+
+    fn client_credentials(&self, has_proxy: bool) -> Result<ClientCredentials, ConfigError> {
+        let client = ClientCredentials::new(&self.token_url, has_proxy);
+        let mut client = client.or_else(|why| wrong("token_url", why))?;
+        if self.client_id.is_empty() {
+            return wrong("client_id", "is empty: name the client at the token server");
+        }
+        if self.secret_file.is_empty() {
+            return wrong(
+                "secret_file",
+                "is empty: name a file that holds the secret, mode 0600",
+            );
+        }
+        client.ca_file.clone_from(&self.token_ca_file);
+        client.client_id.clone_from(&self.client_id);
+        client.secret_file.clone_from(&self.secret_file);
+        client.scope.clone_from(&self.scope);
+        Ok(client)
+    }
+}
+
+/// The grammar of RFC 7628, in which the name `auth` is taken.
+fn is_extension(text: &str) -> bool {
+    text.split_once('=').is_some_and(|(name, value)| {
+        let is_name = name.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let is_value = value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+        is_name && is_value && !["", "auth"].contains(&name) && !value.is_empty()
+    })
+}
+
+impl CentralConfig {
+    pub(super) fn validate_login(&self) -> Result<(), ConfigError> {
+        match self.sasl.mechanism {
+            Mechanism::OAuthBearer => self.token_source().map(drop)?,
+            _ => self.sasl.validate_password()?,
+        }
+        match self.sasl.mechanism.exposure() {
+            Some(why) if !self.tls.enabled && !self.is_on_this_machine() => wrong("mechanism", why),
+            _ => Ok(()),
+        }
+    }
+
+    /// The source of its tokens, if it logs in with any.
+    pub(crate) fn token_source(&self) -> Result<Option<TokenSource>, ConfigError> {
+        let sasl = &self.sasl;
+        if sasl.mechanism != Mechanism::OAuthBearer {
+            return Ok(None);
+        }
+        sasl.validate_token_keys()?;
+        Ok(Some(if !sasl.token_url.is_empty() {
+            TokenSource::Server(sasl.client_credentials(!self.proxy.is_empty())?)
+        } else if !sasl.aws_credentials_file.is_empty() {
+            TokenSource::Msk(self.msk_signer()?)
+        } else if !sasl.token_file.is_empty() {
+            TokenSource::File(sasl.token_file.clone())
+        } else {
+            TokenSource::Command(sasl.token_command.clone())
+        }))
+    }
+
+    fn msk_signer(&self) -> Result<msk::Signer, ConfigError> {
+        let named = self.bootstrap.iter().find_map(|it| msk::region_of(it));
+        let region = Some(&*self.sasl.aws_region).filter(|it| !it.is_empty());
+        let Some(region) = region.or(named) else {
+            let why =
+                "is empty, and central.bootstrap names no region: set it, as in \"eu-west-1\"";
+            return wrong("aws_region", why);
+        };
+        Ok(msk::Signer {
+            credentials_file: self.sasl.aws_credentials_file.clone(),
+            profile: self.sasl.aws_profile.clone(),
+            region: region.to_owned(),
+        })
+    }
+
+    /// Nothing goes over a network: a cluster for trials, or a tunnel.
+    fn is_on_this_machine(&self) -> bool {
+        let is_local = |at: &String| split_host_port(at).is_ok_and(|(host, _)| is_loopback(&host));
+        self.proxy.is_empty() && self.bootstrap.iter().all(is_local)
+    }
+}

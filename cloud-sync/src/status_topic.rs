@@ -1,0 +1,135 @@
+//! The compacted topic at central in which each gateway reports itself, and which `fleet` reads.
+//!
+//! A record goes from memory and without a producer id, so a gateway with a dead card can still
+//! send it. One that arrives twice does no harm.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use door::wall_ms;
+use edge_site::{CleanupPolicy, Compression, Record, RecordView, Unpacked};
+use kafka_wire::BatchBuilder;
+use uplink::Label;
+
+use crate::{
+    CentralConfig,
+    call::CallError,
+    connection::{Connection, Dialer},
+    fetch::{self, END, FIRST, Partition},
+    forwarder::types::NewTopic,
+    producer,
+    remote_topic::{RemoteTopic, TopicFailure},
+};
+
+/// Central stamps the records, because a gateway's clock may be wrong. Kafka never compacts the
+/// newest segment, so small segments keep the topic short.
+const SETTINGS: &[(&str, &str)] = &[
+    ("message.timestamp.type", "LogAppendTime"),
+    ("segment.bytes", "4194304"),
+    ("min.cleanable.dirty.ratio", "0.1"),
+];
+
+const FETCH_BYTES_MAX: usize = 4 << 20;
+/// A reader hears from the broker this often while nothing is written.
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+
+/// The status topic of one cluster.
+pub struct StatusTopic {
+    topic: RemoteTopic,
+    leader: Option<(Connection, Partition)>,
+}
+
+/// An event for a reader of the topic.
+#[non_exhaustive]
+pub enum StatusEvent<'a> {
+    /// The next record.
+    Record(RecordView<'a>),
+    /// So many offsets are still to be read.
+    Behind(u64),
+}
+
+impl StatusTopic {
+    /// For a program that is no gateway: it never creates the topic.
+    pub fn new(config: &CentralConfig, uplink: &str) -> Self {
+        let mut status = Self::of(
+            config,
+            Dialer::new(Label::kafka(uplink), config, Arc::default()),
+        );
+        status.topic.may_create = false;
+        status.topic.rights = "Describe and Read, and Write to forget a gateway,";
+        status.topic.if_missing = "no gateway has reported yet: see edge-broker status there";
+        status
+    }
+
+    pub(crate) fn of(config: &CentralConfig, dialer: Dialer) -> Self {
+        let topic = RemoteTopic {
+            dialer,
+            bootstrap: config.bootstrap.clone(),
+            topic: NewTopic::single(&config.status_topic, CleanupPolicy::Compact, SETTINGS),
+            may_create: config.create_topics,
+            rights: "Describe and Write",
+            if_missing: "create it there, with one partition and cleanup.policy=compact",
+        };
+        Self {
+            topic,
+            leader: None,
+        }
+    }
+
+    /// Writes the record of a gateway, or without a value removes it.
+    pub async fn write(&mut self, key: &str, value: Option<Vec<u8>>) -> Result<(), TopicFailure> {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(&Record {
+            timestamp_ms: wall_ms(),
+            key: Some(key.to_owned().into()),
+            value: value.map(Into::into),
+            headers: Vec::new(),
+        });
+        let batch = builder.build(0, 0);
+        loop {
+            let is_reused = self.leader.is_some();
+            let (mut leader, partition) = match self.leader.take() {
+                Some(connected) => connected,
+                None => self.topic.connect().await?,
+            };
+            let place = (&*partition.topic, partition.index);
+            match producer::append(&mut leader, None, place, batch.clone()).await {
+                Ok(()) => break self.leader = Some((leader, partition)),
+                Err(_) if is_reused => {}
+                Err(error) => return Err(self.topic.failure(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the topic from its start, and then follows it until something fails.
+    pub async fn follow(&self, tell: impl FnMut(StatusEvent<'_>)) -> TopicFailure {
+        match self.topic.connect().await {
+            Ok((mut leader, partition)) => {
+                let Err(error) = read(&mut leader, &partition, tell).await;
+                self.topic.failure(error)
+            }
+            Err(failure) => failure,
+        }
+    }
+}
+
+async fn read(
+    leader: &mut Connection,
+    partition: &Partition,
+    mut tell: impl FnMut(StatusEvent<'_>),
+) -> Result<Infallible, CallError> {
+    let mut next = fetch::offset(leader, partition, FIRST).await?;
+    let end = fetch::offset(leader, partition, END).await?;
+    loop {
+        tell(StatusEvent::Behind((end - next).max(0) as u64));
+        let fetched = fetch::poll(leader, partition, next, FETCH_BYTES_MAX, FETCH_WAIT).await?;
+        for batch in &fetched.batches {
+            let unpacked = Unpacked::new(batch, next);
+            let records = unpacked.records().filter_map(|(_, record)| record.ok());
+            records.for_each(|record| tell(StatusEvent::Record(record)));
+        }
+        next = fetched.next;
+    }
+}
