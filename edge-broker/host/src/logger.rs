@@ -91,7 +91,7 @@ impl Levels {
 }
 
 /// The names under which the packages of this program log.
-pub const OURS: [&str; 8] = [
+pub const OURS: [&str; 9] = [
     "edge_broker",
     "edge_site",
     "edge_log",
@@ -100,6 +100,7 @@ pub const OURS: [&str; 8] = [
     "cloud_sync",
     "door",
     "peers",
+    "rules",
 ];
 
 /// Other people's crates in it that log something.

@@ -1,0 +1,266 @@
+//! The keys of a `[[rule]]`, their mistakes, and the rule that they make. Pure.
+
+use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
+
+use crate::engine::{Reduction, Rule};
+use crate::expr::{self, Mistake, Path};
+
+/// The most rules of a gateway.
+pub const RULES_MAX: usize = 64;
+
+/// No uplink has a colon in its name.
+const CURSOR_PREFIX: &str = "rule:";
+
+settings::settings! {
+    /// One `[[rule]]` section.
+    pub struct RuleConfig {
+        name: String = String::new(), Name,
+            "its progress is stored under this name, so a new name starts anew";
+        from: String = String::new(), Text,
+            "the topic that it reads, usually one with forward = false";
+        to: String = String::new(), Text, "the topic that it writes; created if it is missing";
+        filter "where": String = String::new(), Text,
+            "SQL condition, as in \"payload.rpm > 0 AND topic LIKE 'plant/%'\"; \
+             \"\" = all messages";
+        select: String = String::new(), Text,
+            "fields of the output, as in \"payload.temp, payload.rpm / 60 AS hz\"; with window_s, \
+             as in \"avg(payload.temp) AS temp, count(*) AS n\"; \"\" = the message as it is";
+        deadband: Vec<String> = Vec::new(), Texts,
+            "as in { \"payload.temp\" = 0.5 }: a message is written only if a field differs by \
+             more than that from the last one that was written for its key";
+        heartbeat_s: u64 = 600, Int(0, 2_592_000),
+            "with deadband: a message is also written if the last one is so old; 0 = never";
+        window_s: u64 = 0, Int(0, 86_400),
+            "one message for each key and each period of this length; 0 = no windows";
+        keys_max: usize = 10_000, Int(1, 1_000_000),
+            "keys that a deadband or the open windows remember; messages of further keys pass \
+             unchanged";
+        #[serde(with = "settings::text")]
+        start: CursorStart = CursorStart::Now, Choice(CursorStart::NAMES),
+            "where a new rule begins: now | oldest = with the messages that are stored already";
+    }
+}
+
+/// A value that cannot work.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// The key within its `[[rule]]`.
+    pub key: &'static str,
+    /// The mistake and the remedy, as a sentence that continues the key.
+    pub reason: String,
+}
+
+fn wrong<T>(key: &'static str, reason: impl Into<String>) -> Result<T, Problem> {
+    let reason = reason.into();
+    Err(Problem { key, reason })
+}
+
+/// The name of a rule's cursor.
+pub fn cursor_name(rule: &str) -> String {
+    format!("{CURSOR_PREFIX}{rule}")
+}
+
+/// The name of a cursor's rule.
+pub fn rule_name(cursor: &str) -> &str {
+    cursor.strip_prefix(CURSOR_PREFIX).unwrap_or(cursor)
+}
+
+/// Everything that is wrong with the rules of a gateway, each with the position of its rule.
+pub fn problems(rules: &[RuleConfig]) -> Vec<(usize, Problem)> {
+    let of_one = |(at, rule): (usize, &RuleConfig)| {
+        let checks = [
+            rule.check_name(&rules[..at]),
+            check_topic("from", &rule.from),
+            check_topic("to", &rule.to).and_then(|()| rule.check_circle(&rules[..at])),
+            rule.compile().map(drop),
+        ];
+        checks
+            .into_iter()
+            .filter_map(move |it| Some((at, it.err()?)))
+    };
+    rules.iter().enumerate().flat_map(of_one).collect()
+}
+
+fn check_topic(key: &'static str, name: &str) -> Result<(), Problem> {
+    match check_topic_name(name) {
+        _ if name.is_empty() => wrong(
+            key,
+            format!("is missing: name a topic, as in {key} = \"raw\""),
+        ),
+        Err(_) => wrong(
+            key,
+            format!("needs a topic of the log, as a route names it, and no MQTT topic: {name:?}"),
+        ),
+        Ok(()) if is_internal(name) => wrong(key, format!("is the gateway's own topic: {name}")),
+        Ok(()) => Ok(()),
+    }
+}
+
+impl RuleConfig {
+    /// The settings of its cursor in the log.
+    pub fn cursor(&self) -> CursorConfig {
+        let mut cursor = CursorConfig::new(cursor_name(&self.name), CursorKind::Rule);
+        (cursor.topics, cursor.start) = (vec![self.from.clone()], self.start);
+        cursor
+    }
+
+    fn check_name(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {
+        match self.name.as_str() {
+            "" => wrong(
+                "name",
+                "is missing: give the rule a name, as in name = \"temps\"",
+            ),
+            name if earlier.iter().any(|it| it.name == name) => {
+                wrong("name", format!("is {name} twice: choose another name"))
+            }
+            name if earlier.len() == RULES_MAX => wrong(
+                "name",
+                format!("is {name}, which is one rule too many: at most {RULES_MAX} are allowed"),
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// A rule must never read its own output, directly or through others.
+    fn check_circle(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {
+        let (mut reached, mut seen) = (vec![&self.to], 0);
+        while let Some(&topic) = reached.get(seen) {
+            for next in earlier.iter().filter(|it| it.from == *topic) {
+                if !reached.contains(&&next.to) {
+                    reached.push(&next.to);
+                }
+            }
+            seen += 1;
+        }
+        match reached.contains(&&self.from) {
+            true => wrong(
+                "to",
+                format!("leads back to {}: choose another topic", self.from),
+            ),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn compile(&self) -> Result<Rule, Problem> {
+        let (filter, select) = (self.filter.trim_end(), self.select.trim_end());
+        let told = |key| move |Mistake(reason)| Problem { key, reason };
+        let reduction = self.reduction()?;
+        let filter = (!filter.is_empty()).then(|| expr::condition(filter));
+        let select = (!select.is_empty()).then(|| expr::select(select, self.window_s > 0));
+        Ok(Rule {
+            name: self.name.clone(),
+            filter: filter.transpose().map_err(told("where"))?,
+            select: select.transpose().map_err(told("select"))?,
+            reduction,
+            keys_max: self.keys_max,
+        })
+    }
+
+    fn reduction(&self) -> Result<Reduction, Problem> {
+        let bands = self.deadband.iter().map(|text| band(text));
+        let bands = bands.collect::<Result<Vec<_>, _>>()?;
+        match (self.window_s, bands.is_empty()) {
+            (0, true) => Ok(Reduction::None),
+            (0, false) => Ok(Reduction::Deadband {
+                bands,
+                heartbeat_ms: self.heartbeat_s * 1000,
+            }),
+            (_, false) => wrong(
+                "deadband",
+                "does not go with window_s: write a second rule that reads this one's output",
+            ),
+            _ if self.select.trim().is_empty() => wrong(
+                "window_s",
+                "needs select, as in select = \"avg(payload.temp) AS temp, count(*) AS n\"",
+            ),
+            (seconds, true) => Ok(Reduction::Window {
+                length_ms: seconds as i64 * 1000,
+            }),
+        }
+    }
+}
+
+/// Reads `FIELD = NUMBER`.
+fn band(text: &str) -> Result<(Path, f64), Problem> {
+    let (field, width) = text.rsplit_once('=').unwrap_or((text, ""));
+    let width = width.trim().parse::<f64>().ok();
+    let width = width.filter(|it| it.is_finite() && *it >= 0.0);
+    match Path::parse(field.trim()).zip(width) {
+        Some(band) => Ok(band),
+        None => wrong(
+            "deadband",
+            format!(
+                "needs a field of payload and a number from 0 on, as in \
+                 {{ \"payload.temp\" = 0.5 }}: {text}"
+            ),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(name: &str, from: &str, to: &str) -> RuleConfig {
+        let [name, from, to] = [name, from, to].map(String::from);
+        RuleConfig {
+            name,
+            from,
+            to,
+            ..RuleConfig::default()
+        }
+    }
+
+    fn keys(rules: &[RuleConfig]) -> Vec<(usize, &'static str)> {
+        problems(rules)
+            .into_iter()
+            .map(|(at, it)| (at, it.key))
+            .collect()
+    }
+
+    #[test]
+    fn rules_may_form_chains_but_no_circles() {
+        let chain = [
+            rule("a", "raw", "x"),
+            rule("b", "x", "y"),
+            rule("c", "raw", "y"),
+        ];
+        assert_eq!(keys(&chain), []);
+        assert_eq!(
+            keys(&[&chain[..], &[rule("d", "y", "raw")]].concat()),
+            [(3, "to")]
+        );
+        assert_eq!(keys(&[rule("a", "raw", "raw")]), [(0, "to")]);
+    }
+
+    #[test]
+    fn each_mistake_names_its_key() {
+        let rules = [
+            rule("a", "plant/#", "x"),
+            rule("a", "raw", "_retained"),
+            rule("", "", "x"),
+        ];
+        let expected = [
+            (0, "from"),
+            (1, "name"),
+            (1, "to"),
+            (2, "name"),
+            (2, "from"),
+        ];
+        assert_eq!(keys(&rules), expected);
+        for (deadband, window_s, key) in [
+            ("temp = 1", 0, "deadband"),
+            ("payload.temp = -1", 0, "deadband"),
+            ("payload.temp = 1", 60, "deadband"),
+            ("", 60, "window_s"),
+        ] {
+            let mut one = RuleConfig {
+                window_s,
+                ..rule("a", "raw", "x")
+            };
+            one.deadband
+                .extend((!deadband.is_empty()).then(|| deadband.to_owned()));
+            assert_eq!(keys(&[one]), [(0, key)]);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Steps: the outputs of a rule, together with the input that they use up.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::AddAssign;
+
+use edge_site::{Record, RecordView, record_bytes};
+use serde::{Deserialize, Serialize};
+
+use super::KeyHash;
+
+/// A frame takes 1 MB, or one larger record.
+pub const STEP_BYTES_MAX: usize = 900 << 10;
+
+/// The key of a stored state, and the frame's bytes for a record or a mark.
+const ENTRY_BYTES: usize = 160;
+
+/// The work of a rule. Bytes are those of keys, values and headers, before compression.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// Messages that it has read.
+    pub read: u64,
+    /// Their bytes.
+    pub read_bytes: u64,
+    /// Messages that it has written, including those that passed unchanged.
+    pub written: u64,
+    /// Their bytes.
+    pub written_bytes: u64,
+    /// Messages that passed unchanged because it could not read them.
+    pub unreadable: u64,
+    /// Messages that passed unchanged because it had `keys_max` other keys.
+    pub without_room: u64,
+}
+
+impl AddAssign for Counts {
+    fn add_assign(&mut self, more: Counts) {
+        self.read += more.read;
+        self.read_bytes += more.read_bytes;
+        self.written += more.written;
+        self.written_bytes += more.written_bytes;
+        self.unreadable += more.unreadable;
+        self.without_room += more.without_room;
+    }
+}
+
+/// All that goes into one frame.
+#[derive(Debug, Default)]
+pub struct Step {
+    /// For each partition, the offset up to which it is used up. The last word counts.
+    pub marks: Vec<(u32, i64)>,
+    /// Each with the partition of its input.
+    pub records: Vec<(u32, Record)>,
+    /// The new state of keys; none for one that is forgotten.
+    pub states: BTreeMap<KeyHash, Option<Vec<u8>>>,
+    pub counts: Counts,
+    /// At least its size in a frame.
+    pub(super) bytes: usize,
+}
+
+impl Step {
+    pub(super) fn skipping(partition: u32, next: i64) -> Step {
+        Step {
+            marks: vec![(partition, next)],
+            ..Step::default()
+        }
+    }
+
+    pub(super) fn reading(partition: u32, record: &RecordView<'_>) -> Step {
+        let mut step = Step::skipping(partition, record.offset + 1);
+        (step.counts.read, step.counts.read_bytes) = (1, record.parts().bytes() as u64);
+        step
+    }
+
+    pub(super) fn write(&mut self, partition: u32, record: Record) {
+        let bytes = record.parts().bytes();
+        self.counts.written += 1;
+        self.counts.written_bytes += bytes as u64;
+        self.bytes += record_bytes(bytes);
+        self.records.push((partition, record));
+    }
+
+    pub(super) fn remember(&mut self, key: KeyHash, state: Option<Vec<u8>>) {
+        self.bytes += ENTRY_BYTES + state.as_ref().map_or(0, Vec::len);
+        self.states.insert(key, state);
+    }
+
+    pub(super) fn append(&mut self, later: Step) {
+        for (partition, next) in later.marks {
+            match self.marks.last_mut() {
+                Some(last) if last.0 == partition => last.1 = next,
+                _ => {
+                    self.marks.push((partition, next));
+                    self.bytes += ENTRY_BYTES;
+                }
+            }
+        }
+        self.records.extend(later.records);
+        self.states.extend(later.states);
+        self.counts += later.counts;
+        self.bytes += later.bytes;
+    }
+}
+
+/// The steps that wait for the log, oldest first.
+#[derive(Default)]
+pub struct Steps(VecDeque<Step>);
+
+impl Steps {
+    /// Adds something that must not be split.
+    pub fn push(&mut self, step: Step) {
+        match self.0.back_mut() {
+            Some(last) if last.bytes + step.bytes <= STEP_BYTES_MAX => last.append(step),
+            _ => self.0.push_back(step),
+        }
+    }
+
+    pub fn pop(&mut self, is_flush: bool) -> Option<Step> {
+        let has_full = self.0.len() > 1;
+        self.0.pop_front_if(|_| is_flush || has_full)
+    }
+}

@@ -1,0 +1,127 @@
+//! The cases in which rules differ from SQLite, which the system tests compare with, and mistakes.
+
+use super::*;
+
+fn output(fields: &str, payload: &str) -> String {
+    let row = Row {
+        payload: Some(&serde_json::from_str(payload).unwrap()),
+        topic: Some(b"plant/press1"),
+        ..Row::default()
+    };
+    String::from_utf8(select(fields, false).unwrap().json(&row)).unwrap()
+}
+
+#[test]
+fn a_field_is_written_as_it_came() {
+    let payload = r#"{"id": 18446744073709551615, "on": true, "a b": {"c": [1, {"d": "\n"}]}}"#;
+    assert_eq!(
+        output(
+            r#"payload.id, payload.on, payload."a b".c[1].d, payload['a b'].c, TOPIC"#,
+            payload
+        ),
+        r#"{"id":18446744073709551615,"on":true,"d":"\n","c":[1,{"d":"\n"}],"#.to_owned()
+            + r#""topic":"plant/press1"}"#
+    );
+    assert_eq!(output("payload * 2 AS twice", "35.5"), r#"{"twice":71}"#);
+}
+
+#[test]
+fn values_that_do_not_suit_an_operation_give_null() {
+    let payload = r#"{"text": " 5", "word": "on", "list": [1]}"#;
+    for (expr, value) in [
+        ("payload.text > 20", "null"),
+        ("payload.text + 1", "null"),
+        ("payload.list = payload.list", "null"),
+        ("payload.list IS NULL", "false"),
+        ("CAST(payload.text AS REAL) / 2", "2.5"),
+        ("CAST(payload.word AS REAL)", "null"),
+        ("CAST('inf' AS REAL)", "null"),
+        ("1e308 * 10", "null"),
+        ("7.5 % 2", "1.5"),
+        ("'Ärger' LIKE '_rg%'", "true"),
+        ("'ON' LIKE 'on'", "false"),
+    ] {
+        assert_eq!(
+            output(&format!("{expr} AS v"), payload),
+            format!("{{\"v\":{value}}}"),
+            "{expr}"
+        );
+    }
+}
+
+#[test]
+fn a_mistake_is_named_with_its_column() {
+    for (text, told) in [
+        (
+            "payload.rpm > ",
+            "column 15: expected an expression, found the end",
+        ),
+        (
+            "payload.rpm > 0 AMD x",
+            "column 17: expected an operator or the end, found AMD",
+        ),
+        (
+            "payload.a = 1 AND\n  rpm > 0",
+            "its line 2, column 3: rpm is unknown: write payload.rpm",
+        ),
+        ("topic = \"plant\"", "column 9: \"plant\" is unknown"),
+        (
+            "payload.a != null",
+            "column 1: this is never true: write payload.a IS NOT NULL",
+        ),
+        (
+            "1 < 2 OR payload.a = NULL",
+            "column 10: this is never true: write payload.a IS NULL",
+        ),
+        ("payload.DS18B20-1.t > 3", "as in payload.\"DS18B20-1\""),
+        ("payload.2nd > 3", "needs double quotes"),
+        ("topic = 'plant", "column 9: Unterminated string"),
+        (
+            "1 < sqrt(payload.a)",
+            "column 5: there is no sqrt with 1 arguments",
+        ),
+        (
+            "1 < avg(payload.a)",
+            "column 5: avg(payload.a) can only stand in the select",
+        ),
+        (
+            "topic LIKE payload.a",
+            "column 1: rules do not support this",
+        ),
+        (&"(".repeat(200), "nested too deeply"),
+        (&["1"; 2000].join("+"), "too many operators"),
+    ] {
+        let Mistake(reason) = condition(text).unwrap_err();
+        assert!(reason.contains(told), "{reason}");
+    }
+    for (text, told) in [
+        (
+            "count(*) AS n, payload.t",
+            "column 16: a window has many messages",
+        ),
+        ("max(payload.t)", "column 1: give it a name"),
+        (
+            "max(min(payload.t)) AS t",
+            "column 5: min(payload.t) can only stand",
+        ),
+        ("count(DISTINCT payload.t) AS t", "do not support"),
+        ("key, topic AS key", "column 6: two fields are named key"),
+        ("*", "name the fields"),
+    ] {
+        let Mistake(reason) = select(text, true).unwrap_err();
+        assert!(reason.contains(told), "{reason}");
+    }
+}
+
+#[test]
+fn a_deadband_reads_paths_as_sql_does() {
+    for text in ["payload", "payload.a[2].b", r#"payload."a.b".c"#] {
+        let Ok(Expr::Field(path)) = condition(text) else {
+            panic!("{text}")
+        };
+        assert_eq!(Path::parse(text), Some(path));
+    }
+    for text in ["temp", "payloads", "payload.", "payload[x]", "payload.\"a"] {
+        assert_eq!(Path::parse(text), None);
+    }
+}

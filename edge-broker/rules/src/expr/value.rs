@@ -1,0 +1,104 @@
+//! The values of expressions, and their form in JSON.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use serde_json::Value as Json;
+
+/// Every whole number below this is exact as a float.
+const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Value<'a> {
+    Null,
+    /// It counts as 1 or 0 where a number is needed.
+    Bool(bool),
+    /// Always finite.
+    Number(f64),
+    Text(Cow<'a, str>),
+    /// A part of the payload. It is written as it came, so a long id keeps all its digits.
+    Json(&'a Json),
+}
+
+impl Value<'_> {
+    pub fn borrowed(&self) -> Value<'_> {
+        match self {
+            Value::Text(text) => Value::Text(Cow::Borrowed(text)),
+            other => other.clone(),
+        }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null | Value::Json(Json::Null))
+    }
+
+    pub fn number(&self) -> Option<f64> {
+        match self {
+            Value::Number(number) => Some(*number),
+            Value::Bool(truth) | Value::Json(Json::Bool(truth)) => Some(u8::from(*truth).into()),
+            Value::Json(json) => json.as_f64(),
+            Value::Null | Value::Text(_) => None,
+        }
+    }
+
+    /// Whether it is a number so small that a float tells it from the next whole one.
+    pub fn is_exact(&self) -> bool {
+        self.number().is_some_and(|it| it.abs() < WHOLE_MAX)
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Value::Text(text) => Some(text),
+            Value::Json(json) => json.as_str(),
+            _ => None,
+        }
+    }
+
+    /// None is SQL's unknown.
+    pub fn truth(&self) -> Option<bool> {
+        self.number().map(|number| number != 0.0)
+    }
+
+    /// None unless both are numbers or both are texts.
+    pub fn compare(&self, other: &Value<'_>) -> Option<Ordering> {
+        match self.number() {
+            Some(number) => number.partial_cmp(&other.number()?),
+            None => Some(self.text()?.cmp(other.text()?)),
+        }
+    }
+
+    /// Appends it as JSON. A whole number has no fraction.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        // Writing to memory cannot fail.
+        let _ = match self {
+            Value::Null => serde_json::to_writer(out, &()),
+            Value::Bool(truth) => serde_json::to_writer(out, truth),
+            Value::Number(number) if number.fract() == 0.0 && number.abs() < WHOLE_MAX => {
+                serde_json::to_writer(out, &(*number as i64))
+            }
+            Value::Number(number) => serde_json::to_writer(out, number),
+            Value::Text(text) => serde_json::to_writer(out, text),
+            Value::Json(json) => serde_json::to_writer(out, json),
+        };
+    }
+}
+
+impl From<Option<bool>> for Value<'_> {
+    fn from(truth: Option<bool>) -> Self {
+        truth.map_or(Value::Null, Value::Bool)
+    }
+}
+
+/// A division by zero, and a result that is too large, are NULL.
+impl From<Option<f64>> for Value<'_> {
+    fn from(number: Option<f64>) -> Self {
+        let number = number.filter(|number| number.is_finite());
+        number.map_or(Value::Null, Value::Number)
+    }
+}
+
+impl<'a> From<Option<Cow<'a, str>>> for Value<'a> {
+    fn from(text: Option<Cow<'a, str>>) -> Self {
+        text.map_or(Value::Null, Value::Text)
+    }
+}

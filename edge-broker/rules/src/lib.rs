@@ -1,0 +1,29 @@
+//! Internal to edge-broker: rules, which make less of a topic before it crosses a paid link.
+//!
+//! ```text
+//! topic `from` ─▶ where ─▶ deadband or window ─▶ select ─▶ topic `to`
+//! ```
+//! A rule is a local cursor, run by the leader. Its output, the changed keys of its deadband and
+//! the move of its cursor are one frame, so the output is in the log exactly once.
+//!
+//! | job | start at |
+//! |---|---|
+//! | the keys of a `[[rule]]`, and their mistakes | [`RuleConfig`] |
+//! | expressions | `expr` |
+//! | deciding what a record becomes | `engine` |
+//! | running rules on the log | [`Rules`] |
+//! | showing what a rule would do | [`try_on_log`] |
+
+mod config;
+mod engine;
+mod expr;
+mod input;
+mod runner;
+mod trial;
+
+pub use crate::{
+    config::{Problem, RULES_MAX, RuleConfig, cursor_name, problems, rule_name},
+    engine::Counts,
+    runner::{RuleState, Rules},
+    trial::{Sample, Trial, try_on_log},
+};

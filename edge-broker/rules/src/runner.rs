@@ -1,0 +1,127 @@
+//! Keeps a task for each rule, which runs it while this gateway leads.
+//!
+//! A task may be dropped at any moment: the leader takes a step only where the cursor stands, so
+//! one that is still on its way cannot be stored beside that of a successor.
+
+mod run;
+mod stored;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use door::{lock, wall_ms};
+use edge_site::Site;
+use smol::Task;
+use smol::future::FutureExt;
+use uplink::{Guard, Label, leadership};
+
+use self::run::{Interruption, Run};
+use crate::{Counts, RuleConfig};
+
+/// The wait before a rule begins again: after a failure, and after its cursor or topic has changed.
+const RETRY: Duration = Duration::from_secs(2);
+const RESTART: Duration = Duration::from_millis(100);
+
+/// The rules of a gateway.
+pub struct Rules {
+    site: Site,
+    all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
+}
+
+/// A rule at one moment.
+#[derive(Debug, Clone)]
+pub struct RuleState {
+    /// Its keys.
+    pub config: RuleConfig,
+    /// Its work at this gateway, since the start or since its keys changed.
+    pub counts: Counts,
+    /// Since when it cannot go on, by the wall clock, and why.
+    pub failure: Option<(i64, String)>,
+}
+
+struct Shared {
+    config: RuleConfig,
+    counts: Mutex<Counts>,
+    failure: Mutex<Option<(i64, String)>>,
+    guard: Guard,
+}
+
+impl Rules {
+    /// Starts them. Their cursors must be in the site's configuration.
+    pub fn start(configs: &[RuleConfig], site: &Site) -> Rules {
+        let (site, all) = (site.clone(), Mutex::default());
+        let rules = Rules { site, all };
+        rules.set(configs);
+        rules
+    }
+
+    /// Runs these from now on. Those that have not changed go on undisturbed.
+    pub fn set(&self, configs: &[RuleConfig]) {
+        let mut all = lock(&self.all);
+        let mut before = std::mem::take(&mut *all);
+        for config in configs {
+            all.push(
+                match before.iter().position(|(it, _)| it.config == *config) {
+                    Some(at) => before.swap_remove(at),
+                    None => spawn(config.clone(), self.site.clone()),
+                },
+            );
+        }
+    }
+
+    /// Each rule as it is now.
+    pub fn states(&self) -> Vec<RuleState> {
+        let state = |(shared, _): &(Arc<Shared>, _)| {
+            let ended = shared.guard.failure(&Label::central());
+            let ended = ended.map(|_| (wall_ms(), "it ended by an error of its own".to_owned()));
+            RuleState {
+                config: shared.config.clone(),
+                counts: *lock(&shared.counts),
+                failure: ended.or_else(|| lock(&shared.failure).clone()),
+            }
+        };
+        lock(&self.all).iter().map(state).collect()
+    }
+}
+
+fn spawn(config: RuleConfig, site: Site) -> (Arc<Shared>, Task<()>) {
+    let shared = Arc::new(Shared {
+        config,
+        counts: Mutex::default(),
+        failure: Mutex::default(),
+        guard: Guard::default(),
+    });
+    let own = shared.clone();
+    let task = smol::spawn(async move { own.guard.run("rule", keep_running(&own, &site)).await });
+    (shared, task)
+}
+
+async fn keep_running(shared: &Shared, site: &Site) {
+    loop {
+        leadership::gained(site).await;
+        let lost = async {
+            leadership::lost(site).await;
+            *lock(&shared.failure) = None;
+            Err(Interruption::Outdated)
+        };
+        let Err(interruption) = Box::pin(Run::run(shared, site)).or(lost).await;
+        let pause = match interruption {
+            Interruption::Outdated => RESTART,
+            Interruption::Failed(why) => {
+                shared.fail(why);
+                RETRY
+            }
+        };
+        smol::Timer::after(pause).await;
+    }
+}
+
+impl Shared {
+    fn fail(&self, why: String) {
+        let mut failure = lock(&self.failure);
+        let since_ms = failure
+            .as_ref()
+            .map_or_else(wall_ms, |(since_ms, _)| *since_ms);
+        *failure = Some((since_ms, why));
+    }
+}

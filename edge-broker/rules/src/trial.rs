@@ -1,0 +1,101 @@
+//! Runs a rule on stored messages, and writes nothing.
+
+use edge_site::{Now, ReadError, Site, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use crate::RuleConfig;
+use crate::engine::{Counts, Engine};
+use crate::input::Input;
+
+/// The most messages that a trial shows, and the most that it shows of one.
+const SAMPLES_MAX: usize = 1000;
+const SAMPLE_BYTES_MAX: usize = 4096;
+
+/// The result of trying a rule on stored messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// Its work.
+    #[serde(flatten)]
+    pub counts: Counts,
+    /// The first messages that it would have written.
+    pub output: Vec<Sample>,
+}
+
+/// A message that a rule would have written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// Its timestamp.
+    pub timestamp_ms: i64,
+    /// Its key, as text.
+    pub key: Option<String>,
+    /// Its payload, as text.
+    pub payload: Option<String>,
+}
+
+/// Tries a rule on the messages from `since_ms` on, and keeps so many of its output. `progress`
+/// hears the percentage that is done. The windows that are still open at the end are closed.
+pub async fn try_on_log(
+    site: &Site,
+    config: &RuleConfig,
+    (since_ms, samples): (i64, usize),
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<Trial, String> {
+    let rule = config
+        .compile()
+        .map_err(|it| format!("{} {}", it.key, it.reason))?;
+    let ranges = ranges(site, &config.from, since_ms).await;
+    let ranges = ranges.map_err(|error| format!("{}: {error}", config.from))?;
+    let all: i64 = ranges.iter().map(|(_, from, end)| end - from).sum();
+    let (mut engine, mut trial, mut done) = (Box::new(Engine::new(rule)), Trial::default(), 0);
+    for (tp, mut from, end) in ranges {
+        while from < end {
+            let input = Input::read(site, tp, from).await;
+            let input = input.map_err(|error| format!("{}: {error}", config.from))?;
+            done += input.next.min(end) - std::mem::replace(&mut from, input.next);
+            (engine, _) = input.feed(Now::default(), engine).await;
+            trial.take(&mut engine, samples);
+            progress((done * 100 / all) as u64);
+        }
+        engine.handle_end();
+        trial.take(&mut engine, samples);
+    }
+    Ok(trial)
+}
+
+/// The offsets of the period in each partition.
+async fn ranges(
+    site: &Site,
+    topic: &str,
+    since_ms: i64,
+) -> Result<Vec<(TopicPartition, i64, i64)>, ReadError> {
+    let topic = site
+        .topics()
+        .get(topic)
+        .cloned()
+        .ok_or(ReadError::UnknownTopic)?;
+    let mut ranges = Vec::new();
+    for tp in (0..topic.partitions).map(|partition| topic.partition(partition)) {
+        let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
+        let from = site.offset_for_timestamp(tp, since_ms).await?;
+        ranges.push((tp, from.unwrap_or(end).min(end), end));
+    }
+    Ok(ranges)
+}
+
+impl Trial {
+    fn take(&mut self, engine: &mut Engine, samples: usize) {
+        let text = |bytes: &[u8]| {
+            String::from_utf8_lossy(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)]).into_owned()
+        };
+        while let Some(step) = engine.poll_step(true) {
+            self.counts += step.counts;
+            let wanted = samples.min(SAMPLES_MAX) - self.output.len();
+            self.output
+                .extend(step.records.iter().take(wanted).map(|(_, record)| Sample {
+                    timestamp_ms: record.timestamp_ms,
+                    key: record.key.as_deref().map(text),
+                    payload: record.value.as_deref().map(text),
+                }));
+        }
+    }
+}
