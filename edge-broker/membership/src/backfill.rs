@@ -12,7 +12,9 @@
 //!
 //! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
 //! since a door must not open a second time. In a compacted topic the site's message of a key wins.
-//! Of Kafka's transactions only the committed ones come, as plain records.
+//! Of Kafka's transactions only the committed ones come, as plain records. Commands from central
+//! stay away, because the site fetches them itself. A message names the rules that have read it
+//! here, so that those of the site do not write their output again.
 //!
 //! A gateway that joined its own site anew brings what it acknowledged and the others never got:
 //! its spool, and what it wrote while a person let another one go on. The rest is there.
@@ -294,7 +296,9 @@ impl Backfill {
         if let Some(keys) = keys {
             keys.follow(&self.site, to).await?;
         }
-        let begin = || Request::new(&self.site, &self.name, from, to);
+        let rules = self.log.ask(move |state| state.rule_marks(from)).await;
+        let rules = rules.map_err(Failure::io)?;
+        let begin = || Request::new(&self.site, &self.name, (from, to), &rules);
         let (mut request, mut brought) = (begin(), 0);
         for batch in &batches {
             for (at, record) in Unpacked::new(batch, offset).records() {
@@ -311,8 +315,7 @@ impl Backfill {
             }
         }
         brought += request.send().await?;
-        let trimmed = self.log.trim(from, next).await;
-        trimmed.map_err(Failure::io)?;
+        self.log.trim(from, next).await.map_err(Failure::io)?;
         Ok(brought)
     }
 

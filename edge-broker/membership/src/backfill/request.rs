@@ -1,8 +1,8 @@
 //! Messages of the old log on their way into the site's, some hundred at a time.
 
 use edge_site::{
-    AckLevel, AppendRequest, Change, Items, LossCause, RecordParts, RecordView, Refused, Site,
-    Topic, TopicPartition, record_bytes,
+    AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
+    RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
 };
 use host::failure::Failure;
 
@@ -25,6 +25,8 @@ pub struct Request<'b> {
     name: &'b str,
     from: TopicPartition,
     to: &'b Topic,
+    /// The cursors of the old log's rules, with their marks.
+    rules: &'b [(String, i64)],
     items: Items,
     changes: Vec<Change>,
     bytes: usize,
@@ -32,12 +34,18 @@ pub struct Request<'b> {
 
 impl<'b> Request<'b> {
     /// None yet.
-    pub fn new(site: &'b Site, name: &'b str, from: TopicPartition, to: &'b Topic) -> Self {
+    pub fn new(
+        site: &'b Site,
+        name: &'b str,
+        (from, to): (TopicPartition, &'b Topic),
+        rules: &'b [(String, i64)],
+    ) -> Self {
         Request {
             site,
             name,
             from,
             to,
+            rules,
             items: Items::default(),
             changes: Vec::new(),
             bytes: 0,
@@ -52,21 +60,26 @@ impl<'b> Request<'b> {
     /// Adds a record by its old offset.
     pub fn add(&mut self, offset: i64, record: &RecordView<'_>) {
         let to = self.to.partition(self.partition_for(record));
-        let headers = match self.to.is_internal() {
+        let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
             false => for_nobody(record),
         };
+        if headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
+            return;
+        }
+        let readers = self.rules.iter().filter(|(_, mark)| offset < *mark);
+        headers.extend(readers.map(|(name, _)| (READ_BY_HEADER, Some(name.as_bytes()))));
         let parts = RecordParts {
             key: record.key,
             value: record.value,
             headers: headers.iter().copied(),
         };
-        let item = self.items.len();
+        let (item, bytes) = (self.items.len(), parts.clone().bytes());
         self.items.push(to, record.timestamp_ms, parts);
         let writer = (self.name, hash(self.from));
         let numbered = Change::numbered((item, to), writer, offset);
         self.changes.push(numbered);
-        self.bytes += bytes_of(record);
+        self.bytes += record_bytes(bytes) + NUMBER_BYTES;
     }
 
     /// The same number, unless the site's topic has fewer partitions.
