@@ -33,6 +33,7 @@ const ARROWS: &[(&str, &str)] = &[
         "cloud-sync",
         "alarm-codes door edge-site kafka-wire settings uplink",
     ),
+    ("rules", "door edge-site kafka-wire settings uplink"),
     ("host", "door edge-site settings"),
     ("users", "bridge door edge-site"),
     (
@@ -52,7 +53,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "admin",
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
-         kafka-wire membership settings uplink users",
+         kafka-wire membership rules settings uplink users",
     ),
     (
         "doctor",
@@ -92,12 +93,15 @@ const CORES: &[&str] = &[
     "edge-broker/door/src/rights",
     "edge-broker/door/src/trie",
     "cloud-sync/src/check/topic",
+    "cloud-sync/src/commands/judge",
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
     "cloud-sync/src/seat/value",
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",
     "edge-broker/routes/src",
+    "edge-broker/rules/src/engine",
+    "edge-broker/rules/src/expr",
     "edge-broker/site/src/core",
     "edge-broker/site/src/model/age",
     "edge-broker/site/src/model/clients",
@@ -110,6 +114,8 @@ const CORES: &[&str] = &[
     "edge-broker/uplink/src/meter/month",
     "edge-broker/uplink/src/pace",
     "edge-broker/uplink/src/retry",
+    "edge-broker/uplink/src/token/msk",
+    "edge-broker/uplink/src/token/response",
     "firmware-client/src/gateway",
 ];
 
@@ -134,13 +140,14 @@ const BANNED_IN_CORES: [(&str, &str); 10] = [
 ];
 
 /// A dependency and the only place that names it (design: each behind one module).
-const ONLY_IN: [(&str, &str); 9] = [
+const ONLY_IN: [(&str, &str); 10] = [
+    ("sqlparser::", "edge-broker/rules/src/expr/sql"),
     ("sled::", "edge-broker/log/src/sled_disk"),
     ("rumqttd::", "bridge/src/codec"),
     ("raft::", "edge-broker/site/src/core"),
     ("kacrab_protocol::", "edge-broker/kafka-wire/src/protocol"),
     ("toml::", "edge-broker/src/config"),
-    ("hyper::", "edge-broker/admin"),
+    ("hyper::", "edge-broker/admin edge-broker/uplink/src/token"),
     ("prometheus_client::", "edge-broker/admin/src/metrics"),
     ("rcgen::", "edge-broker/src/commands/certificate"),
     ("quinn::", "edge-broker/peers/src"),
@@ -392,7 +399,7 @@ fn dependencies_have_one_door() {
     for source in sources().iter().filter(|s| !s.is_test()) {
         for (name, only) in ONLY_IN
             .iter()
-            .filter(|(_, only)| !source.path.starts_with(only))
+            .filter(|(_, only)| !only.split(' ').any(|it| source.path.starts_with(it)))
         {
             let named = |line: &str| {
                 line.match_indices(name).any(|(i, _)| {

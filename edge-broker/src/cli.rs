@@ -18,9 +18,11 @@ mod delivery;
 pub mod doctor;
 mod examples;
 pub mod export;
+pub mod fleet;
 pub mod ledger;
 mod parse;
 pub mod reload;
+pub mod rules;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -108,6 +110,12 @@ pub enum Command {
     /// List the uplinks, or give one up that has left the configuration.
     #[command(subcommand)]
     Uplink(UplinkCommand),
+    /// List or try the rules that reduce messages before they cross a link.
+    #[command(subcommand)]
+    Rule(rules::RuleCommand),
+    /// List all gateways that report to central, worst first.
+    #[command(after_help = fleet::HELP)]
+    Fleet(fleet::FleetArgs),
     /// Manage a site: two to five gateways that replicate one log.
     #[command(subcommand)]
     Site(SiteCommand),

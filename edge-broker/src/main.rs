@@ -64,6 +64,8 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Device(command) => commands::device::run(&command),
         Command::Central(command) => commands::central::run(&command),
         Command::Uplink(command) => commands::uplink::run(&command),
+        Command::Rule(command) => commands::rule::run(&command),
+        Command::Fleet(args) => commands::fleet::run(&args),
         Command::Verify(args) => commands::verify::run(&args),
         Command::Certificate(args) => commands::certificate::run(&args),
         Command::Site(command) => commands::site::run(&command),

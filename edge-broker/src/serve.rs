@@ -91,7 +91,7 @@ async fn serve(
         .site
         .spawn("watchdog", systemd::feed_watchdog(app.site.clone()));
     let told = follow_orders(signals, reloader, &app);
-    let end = or(told, or(joined(&app), failed(&app))).await;
+    let end = Box::pin(or(told, or(joined(&app), failed(&app)))).await;
     let restarts = matches!(end, Ok(End::Restart));
     systemd::notify(if restarts {
         "RELOADING=1"

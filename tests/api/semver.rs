@@ -6,7 +6,8 @@ use std::process::Command;
 use crate::rustdoc::{Item, Libraries, root};
 
 /// Enums that are sent or stored without serde. Those with serde are found by their traits.
-const ENCODED_BY_HAND: [(&str, &str); 6] = [
+const ENCODED_BY_HAND: [(&str, &str); 7] = [
+    ("cloud_sync", "Mechanism"),
     ("edge_site", "PeerMessage"),
     ("firmware_client", "Denial"),
     ("firmware_client", "Down"),

@@ -58,6 +58,10 @@ pub mod path {
     pub const LETTERS: &str = "/central/letters";
     /// [`super::ByName`] → [`super::Forgotten`].
     pub const FORGET_UPLINK: &str = "/uplinks/forget";
+    /// [`super::ByName`] → [`super::Forgotten`].
+    pub const FORGET_RULE: &str = "/rules/forget";
+    /// [`crate::rule_trial::AskTrial`] → lines of [`crate::rule_trial::TrialLine`].
+    pub const TRY_RULE: &str = "/rules/try";
     /// [`crate::check::AskCheck`] → a [`crate::check::Checked`] for each uplink.
     pub const CHECK: &str = "/central/check";
     /// [`crate::verify::AskVerify`] → lines of [`crate::verify::VerifyLine`].

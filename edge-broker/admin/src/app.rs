@@ -59,6 +59,8 @@ pub struct Handles {
     pub users: Arc<Users>,
     /// The uplinks.
     pub uplinks: Arc<Uplinks>,
+    /// The rules.
+    pub rules: Arc<rules::Rules>,
     /// The links to the other gateways.
     pub membership: Arc<Membership>,
 }
@@ -193,6 +195,7 @@ impl App {
         for line in lock(&self.alarms).handle_alarms(now_ms, &report.alarms) {
             log::log!(line.level, "{}", line.text);
         }
+        self.uplinks.handle_report(&report);
         self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
         report
     }

@@ -5,7 +5,7 @@
 use cloud_sync::CheckedTopic;
 use host::failure::Failure;
 use serde::{Deserialize, Serialize};
-pub use uplink::check::{Check, Outcome, Step};
+pub use uplink::check::{Check, Outcome, Step, for_one_try};
 
 use crate::uplinks::{Target, UplinkConfig};
 

@@ -15,13 +15,15 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use smol::stream::{self, StreamExt};
 
-use super::report::{AckTimes, Certificate, Member, Report, Topic, Uplink};
+use super::report::{AckTimes, Certificate, Member, Report, Rule, Topic, Uplink};
 use crate::http::{Body, full, streamed};
+
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// With less text than this about the Kafka door, the answer is sent whole, with its length.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
-type Labels = Vec<(&'static str, String)>;
+pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// The name and help text of a metric, and its value for one gateway, if that is known.
 type OfMember = (&'static str, &'static str, fn(&Member) -> Option<f64>);
@@ -83,6 +85,31 @@ const UPLINK_COUNTERS: &[OfUplink<u64>] = &[
     ),
 ];
 
+/// The name and help text of a counter, and its value for one rule.
+type OfRule = (&'static str, &'static str, fn(&Rule) -> u64);
+
+const RULE_COUNTERS: &[OfRule] = &[
+    ("rule_read_records", "Messages that it has read", |one| {
+        one.counts.read
+    }),
+    ("rule_read_bytes", "Their bytes", |one| {
+        one.counts.read_bytes
+    }),
+    (
+        "rule_written_records",
+        "Messages that it has written",
+        |one| one.counts.written,
+    ),
+    ("rule_written_bytes", "Their bytes", |one| {
+        one.counts.written_bytes
+    }),
+    (
+        "rule_unchanged_records",
+        "Messages that passed unchanged",
+        |one| one.counts.unreadable + one.counts.without_room,
+    ),
+];
+
 fn count(count: u64) -> Option<f64> {
     Some(count as f64)
 }
@@ -105,18 +132,24 @@ pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
 
 /// The metrics of the report, and the line that ends an answer.
 fn text(report: &Report) -> String {
+    encoded(|page| {
+        page.gateway_gauges(report);
+        page.door_gauges(report);
+        page.line_gauges(report);
+        page.log_gauges(report);
+        page.central_gauges(report);
+        page.local_counters(report);
+        page.central_counters(report);
+        page.uplink_tables(report);
+        page.site_tables(report);
+        page.message_tables(report);
+    })
+}
+
+/// The text of the metrics that `fill` adds, whose names all begin with `edge_`.
+pub(crate) fn encoded(fill: impl FnOnce(&mut Page<'_>)) -> String {
     let mut all = Registry::default();
-    let mut page = Page(all.sub_registry_with_prefix("edge"));
-    page.gateway_gauges(report);
-    page.door_gauges(report);
-    page.line_gauges(report);
-    page.log_gauges(report);
-    page.central_gauges(report);
-    page.local_counters(report);
-    page.central_counters(report);
-    page.uplink_tables(report);
-    page.site_tables(report);
-    page.message_tables(report);
+    fill(&mut Page(all.sub_registry_with_prefix("edge")));
     let mut text = String::new();
     // Writing to a String cannot fail.
     let _ = encode(&mut text, &all);
@@ -124,7 +157,7 @@ fn text(report: &Report) -> String {
 }
 
 /// The metrics in the order in which they are added. One whose value is not known is left out.
-struct Page<'r>(&'r mut Registry);
+pub(crate) struct Page<'r>(&'r mut Registry);
 
 impl Page<'_> {
     fn gateway_gauges(&mut self, report: &Report) {
@@ -269,13 +302,62 @@ impl Page<'_> {
             self.table(name, help, report.uplinks.iter().filter_map(row));
         }
         for (name, help, value) in UPLINK_COUNTERS {
-            let table = Family::<Labels, Counter<u64, AtomicU64>>::default();
             let row = |one: &Uplink| Some((label("uplink", &one.name), value(one)?));
-            for (labels, value) in report.uplinks.iter().filter_map(row) {
-                table.get_or_create(&labels).inc_by(value);
-            }
-            self.0.register(*name, *help, table);
+            self.counters(name, help, report.uplinks.iter().filter_map(row));
         }
+        self.command_table(report);
+        self.rule_tables(report);
+    }
+
+    fn command_table(&mut self, report: &Report) {
+        let rows = report.uplinks.iter().flat_map(|one| {
+            let counts = one.commands.iter();
+            let counts = counts.flat_map(|it| {
+                [
+                    ("stored", it.stored),
+                    ("expired", it.expired),
+                    ("refused", it.refused),
+                ]
+            });
+            counts.map(|(status, count)| {
+                (
+                    [label("uplink", &one.name), label("status", status)].concat(),
+                    count,
+                )
+            })
+        });
+        self.counters("uplink_commands", "Commands that it has fetched", rows);
+    }
+
+    fn rule_tables(&mut self, report: &Report) {
+        let rules = || {
+            report
+                .rules
+                .iter()
+                .map(|one| (label("rule", &one.name), one))
+        };
+        let waiting = rules().map(|(labels, one)| (labels, one.waiting as f64));
+        self.table(
+            "rule_waiting_records",
+            "Messages that it has not used up",
+            waiting,
+        );
+        for (name, help, value) in RULE_COUNTERS {
+            self.counters(
+                name,
+                help,
+                rules().map(|(labels, one)| (labels, value(one))),
+            );
+        }
+    }
+
+    /// A counter with one line for each set of labels.
+    fn counters(&mut self, name: &str, help: &str, rows: impl Iterator<Item = (Labels, u64)>) {
+        let table = Family::<Labels, Counter<u64, AtomicU64>>::default();
+        for (labels, value) in rows {
+            table.get_or_create(&labels).inc_by(value);
+        }
+        self.0.register(name, help, table);
     }
 
     fn site_tables(&mut self, report: &Report) {
@@ -332,7 +414,7 @@ impl Page<'_> {
     }
 
     /// A gauge with one line for each set of labels. Rows with the same labels are added up.
-    fn table(&mut self, name: &str, help: &str, rows: impl Iterator<Item = (Labels, f64)>) {
+    pub fn table(&mut self, name: &str, help: &str, rows: impl Iterator<Item = (Labels, f64)>) {
         let table = Family::<Labels, Gauge<f64, AtomicU64>>::default();
         for (labels, value) in rows {
             table.get_or_create(&labels).inc_by(value);
@@ -362,7 +444,7 @@ impl EncodeMetric for Histogram {
     }
 }
 
-fn label(name: &'static str, value: &str) -> Labels {
+pub(crate) fn label(name: &'static str, value: &str) -> Labels {
     vec![(name, value.to_owned())]
 }
 

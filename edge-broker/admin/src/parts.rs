@@ -4,6 +4,7 @@
 //! to [`Parts`], which reloads it, asks for its status, and stops it.
 
 mod doors;
+mod rules;
 mod site;
 mod uplinks;
 
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use edge_site::SiteStatus;
 use smol::future::Boxed;
 
+pub use self::rules::RulesPart;
 pub(crate) use self::site::partitions;
 use crate::report::{Doors, Report};
 use crate::status::rates::Rates;

@@ -58,6 +58,9 @@ pub struct Report {
     /// Every uplink. If any sends to Kafka, the first does, and `forward` and `link` are its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uplinks: Vec<Uplink>,
+    /// The rules of the configuration, and those that only the log has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<Rule>,
     /// The gateways of the site; none where this one is alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Member>,
@@ -307,6 +310,25 @@ pub struct Uplink {
     /// Facts about it that are worth knowing, but are no faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The commands that this gateway has fetched by it; none if it fetches none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commands: Option<cloud_sync::CommandCounts>,
+}
+
+/// One rule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    /// Its name.
+    pub name: String,
+    /// The topic that it reads; "" if it is not in this gateway's configuration.
+    pub from: String,
+    /// The topic that it writes.
+    pub to: String,
+    /// Messages that it has not used up yet, including those in open windows.
+    pub waiting: u64,
+    /// Its work at this gateway since the start.
+    #[serde(flatten)]
+    pub counts: rules::Counts,
 }
 
 impl Uplink {

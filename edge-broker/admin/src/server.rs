@@ -1,7 +1,7 @@
 //! Listens on the admin socket and on the HTTP address, and hands each request to the service.
 
 mod dispatch;
-mod hosts;
+pub(crate) mod hosts;
 mod service;
 mod startup_gate;
 mod state;

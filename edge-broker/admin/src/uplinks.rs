@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use bridge::Bridge;
 use bridge::upstream::{self, Upstream, UpstreamConfig};
-use cloud_sync::{CentralConfig, CloudSync};
+use cloud_sync::{CentralConfig, CloudSync, Command, Commands, CommandsConfig};
 use door::Live;
-use edge_site::{CursorConfig, CursorKind, CursorStart, Site};
+use edge_site::{CursorConfig, CursorKind, CursorStart, Record, Site};
 use uplink::{FileProblem, Label};
+
+use crate::reporter::{Outlet, Reporter};
 
 /// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,6 +79,14 @@ impl UplinkConfig {
         }
     }
 
+    /// Whether its login is signed with the time, and so is refused while the clock is wrong.
+    pub(crate) fn signs_with_clock(&self) -> bool {
+        match &self.target {
+            Target::Kafka(config) => !config.sasl.aws_credentials_file.is_empty(),
+            Target::Mqtt(config) => !config.sas_key_file.is_empty(),
+        }
+    }
+
     /// The settings of its cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
         let kind = match self.target {
@@ -88,6 +98,12 @@ impl UplinkConfig {
         cursor.hold = self.settings.hold;
         cursor.start = self.settings.start;
         cursor
+    }
+
+    /// The settings of the cursor for its commands, if it fetches any.
+    pub fn commands_cursor(&self) -> Option<CursorConfig> {
+        let is_on = self.kafka().is_some_and(|it| it.commands.is_on());
+        is_on.then(|| CommandsConfig::cursor(self.name()))
     }
 
     /// Reads its certificates, keys and passwords, and returns those that cannot be used.
@@ -104,6 +120,8 @@ pub struct Uplink {
     /// The configuration that it was started with.
     pub config: UplinkConfig,
     client: Client,
+    pub(crate) commands: Option<Commands>,
+    pub(crate) reporter: Option<Reporter>,
 }
 
 enum Client {
@@ -121,7 +139,18 @@ impl Uplink {
             }
             Target::Mqtt(config) => Client::Mqtt(upstream::start(*config, bridge, cursor)),
         };
-        Uplink { config, client }
+        let commands = match (&client, config.kafka().filter(|it| it.commands.is_on())) {
+            (Client::Kafka(client), Some(kafka)) => {
+                Some(client.fetch_commands(kafka, site, encode))
+            }
+            _ => None,
+        };
+        Uplink {
+            reporter: reporter(&client, &config.target),
+            config,
+            client,
+            commands,
+        }
     }
 
     pub(crate) fn report(&self) -> uplink::Report {
@@ -145,6 +174,24 @@ impl Uplink {
             Client::Mqtt(client) => client.stop().await,
         }
     }
+}
+
+fn encode(command: &Command<'_>) -> Result<Record, &'static str> {
+    bridge::command_record(&command.record, command.topic, command.id, command.expiry_s)
+}
+
+fn reporter(client: &Client, target: &Target) -> Option<Reporter> {
+    let (outlet, interval_s) = match (client, target) {
+        (Client::Kafka(client), Target::Kafka(it)) if !it.status_topic.is_empty() => (
+            Outlet::Kafka(client.status_topic(it).into()),
+            it.status_interval_s,
+        ),
+        (Client::Mqtt(client), Target::Mqtt(it)) if !it.status_topic.is_empty() => {
+            (Outlet::Mqtt(client.clone()), it.status_interval_s)
+        }
+        _ => return None,
+    };
+    Some(Reporter::start(outlet, interval_s))
 }
 
 /// All uplinks of the configuration. If any sends to Kafka, the first one does, and is "central".
@@ -186,6 +233,13 @@ impl Uplinks {
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
+    }
+
+    /// Lets each of them report the gateway, if that is due.
+    pub(crate) fn handle_report(&self, report: &crate::report::Report) {
+        for reporter in self.all().iter().flat_map(|one| &one.reporter) {
+            reporter.handle_report(report);
+        }
     }
 
     /// Those that run now.

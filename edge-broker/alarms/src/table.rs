@@ -28,6 +28,12 @@ alarms! {
         "An uplink cannot start, because a gateway of the site is too old or the leader lacks it, \
          or because the log has 16 uplinks already.",
         "None.", "Update all gateways, give them the same uplinks, or forget one that is missing.";
+    CentralCommands = "central.commands",
+        "Commands cannot be fetched from central, or the clock is not set.",
+        "They get no commands.", "Remove the cause that `status` names. Commands wait at central.";
+    RuleStopped = "rule.stopped",
+        "A rule cannot write its output, or the log has a rule that is not in the configuration.",
+        "None.", "Remove the cause that `status` names, or run `edge-broker rule forget NAME`.";
     TopicParked = "topic.parked",
         "An uplink's server rejects a topic or one of its partitions.", "None.",
         "Remove the cause that `status` names, and then run `edge-broker central retry TOPIC`.";

@@ -36,7 +36,7 @@ impl Exit {
 }
 
 /// Why a command ends without having done its work.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The exit code of the process.
     pub code: u8,

@@ -10,22 +10,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use admin::api::path;
-use admin::client::Gateway;
-use admin::report::{Alarm, Degree, Forward, Member, Report, Topic, Uplink};
+use admin::report::{Alarm, Degree, Forward, Member, Report, Rule, Topic, Uplink};
 use cloud_sync::LinkStatus;
-use door::{Syntax, escape_as};
 use edge_site::{LostOffsets, is_internal};
-use host::failure::{Exit, Failure};
+use host::failure::Failure;
 use host::table::{Table, counted, wrap};
 use host::units::{
     short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
 };
 
 use super::site::acknowledged;
-use super::{ended, write_out};
 use crate::cli::StatusArgs;
-
-const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Columns of a terminal that nobody asked.
 const WIDTH: usize = 96;
@@ -40,59 +35,16 @@ const VERDICT_INDENT: usize = 10;
 pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     if args.watch {
-        return watch(&gateway, args.common.json);
+        return super::watch::run(
+            "status",
+            args.common.json,
+            || gateway.get(path::STATUS),
+            shown,
+        );
     }
     let report: Report = gateway.get(path::STATUS)?;
     args.common.answer(&report, shown)?;
     Ok(ExitCode::from(report.verdict.degree.code()))
-}
-
-/// Until Ctrl-C, or until nobody reads any more. A gateway that restarts is waited for.
-fn watch(gateway: &Gateway, json: bool) -> Result<ExitCode, Failure> {
-    loop {
-        let text = match gateway.get::<Report>(path::STATUS) {
-            Ok(report) if json => {
-                let text = serde_json::to_string(&report).unwrap_or_default();
-                format!("{}\n", escape_as(&text, Syntax::Json))
-            }
-            Ok(report) => escape_as(&shown(&report), Syntax::Page).into_owned(),
-            // On standard error, where programs that read the figures do not look.
-            Err(failure) if json && failure.code == Exit::NO_GATEWAY => {
-                failure.report();
-                String::new()
-            }
-            Err(failure) if failure.code == Exit::NO_GATEWAY => failure.to_string(),
-            Err(failure) => return Err(failure),
-        };
-        let text = match terminal_lines().filter(|_| !json) {
-            Some(lines) => format!("{CLEAR}{}", cut(&text, lines)),
-            None => text,
-        };
-        if let Err(error) = write_out(&text) {
-            return ended(&error);
-        }
-        std::thread::sleep(WATCH_INTERVAL);
-    }
-}
-
-/// A watched terminal starts anew at its top.
-const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
-
-/// How many lines the terminal has; none where the output is no terminal.
-fn terminal_lines() -> Option<usize> {
-    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-    Some(usize::from(size.ws_row)).filter(|lines| *lines > 0)
-}
-
-/// The verdict stands at the top: what does not fit goes at the end.
-fn cut(text: &str, lines: usize) -> String {
-    if text.lines().count() < lines {
-        return text.to_owned();
-    }
-    // One for what is left out, one for the cursor.
-    let shown = text.lines().take(lines.saturating_sub(2));
-    let shown: String = shown.map(|line| format!("{line}\n")).collect();
-    format!("{shown}… more: edge-broker status\n")
 }
 
 /// The whole picture; before the log is open the verdict is all there is.
@@ -170,8 +122,20 @@ fn lines(report: &Report) -> Vec<(&'static str, String)> {
     lines.push(("log", log(report)));
     match report.has_named_uplinks() {
         true => lines.extend(report.uplinks.iter().flat_map(uplink)),
-        false => lines.extend(report.forward.iter().map(|it| ("forward", forward(it)))),
+        false => {
+            lines.extend(report.forward.iter().map(|it| ("forward", forward(it))));
+            let notes = report.uplinks.iter().flat_map(|it| &it.notes);
+            lines.extend(notes.map(|note| ("", door::escape(note).into_owned())));
+        }
     }
+    lines.extend(
+        report
+            .uplinks
+            .iter()
+            .filter_map(commands)
+            .map(|line| ("commands", line)),
+    );
+    lines.extend(report.rules.iter().flat_map(rule));
     lines.push(("disk", disk(report)));
     lines.extend(wear(report).map(|line| ("wear", line)));
     if !report.has_named_uplinks() {
@@ -272,6 +236,26 @@ fn site(report: &Report) -> Option<String> {
 
 /// A gateway that was heard so lately is there.
 const HERE_MS: u64 = 2000;
+
+fn commands(uplink: &Uplink) -> Option<String> {
+    let counts = uplink.commands?;
+    let [stored, expired, refused] =
+        [counts.stored, counts.expired, counts.refused].map(show_count);
+    Some(format!(
+        "from {}: {stored} stored, {expired} expired, {refused} refused",
+        uplink.name
+    ))
+}
+
+fn rule(rule: &Rule) -> Vec<(&'static str, String)> {
+    let counts = &rule.counts;
+    let [read, written, waiting] = [counts.read, counts.written, rule.waiting].map(show_count);
+    let (name, saved) = (&rule.name, super::rule::saved(counts));
+    let head =
+        format!("{name}   read {read}   written {written}   saved {saved}   behind {waiting}");
+    let unchanged = super::rule::unchanged(counts).map(|line| ("", line));
+    [("rule", head)].into_iter().chain(unchanged).collect()
+}
 
 /// The lines of one uplink among several.
 fn uplink(uplink: &Uplink) -> Vec<(&'static str, String)> {

@@ -26,6 +26,7 @@ impl Config {
         problems.extend(self.stores(place));
         problems.extend(self.referee(place));
         problems.extend(self.levels(place));
+        problems.extend(self.rule_problems(place));
         problems
     }
 

@@ -294,6 +294,7 @@ impl Reader<'_> {
         let is_list = matches!(key.kind, Kind::Texts | Kind::Addresses) && path.starts_with(UPLINK);
         let plain = plain(value).map(|plain| match plain {
             Value::String(_) if is_list => Value::Array(vec![plain]),
+            Value::Table(table) if key.name == "deadband" => super::rules::bands(&table).into(),
             _ => plain,
         });
         let plain = plain.ok_or_else(|| format!("allowed: {}", schema::allowed(key.kind)));

@@ -14,7 +14,9 @@ mod check;
 mod fallback;
 mod files;
 mod paths;
+mod profile;
 mod render;
+mod rules;
 mod schema;
 mod site;
 mod sources;
@@ -67,6 +69,8 @@ pub struct Config {
     pub central: CentralConfig,
     /// `[central]` and every `[[uplink]]`. Those to Kafka come first.
     pub uplinks: Vec<UplinkConfig>,
+    /// `[[rule]]`
+    pub rules: Vec<::rules::RuleConfig>,
     /// `[admin]`
     pub admin: AdminSettings,
     /// `[memory]`
@@ -144,6 +148,7 @@ impl Config {
             fallback::lay_rights(&mut checked.values, rejected);
         }
         variables.lay(&mut checked, &mut overrides);
+        profile::lay(&mut checked.values, &|key| checked.lines.contains_key(key));
         let mut problems = checked.problems;
         problems.extend(lay_flags(&mut checked.values, args, &mut overrides));
         let flagged_uplink = uplinks::lay_flag(&mut checked.values, &args.uplink);
@@ -212,15 +217,10 @@ impl Config {
         Ok((Config::of(sections, uplinks, values, place), problems))
     }
 
-    fn of(
-        sections: Sections,
-        uplinks: Vec<UplinkConfig>,
-        values: Table,
-        place: &Place<'_>,
-    ) -> Config {
+    fn of(sections: Sections, uplinks: Vec<UplinkConfig>, values: Table, at: &Place<'_>) -> Config {
         Config {
-            source: place.source.clone(),
-            lines: place.lines.clone(),
+            source: at.source.clone(),
+            lines: at.lines.clone(),
             overrides: Overrides::new(),
             ignored: Vec::new(),
             texts: Texts::default(),
@@ -238,6 +238,7 @@ impl Config {
             kafka: sections.kafka,
             central: sections.central,
             uplinks,
+            rules: sections.rule,
             admin: sections.admin,
             memory: sections.memory,
             log: sections.log,
@@ -259,6 +260,7 @@ struct Sections {
     central: CentralConfig,
     #[serde(default)]
     uplink: Vec<Table>,
+    rule: Vec<::rules::RuleConfig>,
     admin: AdminSettings,
     memory: MemorySettings,
     log: Log,

@@ -8,7 +8,7 @@ use admin::AdminSettings;
 use admin::uplinks::UplinkSettings;
 use bridge::upstream::{InConfig, OutConfig, UpstreamConfig, UpstreamTls};
 use bridge::{ListenerConfig, MqttConfig, RouteConfig};
-use cloud_sync::{CentralConfig, SaslConfig, TlsConfig};
+use cloud_sync::{CentralConfig, CommandsConfig, SaslConfig, TlsConfig};
 use device_door::{DeviceSettings, SerialSettings};
 use edge_site::{MemorySettings, StorageSettings, TopicsSettings};
 use host::logger::{self, LEVELS, Log};
@@ -16,6 +16,7 @@ use host::nearest::nearest;
 use host::units::parse_address;
 use kafka_door::{KafkaListener, KafkaSettings};
 use membership::SiteSettings;
+use rules::RuleConfig;
 use settings::{Applies, Key, Kind, Settings, exact_bytes, parse_bytes};
 use toml::{Table, Value};
 
@@ -61,6 +62,8 @@ pub const SECTIONS: Schema = &[
     section::<CentralConfig>("central", "your Apache Kafka cluster"),
     section::<TlsConfig>("central.tls", ""),
     section::<SaslConfig>("central.sasl", ""),
+    section::<CommandsConfig>("central.commands", "messages from central for devices"),
+    optional::<RuleConfig>("rule", "makes less of a topic before it crosses a link"),
     section::<AdminSettings>("admin", ""),
     section::<MemorySettings>("memory", ""),
     section::<Log>("log", ""),
@@ -86,6 +89,7 @@ const KAFKA_UPLINK: Schema = &[
     },
     section::<TlsConfig>("uplink.tls", ""),
     section::<SaslConfig>("uplink.sasl", ""),
+    section::<CommandsConfig>("uplink.commands", ""),
 ];
 
 /// The sections of each kind of uplink, behind the key that names its server.

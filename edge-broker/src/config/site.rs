@@ -6,6 +6,7 @@ use admin::uplinks::UplinkConfig;
 use edge_site::{MemorySettings, SiteConfig, StorageSettings};
 use host::machine::{Medium, MemoryLimit};
 use host::units::show_bytes;
+use rules::RuleConfig;
 
 use super::Config;
 
@@ -83,6 +84,16 @@ pub fn site_config(config: &Config, disk: &Disk) -> SiteConfig {
     site.referee = membership::referee_name(&config.site, &config.central).is_some();
     site.forwarding = !config.central.bootstrap.is_empty();
     site.uplinks = config.uplinks.iter().map(UplinkConfig::cursor).collect();
+    let commands = config
+        .uplinks
+        .iter()
+        .filter_map(UplinkConfig::commands_cursor);
+    site.local_cursors = config
+        .rules
+        .iter()
+        .map(RuleConfig::cursor)
+        .chain(commands)
+        .collect();
     site.clock_trust = host::machine::clock_trust;
     if storage.bytes_max.is_none() {
         // A quarter of the filesystem, at most 8 GiB, never less than four slices.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use admin::uplinks::{UplinkConfig, Uplinks};
-use admin::{Admin, App, Facts, Handles, Parts, Stage};
+use admin::{Admin, App, Facts, Handles, Parts, RulesPart, Stage};
 use bridge::{Bridge, BridgeConfig};
 use edge_site::{Site, SiteConfig, node_id};
 use host::bind_failure::cannot_listen;
@@ -17,6 +17,7 @@ use host::signals::Signals;
 use kafka_door::{ForwardRules, KafkaConfig};
 use membership::{Membership, swap};
 use routes::Routes;
+use rules::Rules;
 use users::Users;
 
 use super::banner::{self, print};
@@ -88,6 +89,11 @@ async fn start_on_log(
     parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
     let uplinks = Uplinks::start(&config.uplinks, &site, &bridge);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
+    let rules = Arc::new(Rules::start(&config.rules, &site));
+    parts.add(
+        Stage::Uplink,
+        Arc::new(RulesPart(rules.clone(), site.clone())),
+    );
     let kafka = parts.add(Stage::Door, Arc::new(kafka_door::start(kafka, &site)));
     let announce = membership.carry_listeners(kafka.announcement_receiver());
     kafka.announce_by(Box::new(announce));
@@ -98,6 +104,7 @@ async fn start_on_log(
         kafka,
         users,
         uplinks,
+        rules,
         membership,
     })
 }

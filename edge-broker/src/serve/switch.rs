@@ -123,6 +123,7 @@ impl Gateway {
         }
         self.forward_rules = app.kafka.apply_forward_rules();
         app.uplinks.complete(&new.uplinks, &app.bridge);
+        app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);
     }
 

@@ -96,8 +96,9 @@ impl Undo {
             }
         }
         site.status().await;
-        let known = site.cursors();
+        let known = [site.cursors(), site.cursors_of(edge_site::CursorKind::Rule)].concat();
         let names = config.uplinks.iter().map(|it| it.name().to_owned());
+        let names = names.chain(config.rules.iter().map(|it| it.cursor().name));
         let is_new = |name: &String| known.iter().all(|it| it.name != *name);
         self.uplinks.extend(names.filter(is_new));
     }

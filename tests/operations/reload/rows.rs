@@ -43,6 +43,7 @@ fn whole_file(plant: &Plant) -> String {
         format!("[[kafka.listener]]\naddress = '127.0.0.1:0'\n{door}"),
         "[site]\nname = 'north'\n[[device.serial]]\n".to_owned(),
         route("a/+", "a") + "forward = true\npriority = 'normal'\nwhen_full = 'inherit'\n",
+        "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = 'TRUE'\n".to_owned(),
         format!("[central]\nbootstrap = ['{server}']\n{}", kafka("central")),
         format!(
             "[[uplink]]\nname = 'k'\nkafka = '{server}'\n{}",
@@ -74,12 +75,21 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("bootstrap" | "kafka", _) => vec![json!([server()])],
         ("mqtt", _) => vec![json!([format!("mqtts://{}", server())])],
         ("addresses", _) => vec![json!([1]), json!([server()])],
+        ("deadband", _) => vec![json!({ "payload": 1 })],
+        ("extensions", _) => vec![json!(["a=b"])],
         (_, Value::Array(_)) => vec![json!(["other"])],
         ("modules", _) => vec![json!({ "door": "warn" })],
         ("address" | "advertised" | "listener" | "listen" | "http", _) => vec![json!(server())],
         ("socket" | "path" | "dir", _) => vec![path("other")],
         ("key_file", _) => vec![path("data/tls/../tls/server.key")],
         ("password_file" | "acl_file" | "sas_key_file", _) => vec![path("empty"), path("key")],
+        ("proxy_password_file" | "secret_file" | "token_file" | "aws_credentials_file", _) => {
+            vec![path("key")]
+        }
+        ("proxy" | "token_url", _) => vec![
+            json!(format!("http://u@{}", server())),
+            json!(format!("http://{}", server())),
+        ],
         ("cert_file" | "pinned_cert_file", _) => vec![path("data/tls/../tls/server.crt")],
         _ if name.ends_with("_file") => vec![path("data/tls/../tls/ca.crt")],
         _ if name.contains("bytes") => texts(&["9MiB", "200MiB", "100KiB"]),
@@ -98,7 +108,8 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("not_permitted", _) => texts(&["ignore"]),
         ("on_rejected", _) => texts(&["park"]),
         ("priority", _) => texts(&["high"]),
-        ("profile", _) => texts(&["aws-iot"]),
+        ("profile", _) => texts(&["aws-iot", "azure-event-hubs"]),
+        ("select" | "where", _) => texts(&["payload.a"]),
         ("socket_mode", _) => texts(&["0600"]),
         ("start", _) => texts(&["oldest"]),
         ("tls_version_min" | "version_min", _) => texts(&["1.3"]),
@@ -109,7 +120,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
 }
 
 /// Changes the other keys that a row cannot be changed without.
-fn make_way(name: &str, table: &mut Value, is_enabled: bool) {
+fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
     let mut clear = |names: &[&str]| names.iter().for_each(|name| table[name] = json!(""));
     match name {
         "pinned_cert_file" => clear(&["ca_file"]),
@@ -119,7 +130,62 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool) {
             clear(&["password_file"]);
             table["profile"] = json!("azure-iot-hub");
         }
+        "topic" | "expiry_s" if table.get("allow").is_some() => table["allow"] = json!(["a"]),
+        "window_s" => table["select"] = json!("count(*) AS n"),
+        "proxy" | "proxy_password_file" => {
+            let needed = [
+                ("proxy", json!("http://u@127.0.0.1:1")),
+                ("proxy_password_file", secret),
+            ];
+            fill(table, needed);
+        }
+        _ if table.get("token_url").is_some() => log_in_by_token(name, table, secret),
         _ => {}
+    }
+}
+
+/// Chooses the source of tokens that a key of `sasl` belongs to, if it belongs to one.
+fn log_in_by_token(name: &str, table: &mut Value, secret: Value) {
+    match name {
+        "token_url" | "token_ca_file" | "client_id" | "secret_file" | "scope" => {
+            let url = json!("http://127.0.0.1:1");
+            fill(
+                table,
+                [
+                    ("token_url", url),
+                    ("client_id", json!("c")),
+                    ("secret_file", secret),
+                ],
+            );
+        }
+        "aws_credentials_file" | "aws_profile" | "aws_region" => {
+            fill(
+                table,
+                [
+                    ("aws_credentials_file", secret),
+                    ("aws_region", json!("eu-west-1")),
+                ],
+            );
+        }
+        "extensions" => fill(table, [("token_file", secret)]),
+        "token_file" | "token_command" => {}
+        _ => return,
+    }
+    for (name, value) in [
+        ("mechanism", "OAUTHBEARER"),
+        ("user", ""),
+        ("password_file", ""),
+    ] {
+        table[name] = json!(value);
+    }
+}
+
+/// Gives these values to the keys that are empty.
+fn fill<const N: usize>(table: &mut Value, values: [(&str, Value); N]) {
+    for (name, value) in values {
+        if table[name] == "" {
+            table[name] = value;
+        }
     }
 }
 
@@ -173,7 +239,12 @@ fn try_row(
         let mut changed = whole.clone();
         let table = changed.pointer_mut(pointer).unwrap();
         table[name] = value;
-        make_way(name, table, key.starts_with("mqtt."));
+        make_way(
+            name,
+            table,
+            key.starts_with("mqtt."),
+            json!(plant.path("secret")),
+        );
         fs::write(plant.file(), as_toml(&changed, "\n")).unwrap();
         let (code, said) = reload(gateway, &["--json"]);
         if code != 78 {

@@ -1,4 +1,4 @@
-//! Commands about uplinks: trying a topic again, and giving an uplink up.
+//! Commands about uplinks: trying a topic again, and giving an uplink or a rule up.
 
 use edge_site::ForgetError;
 use host::nearest::nearest;
@@ -8,6 +8,8 @@ use super::{refuse_topic, unknown_topic};
 use crate::App;
 use crate::api::{ByName, Forgotten, Named, Retried};
 use crate::http::Refused;
+
+const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
 
 /// Tries a topic again, at every uplink that takes it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
@@ -38,8 +40,7 @@ pub async fn forget(app: &App, ByName { name }: ByName) -> Result<Forgotten, Ref
         Ok(waiting) => Ok(Forgotten { name, waiting }),
         Err(ForgetError::InUse) => {
             let text = format!("the uplink is still in the configuration: {name}");
-            let fix = "remove it there, on every gateway of the site, and run edge-broker reload";
-            Err(Refused::conflict(text).fix(fix))
+            Err(Refused::conflict(text).fix(REMOVE))
         }
         Err(ForgetError::Failed(error)) => Err(refuse_topic(app, error)),
         Err(_) => {
@@ -48,6 +49,21 @@ pub async fn forget(app: &App, ByName { name }: ByName) -> Result<Forgotten, Ref
             let near = near.map(|near| format!("; did you mean {near}?"));
             let text = format!("no such uplink: {name}{}", near.unwrap_or_default());
             Err(Refused::not_found(text).fix("edge-broker uplink list"))
+        }
+    }
+}
+
+/// Removes the cursor of a rule that has left the configuration.
+pub async fn forget_rule(app: &App, ByName { name }: ByName) -> Result<Forgotten, Refused> {
+    match app.site.forget_cursor(&rules::cursor_name(&name)).await {
+        Ok(waiting) => Ok(Forgotten { name, waiting }),
+        Err(ForgetError::InUse) => Err(Refused::conflict(format!(
+            "the rule is still in the configuration: {name}"
+        ))
+        .fix(REMOVE)),
+        Err(ForgetError::Failed(error)) => Err(refuse_topic(app, error)),
+        Err(_) => {
+            Err(Refused::not_found(format!("no such rule: {name}")).fix("edge-broker rule list"))
         }
     }
 }

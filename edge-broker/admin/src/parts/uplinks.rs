@@ -54,8 +54,11 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
         link: Some(own.status.link),
         topics: own.status.topics.iter().map(topic).collect(),
         notes: own.notes.clone(),
+        commands: uplink.commands.as_ref().map(|it| it.counts()),
         ..stored.unwrap_or_default()
     };
+    let refusal = uplink.reporter.as_ref().and_then(|it| it.note());
+    shown.notes.extend(refusal);
     let is_active = cursor.is_none_or(|cursor| cursor.phase == CursorPhase::Active);
     if is_active && !members::is_led_by_others(at.site) {
         // The uplink knows of acknowledgements before the log does.
@@ -64,7 +67,13 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
         shown.forward = Some(forward(&shown, &own, at.rates.uplink_per_s(&shown.name)));
     }
     report.uplinks.push(shown);
-    let alarms = uplink_alarms::of_report(&config.label(), &own, now_ms);
+    let mut alarms = uplink_alarms::of_report(&config.label(), &own, now_ms);
+    if let Some(failure) = uplink.commands.as_ref().and_then(|it| it.failure()) {
+        uplink_alarms::add_commands(&mut alarms, &config.label(), &failure, now_ms);
+    }
+    if config.signs_with_clock() && !report.clock.trusted {
+        uplink_alarms::blame_clock(&mut alarms, config.name());
+    }
     report.alarms.extend(alarms);
 }
 

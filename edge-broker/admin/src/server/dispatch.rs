@@ -5,7 +5,7 @@ use std::sync::Arc;
 use edge_site::ReadError;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
-use smol::stream::{self, StreamExt};
+use smol::stream::{self, Stream, StreamExt};
 
 use crate::App;
 use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
@@ -58,6 +58,8 @@ pub async fn command(
         path::PUBLISH => ok(&commands::publish(app, parse(&body)?).await?),
         path::RETRY => ok(&commands::uplinks::retry(app, parse(&body)?).await?),
         path::FORGET_UPLINK => ok(&commands::uplinks::forget(app, parse(&body)?).await?),
+        path::FORGET_RULE => ok(&commands::uplinks::forget_rule(app, parse(&body)?).await?),
+        path::TRY_RULE => Ok(json_lines(crate::rule_trial::lines(app, &parse(&body)?)?)),
         path::LETTERS => ok(&commands::letters(app, parse(&body)?).await?),
         path::CHECK => ok(&check(app, parse(&body)?).await?),
         path::VERIFY => verify(app, parse(&body)?),
@@ -99,16 +101,19 @@ async fn check(app: &App, ask: AskCheck) -> Result<Vec<Checked>, Refused> {
 /// Lines of progress, and then the result. The verification ends with the command.
 fn verify(app: &App, ask: AskVerify) -> Result<Response<Body>, Refused> {
     let lines = Verifier::new(&app.site, &app.uplinks.configs(), ask)?.lines()?;
+    Ok(json_lines(lines))
+}
+
+fn json_lines(lines: impl Stream<Item = impl serde::Serialize> + Send + 'static) -> Response<Body> {
     let lines = lines.map(|line| serde_json::to_string(&line).unwrap_or_default() + "\n");
-    Ok(respond(StatusCode::OK, JSON_LINES, streamed(lines)))
+    respond(StatusCode::OK, JSON_LINES, streamed(lines))
 }
 
 /// Steps of joining a site as they come, a line for each. The gateway goes on without the command.
 fn join(app: &App, order: JoinSite) -> Response<Body> {
     let (told, steps) = smol::channel::bounded(8);
     smol::spawn(app.membership.clone().join(order, told)).detach();
-    let lines = steps.map(|step| serde_json::to_string(&step).unwrap_or_default() + "\n");
-    respond(StatusCode::OK, JSON_LINES, streamed(lines))
+    json_lines(steps)
 }
 
 async fn export(app: &App, ask: AskExport) -> Result<Response<Body>, Refused> {

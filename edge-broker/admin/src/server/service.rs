@@ -166,9 +166,8 @@ fn ticket(state: &State) -> Result<Ticket, Refused> {
 }
 
 async fn metrics(app: &App) -> Response<Body> {
-    const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let body = crate::metrics::body(&app.report().await, app.kafka.metrics()).await;
-    respond(StatusCode::OK, OPEN_METRICS, body)
+    respond(StatusCode::OK, crate::metrics::CONTENT_TYPE, body)
 }
 
 /// There is no answer while the thread of the doors hangs.

@@ -4,6 +4,7 @@
 //! have it in `about`.
 
 use alarm_codes::AlarmCode;
+use cloud_sync::TopicFailure;
 use edge_site::{CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_bytes, show_time};
@@ -33,6 +34,28 @@ fn named(label: &Label, mut alarm: Alarm) -> Alarm {
         };
     }
     alarm
+}
+
+/// Adds why no command can arrive, unless the uplink has the same trouble with its connection.
+pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailure, now_ms: i64) {
+    let code = failure.code.unwrap_or(AlarmCode::CentralCommands.as_str());
+    if alarms.iter().all(|known| known.code != code) {
+        let message = format!("no command arrives: {}", failure.message);
+        alarms.push(named(
+            label,
+            Alarm::new(code, now_ms, message, &*failure.hint),
+        ));
+    }
+}
+
+/// Gives a refused login to the clock, for an uplink that signs with a clock that is not set.
+pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
+    let is_of_login = |alarm: &&mut Alarm| alarm.code == AlarmCode::CentralAuth.as_str();
+    for alarm in alarms.iter_mut().filter(is_of_login) {
+        let message = format!("a signed login needs the right time: {}", alarm.message);
+        let fix = "set the clock (timedatectl); until then messages wait";
+        *alarm = Alarm::new(AlarmCode::ClockUnsynced, alarm.since_ms, message, fix).about(uplink);
+    }
 }
 
 /// Adds the files that no connection could use, unless a failed connection has said more.

@@ -34,8 +34,9 @@ const DOTTED_NAMES: [&str; 4] = [
 ];
 
 /// Sources that define metrics.
-const METRICS: [&str; 2] = [
+const METRICS: [&str; 3] = [
     "edge-broker/admin/src/metrics.rs",
+    "edge-broker/admin/src/fleet/metrics.rs",
     "edge-broker/kafka-door/src/metrics.rs",
 ];
 

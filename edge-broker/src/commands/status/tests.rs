@@ -93,6 +93,7 @@ fn in_trouble() -> Report {
             guarantee: "at-least-once".into(),
             ..Forward::default()
         }),
+        rules: Vec::new(),
         members: vec![Member {
             silent_ms: Some(0),
             addresses: vec!["10.0.0.1:4883".into()],
@@ -254,8 +255,14 @@ fn an_alarm_of_another_year_shows_it() {
 /// On a small terminal the verdict was the first to scroll away.
 #[test]
 fn what_does_not_fit_a_terminal_goes_at_the_end() {
-    assert_eq!(cut("a\nb\nc\n", 4), "a\nb\nc\n");
-    assert_eq!(cut("a\nb\nc\nd\n", 4), "a\nb\n… more: edge-broker status\n");
+    assert_eq!(
+        crate::commands::watch::cut("a\nb\nc\n", 4, "status"),
+        "a\nb\nc\n"
+    );
+    assert_eq!(
+        crate::commands::watch::cut("a\nb\nc\nd\n", 4, "status"),
+        "a\nb\n… more: edge-broker status\n"
+    );
 }
 
 #[test]

@@ -167,3 +167,21 @@ fn the_level_central_needs_an_uplink_that_passes_no_record() {
         assert!(read(&(text + route), &[]).unwrap().acknowledges_central());
     }
 }
+
+#[test]
+fn the_profile_of_event_hubs_gives_way_to_keys_that_are_set() {
+    let hubs = "[[uplink]]\nname = 'hubs'\nkafka = 'plant.servicebus.windows.net:9093'\n\
+                profile = 'azure-event-hubs'\n";
+    let config = read(&format!("{hubs}sasl.password_file = '/p'"), &[])
+        .unwrap()
+        .central;
+    assert!(config.tls.enabled && !config.create_topics && config.idle_s_max < 240);
+    assert_eq!(config.compression.to_string(), "none");
+    assert_eq!(config.sasl.user, "$ConnectionString");
+    let own = "compression = 'gzip'\nsasl = { mechanism = 'OAUTHBEARER', token_file = '/t' }";
+    let config = read(&format!("{hubs}{own}"), &[]).unwrap().central;
+    assert_eq!(
+        (&*config.compression.to_string(), &*config.sasl.user),
+        ("gzip", "")
+    );
+}

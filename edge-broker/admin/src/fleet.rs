@@ -1,0 +1,154 @@
+//! The fleet at a glance: each gateway reports itself through its uplinks, and `fleet` lists them.
+//!
+//! ```text
+//! gateway: report ─▶ record ─▶ schedule ─▶ uplink ─▶ central ─▶ Reader ─▶ table ─▶ terminal, page
+//! ```
+
+mod metrics;
+mod page;
+mod server;
+mod table;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bridge::upstream::{StatusMessage, follow_status};
+use cloud_sync::{StatusEvent, StatusTopic, TopicFailure};
+use door::{lock, wall_ms};
+use host::failure::{Exit, Failure};
+use smol::{Task, Timer};
+
+pub use self::server::serve;
+use self::table::Table;
+pub use self::table::{Row, State};
+pub use crate::status_record::StatusRecord;
+use crate::uplinks::{Target, UplinkConfig};
+
+/// The wait before a reader connects again.
+const RETRY: Duration = Duration::from_secs(3);
+
+/// Follows the status records at the server of an uplink, until it is dropped.
+pub struct Reader {
+    view: Arc<Mutex<View>>,
+    _task: Task<()>,
+}
+
+#[derive(Default)]
+struct View {
+    table: Table,
+    progress: Progress,
+}
+
+/// How far a reader has come.
+#[derive(Debug, Clone)]
+pub enum Progress {
+    /// So many records are still to be read, if that is known.
+    Reading(Option<u64>),
+    /// It has all records.
+    Current,
+    /// It has no connection, and tries again.
+    Failed(Failure),
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Progress::Reading(None)
+    }
+}
+
+impl Reader {
+    /// Begins to read.
+    pub fn start(uplink: UplinkConfig) -> Reader {
+        let view = Arc::<Mutex<View>>::default();
+        let own = view.clone();
+        let _task = smol::spawn(async move {
+            loop {
+                let failure = follow(&uplink, &own).await;
+                lock(&own).progress = Progress::Failed(failure);
+                Timer::after(RETRY).await;
+            }
+        });
+        Reader { view, _task }
+    }
+
+    /// How far it has come.
+    pub fn progress(&self) -> Progress {
+        lock(&self.view).progress.clone()
+    }
+
+    /// The gateways as far as they are known, worst first.
+    pub fn rows(&self) -> Vec<Row> {
+        lock(&self.view).table.rows(wall_ms())
+    }
+}
+
+/// One connection's reading. The old table stays until the new one is complete.
+struct Pass<'a> {
+    view: &'a Mutex<View>,
+    fresh: Option<Table>,
+}
+
+impl Pass<'_> {
+    fn take_record(&mut self, key: &[u8], value: Option<&[u8]>, stamp_ms: Option<i64>) {
+        let mut view = lock(self.view);
+        let table = self.fresh.as_mut().unwrap_or(&mut view.table);
+        table.handle_record(&String::from_utf8_lossy(key), value, stamp_ms);
+    }
+
+    fn take_progress(&mut self, behind: u64) {
+        let mut view = lock(self.view);
+        if behind > 0 {
+            view.progress = Progress::Reading(Some(behind));
+        } else if let Some(table) = self.fresh.take() {
+            (view.table, view.progress) = (table, Progress::Current);
+        }
+    }
+}
+
+async fn follow(uplink: &UplinkConfig, view: &Mutex<View>) -> Failure {
+    let fresh = Some(Table::default());
+    let mut pass = Pass { view, fresh };
+    match &uplink.target {
+        Target::Kafka(config) => {
+            let tell = |event: StatusEvent<'_>| match event {
+                StatusEvent::Record(it) => {
+                    pass.take_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
+                }
+                StatusEvent::Behind(count) => pass.take_progress(count),
+                _ => {}
+            };
+            failure_of(StatusTopic::new(config, uplink.name()).follow(tell).await)
+        }
+        Target::Mqtt(config) => {
+            let tell = |message: StatusMessage<'_>| match message {
+                StatusMessage::Record(topic, payload) => {
+                    // One that comes after the retained ones is new, whatever its clock says.
+                    let stamp_ms = pass.fresh.is_none().then(wall_ms);
+                    pass.take_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
+                }
+                _ => pass.take_progress(0),
+            };
+            let (error, label) = (
+                follow_status(config, uplink.name(), tell).await,
+                uplink.label(),
+            );
+            Failure::new(Exit::UNAVAILABLE, error.describe(&label)).fix(error.hint_for(&label))
+        }
+    }
+}
+
+/// Removes the record of a gateway that is out of service.
+pub async fn forget(uplink: &UplinkConfig, name: &str) -> Result<(), Failure> {
+    let Some(config) = uplink.kafka() else {
+        return Err(
+            Failure::refused("at an MQTT broker, the record is a retained message")
+                .fix("clear it there, as with: mosquitto_pub -r -n -t edge-status/SITE"),
+        );
+    };
+    let mut topic = StatusTopic::new(config, uplink.name());
+    topic.write(name, None).await.map_err(failure_of)
+}
+
+fn failure_of(failure: TopicFailure) -> Failure {
+    Failure::new(Exit::UNAVAILABLE, failure.message).fix(failure.hint)
+}

@@ -1,0 +1,116 @@
+//! The fleet as a page in the style of the dashboard. It has no script, and reloads itself. Pure.
+
+use std::fmt::Write;
+
+use host::units::{show_age, show_bytes, show_count};
+
+use super::{Progress, Row, State};
+
+const REFRESH_S: u32 = 10;
+
+/// The heading, the class and the text of each column behind the first two.
+type Column = (&'static str, &'static str, fn(&Row) -> String);
+
+const COLUMNS: [Column; 7] = [
+    ("Alarms", "text", Row::remarks),
+    ("Seen", "number", |row| {
+        format!("{} ago", show_age(row.age_ms))
+    }),
+    ("Waiting", "number wide", |row| {
+        show_count(row.record.waiting)
+    }),
+    ("Oldest", "number wide", |row| match row.record.oldest_s {
+        0 => String::new(),
+        seconds => show_age(seconds.saturating_mul(1000)),
+    }),
+    ("Lost", "number wide", |row| show_count(row.record.lost)),
+    ("This month", "number wide", |row| {
+        show_bytes(row.record.month_bytes)
+    }),
+    ("Version", "wide", |row| row.record.version.clone()),
+];
+
+pub(super) fn page(rows: &[Row], progress: &Progress) -> String {
+    let (tone, word, sentence) = verdict(rows, progress);
+    let stale = if matches!(progress, Progress::Current) {
+        ""
+    } else {
+        " stale"
+    };
+    let table = if rows.is_empty() {
+        String::new()
+    } else {
+        table(rows)
+    };
+    format!(
+        r#"<!doctype html><html lang="en"><head><meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark"><meta http-equiv="refresh" content="{REFRESH_S}">
+<title>{word} · fleet</title><link rel="icon" href="icon.svg">
+<link rel="stylesheet" href="style.css"></head><body>
+<header><div class="bar"><div class="brand"><img src="icon.svg" alt=""><strong>Fleet</strong>
+</div></div></header><main><div class="verdict large {tone}">{}<div><h1>{word}</h1><p>{}</p></div>
+</div><div class="content{stale}">{table}</div></main>
+<footer><span>The same in a terminal: <code>edge-broker fleet</code></span></footer>
+</body></html>"#,
+        icon(tone),
+        text(&sentence),
+    )
+}
+
+fn verdict(rows: &[Row], progress: &Progress) -> (&'static str, &'static str, String) {
+    match (progress, rows.first().map(|worst| worst.state)) {
+        (Progress::Failed(failure), _) => {
+            let sentence = format!("{}. This page keeps trying.", failure.message);
+            ("idle", "No answer from central", sentence)
+        }
+        (Progress::Reading(_), _) => ("idle", "Reading…", String::new()),
+        (_, None) => ("idle", "No gateways", Row::summary(rows)),
+        (_, Some(State::Ok)) => ("ok", "All is well", Row::summary(rows)),
+        (_, Some(worst)) => (tone(worst), "Needs attention", Row::summary(rows)),
+    }
+}
+
+fn table(rows: &[Row]) -> String {
+    let mut html = r#"<div class="card table"><table><thead><tr><th>Gateway<th>State"#.to_owned();
+    for (heading, class, _) in COLUMNS {
+        let _ = write!(html, r#"<th class="{class}">{heading}"#);
+    }
+    html += "<tbody>";
+    for row in rows {
+        let (name, state, tone) = (text(&row.record.name), row.state, tone(row.state));
+        let badge = format!(r#"<span class="badge {tone}">{}{state}</span>"#, icon(tone));
+        let _ = write!(html, "\n<tr><td class=\"name\">{name}<td>{badge}");
+        for (_, class, cell) in COLUMNS {
+            let _ = write!(html, r#"<td class="{class}">{}"#, text(&cell(row)));
+        }
+    }
+    html + "</table></div>"
+}
+
+fn tone(state: State) -> &'static str {
+    match state {
+        State::NotStoring | State::Silent => "bad",
+        State::Clone | State::Degraded => "warn",
+        State::Ok => "ok",
+    }
+}
+
+/// The icons of the dashboard's `parts.js`.
+fn icon(tone: &str) -> String {
+    let path = match tone {
+        "ok" => "M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18zM8.2 12.4l2.6 2.6 5-5.6",
+        "warn" => "M12 3.8l9.2 16H2.8zM12 10v4.2M12 17v.1",
+        "bad" => "M8.3 3h7.4L21 8.3v7.4L15.7 21H8.3L3 15.7V8.3zM9.2 9.2l5.6 5.6M14.8 9.2l-5.6 5.6",
+        _ => "M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18zM8.5 12h7",
+    };
+    let attributes = r#"viewBox="0 0 24 24" aria-hidden="true""#;
+    format!(r#"<svg class="icon {tone}" {attributes}><path d="{path}"/></svg>"#)
+}
+
+/// Any writer of the topic can choose these texts. None of them stands in an attribute.
+fn text(text: &str) -> String {
+    door::escape(text)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+}

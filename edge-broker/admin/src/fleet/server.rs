@@ -1,0 +1,72 @@
+//! `fleet --listen`: the fleet over HTTP, as a page, as JSON and as metrics. It changes nothing.
+
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+
+use host::bind_failure::cannot_listen;
+use host::failure::Failure;
+use hyper::body::Incoming;
+use hyper::{Request, Response, StatusCode};
+
+use super::{Progress, Reader, page::page};
+use crate::http::{self, Body, Refused, full, respond};
+use crate::server::hosts;
+use crate::{dashboard, metrics};
+
+/// Listens for as long as the program runs, and returns its addresses. `names` are further names
+/// under which browsers may ask.
+pub fn serve(reader: Reader, address: &str, names: &[String]) -> Result<Vec<SocketAddr>, Failure> {
+    let listeners = door::bind("--listen", address);
+    let listeners = listeners.map_err(|error| cannot_listen(&error, "--listen", 9884))?;
+    let (shared, mut addresses) = (Arc::new((reader, names.to_vec())), Vec::new());
+    for (address, listener) in listeners {
+        let (shared, permits) = (shared.clone(), http::permits());
+        let converse = move |stream, _| {
+            let shared = shared.clone();
+            http::serve(stream, &permits, move |request| {
+                handle(shared.clone(), request)
+            });
+        };
+        smol::spawn(door::accept(listener, TcpListener::accept, converse)).detach();
+        addresses.push(address);
+    }
+    Ok(addresses)
+}
+
+async fn handle(shared: Arc<(Reader, Vec<String>)>, request: Request<Incoming>) -> Response<Body> {
+    let answered = answer(&shared.0, &shared.1, &request).await;
+    let mut response =
+        answered.unwrap_or_else(|Refused(status, refusal)| http::json(status, &refusal));
+    dashboard::protect(response.headers_mut());
+    response
+}
+
+async fn answer(
+    reader: &Reader,
+    names: &[String],
+    request: &Request<Incoming>,
+) -> Result<Response<Body>, Refused> {
+    let (path, headers) = (request.uri().path(), request.headers());
+    let host = headers.get("host").and_then(|it| it.to_str().ok());
+    hosts::check(path, host.unwrap_or("localhost"), names)?;
+    let (progress, found) = (reader.progress(), |kind, text: String| {
+        respond(StatusCode::OK, kind, full(text))
+    });
+    let missing = || Refused::not_found("there are /, /fleet.json and /metrics");
+    match (path, &progress) {
+        ("/", _) => Ok(found(
+            "text/html; charset=utf-8",
+            page(&reader.rows(), &progress),
+        )),
+        ("/style.css" | "/icon.svg", _) => dashboard::file(path, headers).await.ok_or_else(missing),
+        // Old records would make every gateway look silent.
+        (_, Progress::Failed(failure)) => Err(Refused::unavailable(&failure.message)),
+        (_, Progress::Reading(_)) => Err(Refused::unavailable("the records are still being read")),
+        ("/fleet.json", _) => http::ok(&reader.rows()),
+        ("/metrics", _) => Ok(found(
+            metrics::CONTENT_TYPE,
+            super::metrics::text(&reader.rows()),
+        )),
+        _ => Err(missing()),
+    }
+}

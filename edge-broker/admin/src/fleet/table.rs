@@ -1,0 +1,201 @@
+//! The newest record of each gateway, and what it says about that gateway now. Pure.
+
+use std::collections::{HashMap, VecDeque};
+
+use serde::Serialize;
+
+use super::StatusRecord;
+use crate::report::Degree;
+
+/// A gateway that has missed so many records is silent.
+const MISSED_MAX: i64 = 3;
+
+/// Clones are found among so many starts under one name.
+const RUNS_MAX: usize = 8;
+
+/// Further gateways, and larger records, are left out.
+const GATEWAYS_MAX: usize = 100_000;
+const RECORD_BYTES_MAX: usize = 4096;
+
+/// The state of a gateway, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    /// It does not store messages.
+    NotStoring,
+    /// It has missed three records.
+    Silent,
+    /// Two gateways report under its name.
+    Clone,
+    /// It has an alarm.
+    Degraded,
+    /// All is well.
+    Ok,
+}
+
+settings::names!(State {
+    NotStoring = "not-storing",
+    Silent = "silent",
+    Clone = "clone",
+    Degraded = "degraded",
+    Ok = "ok",
+});
+
+/// One gateway of the fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Row {
+    /// Its state.
+    pub state: State,
+    /// The age of its newest record.
+    pub age_ms: u64,
+    /// Whether two gateways report under its name, whatever its state is.
+    pub is_clone: bool,
+    /// That record.
+    #[serde(flatten)]
+    pub record: StatusRecord,
+}
+
+#[derive(Default)]
+pub(super) struct Table(HashMap<String, Seen>);
+
+#[derive(Default)]
+struct Seen {
+    record: StatusRecord,
+    at_ms: i64,
+    /// The ids of its starts, the newest first.
+    runs: VecDeque<String>,
+    /// When an earlier start last reported behind a later one.
+    alternated_ms: Option<i64>,
+}
+
+impl Table {
+    /// Takes the next record under a key. Without a server's stamp, the gateway's clock counts.
+    pub fn handle_record(&mut self, key: &str, value: Option<&[u8]>, stamp_ms: Option<i64>) {
+        let Some(value) = value else {
+            return drop(self.0.remove(key));
+        };
+        let has_room = self.0.len() < GATEWAYS_MAX || self.0.contains_key(key);
+        let value = Some(value).filter(|it| has_room && it.len() + key.len() <= RECORD_BYTES_MAX);
+        let Some(Ok(record)) = value.map(serde_json::from_slice::<StatusRecord>) else {
+            return log::debug!("a status record is left out: {}", uplink::quote(key));
+        };
+        let seen = self.0.entry(key.to_owned()).or_default();
+        seen.at_ms = stamp_ms.unwrap_or(record.time_ms);
+        if let Some(age) = seen.runs.iter().position(|run| *run == record.run) {
+            seen.alternated_ms = if age > 0 {
+                Some(seen.at_ms)
+            } else {
+                seen.alternated_ms
+            };
+            seen.runs.remove(age);
+        }
+        seen.runs.push_front(record.run.clone());
+        seen.runs.truncate(RUNS_MAX);
+        seen.record = record;
+    }
+
+    pub fn rows(&self, now_ms: i64) -> Vec<Row> {
+        let mut rows: Vec<_> = self.0.values().map(|seen| seen.row(now_ms)).collect();
+        rows.sort_by(|a, b| (a.state, &a.record.name).cmp(&(b.state, &b.record.name)));
+        rows
+    }
+}
+
+impl Seen {
+    fn row(&self, now_ms: i64) -> Row {
+        let patience_ms = MISSED_MAX * 1000 * self.record.interval_s.clamp(1, 86_400) as i64;
+        let age_ms = now_ms.saturating_sub(self.at_ms);
+        let is_recent = |then_ms: i64| self.at_ms.saturating_sub(then_ms) <= patience_ms;
+        let is_clone = self.alternated_ms.is_some_and(is_recent);
+        let state = match self.record.verdict {
+            // A record from the future proves nothing about the present.
+            _ if age_ms.saturating_abs() > patience_ms => State::Silent,
+            Degree::NotStoring => State::NotStoring,
+            _ if is_clone => State::Clone,
+            Degree::Degraded => State::Degraded,
+            Degree::Ok => State::Ok,
+        };
+        Row {
+            state,
+            age_ms: age_ms.max(0) as u64,
+            is_clone,
+            record: self.record.clone(),
+        }
+    }
+}
+
+impl Row {
+    /// A few words on the things that need attention.
+    pub fn remarks(&self) -> String {
+        let StatusRecord {
+            alarms,
+            alarm_count,
+            ..
+        } = &self.record;
+        let clone = self
+            .is_clone
+            .then(|| "two gateways have this name".to_owned());
+        let more = alarm_count
+            .checked_sub(alarms.len())
+            .filter(|more| *more > 0);
+        let more = more.map(|more| format!("{more} more"));
+        let all: Vec<_> = clone
+            .into_iter()
+            .chain(alarms.iter().cloned())
+            .chain(more)
+            .collect();
+        all.join(", ")
+    }
+
+    /// The number of gateways in each state, as a sentence.
+    pub fn summary(rows: &[Row]) -> String {
+        let states = rows.chunk_by(|a, b| a.state == b.state);
+        let counts: Vec<_> = states
+            .map(|it| format!("{} {}", it.len(), it[0].state))
+            .collect();
+        match rows.len() as u64 {
+            0 => "No gateway has reported yet.".to_owned(),
+            count => format!(
+                "{}: {}.",
+                host::table::counted(count, "gateway"),
+                counts.join(", ")
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The state after one record from each of these starts, a minute apart.
+    fn state(runs: &str, later_s: i64) -> State {
+        let mut table = Table::default();
+        for (minute, run) in (0..).zip(runs.chars()) {
+            let json = format!(r#"{{"name":"a","run":"{run}","interval_s":60,"new":1}}"#);
+            table.handle_record("a", Some(json.as_bytes()), Some(minute * 60_000));
+        }
+        table.handle_record("b", Some(b"no JSON"), None);
+        let [row] = table
+            .rows((runs.len() as i64 - 1) * 60_000 + later_s * 1000)
+            .try_into()
+            .unwrap();
+        row.state
+    }
+
+    #[test]
+    fn restarts_are_no_clone_and_starts_that_alternate_are() {
+        assert_eq!(state("aabcd", 0), State::Ok);
+        assert_eq!(state("aba", 0), State::Clone);
+        assert_eq!(state("abcab", 0), State::Clone);
+        assert_eq!(state("ababbbbb", 0), State::Ok, "the clone is gone");
+    }
+
+    #[test]
+    fn a_gateway_is_silent_after_three_intervals() {
+        assert_eq!(
+            [state("a", 180), state("a", 181)],
+            [State::Ok, State::Silent]
+        );
+    }
+}

@@ -1,0 +1,76 @@
+//! The rules, as a part.
+
+use std::sync::Arc;
+
+use alarm_codes::AlarmCode;
+use edge_site::{CursorKind, CursorPhase, CursorStatus, Site};
+use host::table::counted;
+use rules::{RuleState, Rules, rule_name};
+use smol::future::Boxed;
+
+use super::{Part, Snapshot, site};
+use crate::report::{self, Alarm, Report};
+
+/// The rules of a gateway, and the log that has their cursors.
+pub struct RulesPart(pub Arc<Rules>, pub Site);
+
+impl Part for RulesPart {
+    fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
+        let (states, now_ms) = (self.0.states(), report.time_ms);
+        for cursor in self.1.cursors_of(CursorKind::Rule) {
+            let name = rule_name(&cursor.name);
+            let state = states.iter().find(|it| it.config.name == name);
+            let config = state.map(|it| it.config.clone()).unwrap_or_default();
+            let alarm = trouble(&cursor, state, now_ms).map(|(since_ms, cause, fix)| {
+                let message = format!("the rule {name} writes nothing, because {cause}");
+                Alarm::new(AlarmCode::RuleStopped, since_ms, message, fix).about(name)
+            });
+            report.alarms.extend(alarm);
+            site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
+            report.rules.push(report::Rule {
+                name: name.to_owned(),
+                from: config.from,
+                to: config.to,
+                waiting: cursor.waiting,
+                counts: state.map(|it| it.counts).unwrap_or_default(),
+            });
+        }
+    }
+
+    fn stop(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(async move { self.0.set(&[]) })
+    }
+}
+
+/// Since when a rule cannot go on, why, and the remedy.
+fn trouble(
+    cursor: &CursorStatus,
+    state: Option<&RuleState>,
+    now_ms: i64,
+) -> Option<(i64, String, String)> {
+    let (name, waiting) = (rule_name(&cursor.name), counted(cursor.waiting, "message"));
+    let (cause, fix) = match cursor.phase {
+        CursorPhase::Missing => (
+            format!("it is not in the configuration; it lacks {waiting}"),
+            format!("put it back, or give it up: edge-broker rule forget {name}"),
+        ),
+        CursorPhase::AwaitsUpdate => (
+            "a gateway of the site runs a version without rules".into(),
+            "update every gateway of the site".into(),
+        ),
+        CursorPhase::AwaitsLeader => (
+            "the leader has not added it to the log".into(),
+            "give every gateway of the site the same rules, and reload them".into(),
+        ),
+        CursorPhase::NoRoom => (
+            "the log has too many rules".into(),
+            "give up those that edge-broker rule list shows as missing".into(),
+        ),
+        _ => {
+            let (since_ms, cause) = state?.failure.clone()?;
+            let fix = "remove the cause; its input waits meanwhile";
+            return Some((since_ms, cause, fix.into()));
+        }
+    };
+    Some((now_ms, cause, fix))
+}

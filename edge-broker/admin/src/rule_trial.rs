@@ -1,0 +1,80 @@
+//! `rule try`: runs a rule on the log of this gateway, and streams the progress to the command.
+
+use host::failure::Failure;
+use host::nearest::nearest;
+use rules::{RuleConfig, Trial};
+use serde::{Deserialize, Serialize};
+use smol::lock::Semaphore;
+use smol::stream::{self, Stream};
+
+use crate::App;
+
+/// One trial runs at a time, which bounds the memory that they take.
+static RUNNING: Semaphore = Semaphore::new(1);
+
+/// The rule to try.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AskTrial {
+    /// Its name.
+    pub name: String,
+    /// Its keys; none = those that the gateway runs.
+    pub rule: Option<RuleConfig>,
+    /// The wall clock at which the period begins.
+    pub since_ms: i64,
+    /// The number of messages to show.
+    pub samples: usize,
+}
+
+/// One line of the gateway's answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TrialLine {
+    /// The percentage that is done.
+    Progress(u64),
+    /// The last line.
+    Done(Result<Trial, String>),
+}
+
+/// Runs it for as long as somebody reads the lines.
+pub(crate) fn lines(
+    app: &App,
+    ask: &AskTrial,
+) -> Result<impl Stream<Item = TrialLine> + Send + use<>, Failure> {
+    let rule = choose(app, ask)?;
+    let period = (ask.since_ms, ask.samples);
+    let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
+    let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
+    let (sender, lines) = smol::channel::bounded(1);
+    let task = smol::spawn(async move {
+        let tell = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
+        let done = rules::try_on_log(&site, &rule, period, &tell).await;
+        drop(permit);
+        let _ = sender.send(TrialLine::Done(done)).await;
+    });
+    Ok(stream::unfold((lines, task), |(lines, task)| async move {
+        Some((lines.recv().await.ok()?, (lines, task)))
+    }))
+}
+
+fn choose(app: &App, ask: &AskTrial) -> Result<RuleConfig, Failure> {
+    let running: Vec<_> = app.rules.states().into_iter().map(|it| it.config).collect();
+    let Some(rule) = ask
+        .rule
+        .iter()
+        .chain(&running)
+        .find(|it| it.name == ask.name)
+    else {
+        let fix = match nearest(&ask.name, running.iter().map(|it| &*it.name)) {
+            Some(near) => format!("did you mean {near}?"),
+            None => "write its [[rule]] into a file, and name that with --config".to_owned(),
+        };
+        return Err(Failure::refused(format!("no such rule: {}", ask.name)).fix(fix));
+    };
+    match app.site.topics().get(&rule.from) {
+        Some(_) => Ok(rule.clone()),
+        None => Err(Failure::refused(format!(
+            "the rule reads a topic that does not exist yet: {}",
+            rule.from
+        ))
+        .fix("to see the topics: edge-broker topic list")),
+    }
+}

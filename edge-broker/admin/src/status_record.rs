@@ -1,0 +1,127 @@
+//! The status record: what a gateway tells about itself, in less than 500 bytes of JSON. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use crate::report::{Degree, Report};
+
+/// The worst alarms are named, and the others only counted.
+const ALARMS_MAX: usize = 4;
+
+/// A status record. Fields may be added, and a reader must do without any but `name`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusRecord {
+    /// The site, and behind a slash the gateway if the site has several.
+    pub name: String,
+    /// A random id of this start.
+    #[serde(default)]
+    pub run: String,
+    /// The version of the program.
+    #[serde(default)]
+    pub version: String,
+    /// The gateway's wall clock.
+    #[serde(default)]
+    pub time_ms: i64,
+    /// The time until the next record.
+    #[serde(default)]
+    pub interval_s: u64,
+    /// The verdict of `status`.
+    #[serde(default)]
+    pub verdict: Degree,
+    /// The codes of the worst alarms, worst first.
+    #[serde(default)]
+    pub alarms: Vec<String>,
+    /// The number of all alarms.
+    #[serde(default)]
+    pub alarm_count: usize,
+    /// The messages that wait for the uplink that is furthest behind.
+    #[serde(default)]
+    pub waiting: u64,
+    /// The age of the oldest message that waits.
+    #[serde(default)]
+    pub oldest_s: u64,
+    /// Messages in the ledger that a disk lost, or that were dropped for a cause that nobody chose.
+    #[serde(default)]
+    pub lost: u64,
+    /// Messages that may have been forwarded twice since the start.
+    #[serde(default)]
+    pub perhaps_twice: u64,
+    /// The bytes on all uplinks this month.
+    #[serde(default)]
+    pub month_bytes: u64,
+}
+
+impl StatusRecord {
+    /// The record of a report. `is_of_site` says that the leader reports for all gateways.
+    pub(crate) fn of(report: &Report, run: &str, interval_s: u64, is_of_site: bool) -> Self {
+        let is_one_of_many = report.members.len() > 1 && !is_of_site;
+        let own = report
+            .members
+            .iter()
+            .find(|it| it.is_self && is_one_of_many);
+        let own = own.map(|it| format!("/{}", it.name)).unwrap_or_default();
+        let uplinks = || report.uplinks.iter();
+        let ages_ms = uplinks().filter_map(|it| it.oldest_age_ms);
+        let forwards = uplinks().flat_map(|it| &it.forward);
+        let links = uplinks().flat_map(|it| &it.link);
+        let losses = report.ledger.entries.iter().filter(|it| !it.chosen);
+        StatusRecord {
+            name: report.site.clone() + &own,
+            run: run.to_owned(),
+            version: report.version.clone(),
+            time_ms: report.time_ms,
+            interval_s,
+            verdict: report.verdict.degree,
+            alarms: worst_codes(report),
+            alarm_count: report.alarms.len(),
+            waiting: uplinks().map(|it| it.waiting).max().unwrap_or(0),
+            oldest_s: ages_ms.max().unwrap_or(0) / 1000,
+            lost: losses.map(|it| it.count).sum(),
+            perhaps_twice: forwards.map(|it| it.perhaps_twice).sum(),
+            month_bytes: links.map(|it| it.month_bytes).sum(),
+        }
+    }
+}
+
+fn worst_codes(report: &Report) -> Vec<String> {
+    let mut codes = Vec::new();
+    for alarm in &report.alarms {
+        if codes.len() < ALARMS_MAX && !codes.contains(&alarm.code) {
+            codes.push(alarm.code.clone());
+        }
+    }
+    codes
+}
+
+#[cfg(test)]
+mod tests {
+    use alarm_codes::AlarmCode;
+
+    use super::*;
+    use crate::report::Alarm;
+
+    #[test]
+    fn a_record_stays_below_500_bytes() {
+        let mut codes = AlarmCode::ALL.to_vec();
+        codes.sort_by_key(|code| std::cmp::Reverse(code.as_str().len()));
+        let report = Report {
+            site: "s".repeat(81),
+            version: "10.10.10".into(),
+            time_ms: 1 << 42,
+            alarms: codes
+                .into_iter()
+                .map(|code| Alarm::new(code, 0, "", ""))
+                .collect(),
+            ..Report::default()
+        };
+        let mut record = StatusRecord::of(&report, "0123abcd", 86_400, false);
+        [
+            record.waiting,
+            record.oldest_s,
+            record.lost,
+            record.perhaps_twice,
+            record.month_bytes,
+        ] = [1 << 40; 5];
+        let json = serde_json::to_string(&record).unwrap();
+        assert!(json.len() < 500, "{json}");
+    }
+}

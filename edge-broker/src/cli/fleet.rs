@@ -1,0 +1,50 @@
+//! The flags of `fleet`.
+
+use clap::Args;
+
+use super::Common;
+
+/// `edge-broker fleet --help`.
+pub const HELP: &str = "\
+Each gateway reports itself through its uplink, every five minutes and when its alarms change. This
+command reads those records from central, so it runs anywhere and needs no gateway. For TLS or a
+login, give it a file with the [central] section by --config.
+
+States, worst first:
+  not-storing   the gateway refuses messages
+  silent        it has missed three reports
+  clone         two gateways report under one name
+  degraded      it has an alarm; see edge-broker status there
+  ok            all is well
+
+The exit code is 1 unless all gateways are ok, and 69 if central cannot be read.
+
+Examples:
+  edge-broker fleet --central kafka.example.com:9092
+  edge-broker fleet --config central.toml --watch
+  edge-broker fleet --config central.toml --listen localhost:9884   # a page, and /metrics
+  edge-broker fleet --uplink mqtts://hub.example.com                # reads edge-status/+";
+
+/// Flags of `fleet`.
+#[derive(Debug, Clone, Args)]
+pub struct FleetArgs {
+    #[command(flatten)]
+    pub common: Common,
+    /// Name of the uplink whose server is read [default: the first, and Kafka before MQTT]
+    pub name: Option<String>,
+    /// Bootstrap servers of the Kafka cluster, as for serve
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    pub central: Vec<String>,
+    /// An MQTT broker, as for serve
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    pub uplink: Vec<String>,
+    /// Keep the list current until Ctrl-C
+    #[arg(long, conflicts_with_all = ["listen", "forget"])]
+    pub watch: bool,
+    /// Serve the list as a page, as /fleet.json and as /metrics, without a login
+    #[arg(long, value_name = "ADDR", conflicts_with = "forget")]
+    pub listen: Option<String>,
+    /// Remove a gateway that is out of service from the list
+    #[arg(long, value_name = "GATEWAY")]
+    pub forget: Option<String>,
+}

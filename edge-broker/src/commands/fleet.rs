@@ -1,0 +1,143 @@
+//! `fleet`: lists the gateways that report to central, once, continuously or over HTTP.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use admin::fleet::{self, Progress, Reader, Row, State};
+use admin::uplinks::UplinkConfig;
+use host::failure::{Exit, Failure};
+use host::nearest::nearest;
+use host::table::{Table, cell, counted};
+use host::units::{show_age, show_bytes, show_count};
+
+use super::progress::Progress as Display;
+use super::{print, watch};
+use crate::cli::ServeArgs;
+use crate::cli::fleet::FleetArgs;
+use crate::config::Config;
+
+/// How often the reader is asked whether it has all records.
+const POLL: Duration = Duration::from_millis(20);
+
+/// Does what was asked for.
+pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
+    let config = Config::load(&ServeArgs {
+        central: args.central.clone(),
+        uplink: args.uplink.clone(),
+        ..args.common.flags()
+    })?;
+    let uplink = choose(&config, args)?;
+    let reader = Reader::start(uplink.clone());
+    if let Some(address) = &args.listen {
+        return listen(reader, address, &config);
+    }
+    let rows = first_rows(&reader)?;
+    if let Some(name) = &args.forget {
+        return forget(args, &uplink, name, &rows);
+    }
+    if args.watch {
+        return watch::run(
+            "fleet",
+            args.common.json,
+            || current(&reader),
+            |rows| listed(rows),
+        );
+    }
+    args.common.answer(&rows, |rows| listed(rows))?;
+    let is_well = rows.iter().all(|row| row.state == State::Ok);
+    Ok(ExitCode::from(if is_well { 0 } else { Exit::DEGRADED }))
+}
+
+fn choose(config: &Config, args: &FleetArgs) -> Result<UplinkConfig, Failure> {
+    let mut uplinks = admin::check::choose(&config.uplinks, args.name.as_deref())?;
+    // `--uplink` adds the last one.
+    let uplink = match args.uplink.is_empty() || args.name.is_some() {
+        true => uplinks.swap_remove(0),
+        false => uplinks.swap_remove(uplinks.len() - 1),
+    };
+    if uplink.kafka().is_some_and(|it| it.status_topic.is_empty()) {
+        let key = uplink.label().key("status_topic");
+        let failure = Failure::new(Exit::CONFIG, format!("{key} is empty"));
+        return Err(failure.fix("name the topic to which the gateways report, or remove the key"));
+    }
+    Ok(uplink)
+}
+
+fn first_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
+    let display = Display::new();
+    loop {
+        match reader.progress() {
+            Progress::Reading(None) => display.show("connecting"),
+            Progress::Reading(Some(left)) => {
+                display.show(&format!("{} to read", counted(left, "record")))
+            }
+            _ => break,
+        }
+        std::thread::sleep(POLL);
+    }
+    display.clear();
+    current(reader).map_err(|mut failure| {
+        for fix in &mut failure.fixes {
+            *fix = admin::check::for_one_try(fix).to_owned();
+        }
+        failure
+    })
+}
+
+fn current(reader: &Reader) -> Result<Vec<Row>, Failure> {
+    match reader.progress() {
+        Progress::Failed(failure) => Err(failure),
+        _ => Ok(reader.rows()),
+    }
+}
+
+fn listen(reader: Reader, address: &str, config: &Config) -> Result<ExitCode, Failure> {
+    for address in fleet::serve(reader, address, &config.admin.hosts)? {
+        print(&format!(
+            "the fleet is at http://{address}/, with /fleet.json and /metrics\n"
+        ))?;
+    }
+    loop {
+        std::thread::park();
+    }
+}
+
+fn forget(
+    args: &FleetArgs,
+    uplink: &UplinkConfig,
+    name: &str,
+    rows: &[Row],
+) -> Result<ExitCode, Failure> {
+    let names = rows.iter().map(|row| &*row.record.name);
+    if names.clone().all(|known| known != name) {
+        let near = nearest(name, names).map(|near| format!("did you mean {near}?"));
+        let fix = near.unwrap_or_else(|| "run it without --forget, to see the names".into());
+        return Err(Failure::refused(format!("no such gateway: {name}")).fix(fix));
+    }
+    smol::block_on(fleet::forget(uplink, name))?;
+    let done = serde_json::json!({ "forgotten": name });
+    args.common.answer(&done, |_| {
+        format!("forgot {}; it is back if it reports again\n", cell(name))
+    })
+}
+
+fn listed(rows: &[Row]) -> String {
+    let oldest = |row: &Row| match row.record.oldest_s {
+        0 => "-".to_owned(),
+        seconds => show_age(seconds.saturating_mul(1000)),
+    };
+    let table = Table::of(rows)
+        .left("GATEWAY", |row| cell(&row.record.name))
+        .left("STATE", |row| row.state)
+        .right("SEEN", |row| format!("{} ago", show_age(row.age_ms)))
+        .right("WAITING", |row| show_count(row.record.waiting))
+        .right("OLDEST", oldest)
+        .right("LOST", |row| show_count(row.record.lost))
+        .right("MONTH", |row| show_bytes(row.record.month_bytes))
+        .left("VERSION", |row| cell(&row.record.version))
+        .left("ALARMS", |row| door::escape(&row.remarks()).into_owned());
+    match rows.is_empty() {
+        true => format!("{}\n", Row::summary(rows)),
+        false => format!("{}\n\n{table}", Row::summary(rows)),
+    }
+}

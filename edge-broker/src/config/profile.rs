@@ -1,0 +1,46 @@
+//! The defaults that the profile of a hosted Kafka service changes. Pure.
+
+use toml::{Table, Value};
+
+use super::schema::UPLINK;
+
+/// Lays the defaults of each Kafka uplink's profile over the keys that are not given.
+pub fn lay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
+    if let Some(Value::Table(central)) = values.get_mut("central") {
+        lay_one(central, &|key| is_given(&format!("central.{key}")));
+    }
+    let uplinks = values.get_mut(UPLINK).and_then(Value::as_array_mut);
+    for (position, uplink) in uplinks.into_iter().flatten().enumerate() {
+        if let Value::Table(uplink) = uplink {
+            lay_one(uplink, &|key| {
+                is_given(&format!("{UPLINK}[{position}].{key}"))
+            });
+        }
+    }
+}
+
+fn lay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
+    if uplink.get("profile").and_then(Value::as_str) != Some("azure-event-hubs") {
+        return;
+    }
+    set(uplink, "compression", "none".into(), is_given);
+    set(uplink, "create_topics", false.into(), is_given);
+    // Azure drops a connection that has been idle for 240 s.
+    set(uplink, "idle_s_max", 180.into(), is_given);
+    set(uplink, "tls.enabled", true.into(), is_given);
+    set(uplink, "sasl.mechanism", "PLAIN".into(), is_given);
+    let mechanism = uplink.get("sasl").and_then(|sasl| sasl.get("mechanism"));
+    if mechanism.and_then(Value::as_str) == Some("PLAIN") {
+        set(uplink, "sasl.user", "$ConnectionString".into(), is_given);
+    }
+}
+
+fn set(uplink: &mut Table, key: &str, default: Value, is_given: &dyn Fn(&str) -> bool) {
+    let value = match key.split_once('.') {
+        Some((section, name)) => uplink.get_mut(section).and_then(|it| it.get_mut(name)),
+        None => uplink.get_mut(key),
+    };
+    if let Some(value) = value.filter(|_| !is_given(key)) {
+        *value = default;
+    }
+}

@@ -1,0 +1,41 @@
+//! `[[rule]]` sections: the table of a deadband, and the mistakes of rules at their lines.
+
+use toml::{Table, Value};
+
+use super::{Config, Place, Problem};
+
+/// Turns `{ "payload.temp" = 0.5 }` into the list that the key holds, `["payload.temp = 0.5"]`.
+/// Without its quotes, the name of a field is a table in TOML, and means the same.
+pub(super) fn bands(table: &Table) -> Vec<String> {
+    let of_field = |(name, value): (&String, &Value)| match value {
+        Value::Table(inner) => bands(inner)
+            .iter()
+            .map(|rest| format!("{name}.{rest}"))
+            .collect(),
+        width => vec![format!("{name} = {width}")],
+    };
+    table.iter().flat_map(of_field).collect()
+}
+
+impl Config {
+    pub(super) fn rule_problems(&self, place: &Place<'_>) -> Vec<Problem> {
+        let placed = |(position, problem): (usize, rules::Problem)| {
+            let (section, key) = (format!("rule[{position}]"), problem.key);
+            let path = format!("{section}.{key}");
+            let line = [&path, &section]
+                .into_iter()
+                .find_map(|it| place.lines.get(it));
+            let message = format!("{path} {}", problem.reason);
+            Problem::at(
+                &place.source.to_string(),
+                line.copied().unwrap_or(0),
+                &path,
+                message,
+            )
+        };
+        rules::problems(&self.rules)
+            .into_iter()
+            .map(placed)
+            .collect()
+    }
+}
