@@ -34,10 +34,15 @@ fn a_lone_message_takes_one_read_no_registration_and_few_threads_of_sled() {
         let count = lines.iter().filter(|line| line.contains(call)).count();
         count as f64 / MESSAGES as f64
     };
-    let (reads, registrations, futexes) = (each("recvfrom("), each("epoll_ctl("), each("futex("));
+    // Timers are registered, too, and the more often the slower the machine is.
+    let socket = lines.iter().find_map(|line| line.split_once("recvfrom("));
+    let (socket, _) = socket.unwrap().1.split_once(',').unwrap();
+    let registrations = ["ADD", "MOD"].map(|it| each(&format!("EPOLL_CTL_{it}, {socket},")));
+    let registrations: f64 = registrations.iter().sum();
+    let (reads, futexes) = (each("recvfrom("), each("futex("));
     // On a loaded machine a commit may take so long that the socket is asked once more.
     assert!((0.9..2.5).contains(&reads), "{reads} reads");
-    assert!(registrations < 1.0, "{registrations} registrations");
+    assert!(registrations < 0.5, "{registrations} registrations");
     assert!(futexes < 22.0, "{futexes} futex calls");
     proved!("a lone message: {reads} reads, {registrations} epoll_ctl, {futexes} futex");
 }
