@@ -6,6 +6,7 @@
 
 mod accounts;
 mod bridge;
+mod central_commands;
 mod clients;
 mod commands;
 mod compaction;
@@ -33,6 +34,7 @@ mod private;
 mod refusals;
 mod restarts;
 mod rights;
+mod rules;
 mod signals;
 mod transactions;
 mod uplinks;

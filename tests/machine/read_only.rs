@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::lost_nothing;
 use crate::small_disk::SmallDisk;
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::{Client, Hello};
 use test_support::{assert_contains_all, proved, reserved_address, wait_until};
 
@@ -122,4 +122,9 @@ fn a_read_only_card_is_forwarded_without_plans_and_says_so() {
     });
     has(&central, 19);
     gateway.wait_for_line("the disk takes no writes, so ", patience);
+    wait_until("the fleet shows the card", patience, || {
+        let fleet = program().args(["fleet", "--central", &address]).output();
+        let shown = String::from_utf8_lossy(&fleet.unwrap().stdout).into_owned();
+        shown.contains("1 not-storing") && shown.contains("storage.readonly")
+    });
 }

@@ -89,17 +89,20 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
 }
 
 #[test]
-fn a_second_uplink_starts_when_the_last_gateway_is_updated() {
+fn a_second_uplink_and_a_rule_start_when_the_last_gateway_is_updated() {
     let (network, central, lake) = (Network::new(), Gateway::fresh(), Gateway::fresh());
     let uplink = format!(
-        "[[uplink]]\nname = \"lake\"\nkafka = \"{}\"\nstart = \"oldest\"\n",
+        "[[uplink]]\nname = \"lake\"\nkafka = \"{}\"\nstart = \"oldest\"\n\
+         [[rule]]\nname = 'copy'\nfrom = 'mqtt'\nto = 'copies'\nstart = 'oldest'\n\
+         deadband = {{ payload = 0 }}\n",
         lake.kafka_address()
     );
     let address = central.kafka_address().to_string();
     let setup = |number, more| network.setup(number, more).central(&address);
     // The older program founds the site, so that its log stays at the older level.
-    let (first, old) = (setup(1, ""), start(setup(2, ""), Version::Other));
-    let founder = start(first, Version::Other);
+    // Level 7 is the last one without cursors.
+    let older = |number| setup(number, "").env(ONE_LEVEL_LESS, "2").start();
+    let (founder, old) = (older(1), older(2));
     found([&founder, &old]);
     both_vote(&old);
     founder.stop();
@@ -107,6 +110,7 @@ fn a_second_uplink_starts_when_the_last_gateway_is_updated() {
     publish(&new, "before");
     has(&central, &["before"]);
     assert_contains(&raises(&new, "uplink.stopped").to_string(), "lake");
+    assert_contains(&raises(&new, "rule.stopped").to_string(), "without rules");
     assert!(lake.log_now("mqtt").is_none_or(|log| log.is_empty()));
 
     both_vote(&new);
@@ -114,4 +118,7 @@ fn a_second_uplink_starts_when_the_last_gateway_is_updated() {
     let _updated = setup(2, &uplink).start();
     publish(&new, "after");
     has(&lake, &["before", "after"]);
+    eventually("the rule's output", AGREED, || {
+        central.log_now("copies").filter(|log| log.len() == 2)
+    });
 }

@@ -66,10 +66,22 @@ impl Kafka {
 
     /// The same with one more door, which asks for TLS and a login.
     pub fn start_guarded(dir: &Path, version: &str) -> (Kafka, GuardedDoor) {
+        Kafka::start_guarded_with(dir, version, "")
+    }
+
+    /// The same, but the login is a token for the audience `kafka` that one of these keys signed.
+    pub fn start_with_tokens(dir: &Path, version: &str, key_set: &str) -> (Kafka, GuardedDoor) {
+        fs::create_dir_all(dir).unwrap();
+        fs::write(dir.join(KEY_SET), key_set).unwrap();
+        let url = key_set_url(&dir.canonicalize().unwrap());
+        Kafka::start_guarded_with(dir, version, &TOKENS.replace("URL", &url))
+    }
+
+    fn start_guarded_with(dir: &Path, version: &str, more: &str) -> (Kafka, GuardedDoor) {
         let address = reserved_address().to_string();
         let (listener, more) = (
             format!("GUARDED://{address},"),
-            GUARDED.replace("PASSWORD", PASSWORD),
+            GUARDED.replace("PASSWORD", PASSWORD) + more,
         );
         let user = |bits| format!("--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]");
         let mut kafka = Kafka::new(dir, &jars(version), &listener, &more, &[256, 512].map(user));
@@ -266,6 +278,10 @@ impl Kafka {
     /// One of Kafka's programs, to be started in its folder.
     fn jvm(&self, class: &str) -> Command {
         let mut java = Command::new("java");
+        let url = key_set_url(&self.dir);
+        java.arg(format!(
+            "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
+        ));
         java.args("-Xms128m -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp".split(' '));
         java.arg(self.class_path())
             .arg(class)
@@ -332,6 +348,26 @@ listener.name.guarded.scram-sha-256.sasl.jaas.config=\
   org.apache.kafka.common.security.scram.ScramLoginModule required;
 listener.name.guarded.scram-sha-512.sasl.jaas.config=\
   org.apache.kafka.common.security.scram.ScramLoginModule required;
+"#;
+
+/// The file with the keys that sign tokens.
+const KEY_SET: &str = "jwks.json";
+
+fn key_set_url(dir: &Path) -> String {
+    format!("file://{}", dir.join(KEY_SET).display())
+}
+
+/// Settings with which that door takes tokens.
+const TOKENS: &str = r#"
+sasl.enabled.mechanisms=OAUTHBEARER
+sasl.oauthbearer.jwks.endpoint.url=URL
+sasl.oauthbearer.expected.audience=kafka
+sasl.oauthbearer.expected.issuer=tests
+sasl.oauthbearer.clock.skew.seconds=0
+listener.name.guarded.oauthbearer.sasl.jaas.config=\
+  org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
+listener.name.guarded.oauthbearer.sasl.server.callback.handler.class=\
+  org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler
 "#;
 
 fn properties(kafka: &Kafka, guarded: &str) -> String {

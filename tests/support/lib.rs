@@ -11,6 +11,7 @@
 pub mod bridged;
 pub mod burst;
 pub mod clock;
+pub mod commands;
 pub mod crowd;
 pub mod gateway;
 pub mod gateways;
