@@ -5,6 +5,7 @@ mod connections;
 mod dashboard;
 mod devices;
 mod drain;
+mod fleet;
 mod growth;
 mod handshakes;
 mod kafka_door;
@@ -131,6 +132,26 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "connections",
         about: "resident memory with ten thousand connections, half open to busy",
         run: connections::run,
+    },
+    Scenario {
+        name: "rules",
+        about: "messages a second through a deadband and through a window",
+        run: fleet::rules,
+    },
+    Scenario {
+        name: "savings",
+        about: "the bytes on the link with the rules of configs/paid-link.toml, and without",
+        run: fleet::savings,
+    },
+    Scenario {
+        name: "commands",
+        about: "the time of a command from central to a device, and the bytes of an idle link",
+        run: fleet::commands,
+    },
+    Scenario {
+        name: "fleet",
+        about: "the time that fleet takes for 1 000 gateways",
+        run: fleet::fleet,
     },
     Scenario {
         name: "dashboard",
