@@ -47,7 +47,7 @@ impl<'r> MqttRecord<'r> {
 pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> Message {
     let properties = properties(record, copies);
     let publish = Publish {
-        qos: match header(record, QOS) {
+        qos: match record.header(QOS) {
             Some(b"0") => QoS::AtMostOnce,
             Some(b"2") => QoS::ExactlyOnce,
             _ => QoS::AtLeastOnce,
@@ -67,17 +67,17 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> 
 
 fn properties(record: &RecordView, copies: &mut Copies) -> PublishProperties {
     let mut copy = |name, is_allowed: fn(&[u8]) -> bool| {
-        let value = header(record, name).filter(|value| is_allowed(value));
+        let value = record.header(name).filter(|value| is_allowed(value));
         value.map(|value| copies.copy(value))
     };
     let is_utf8 = || std::str::from_utf8(record.value.unwrap_or_default()).is_ok();
-    let format = header(record, PAYLOAD_FORMAT).and_then(number::<u8>);
+    let format = record.header(PAYLOAD_FORMAT).and_then(number::<u8>);
     PublishProperties {
         content_type: copy(CONTENT_TYPE, is_text),
         response_topic: copy(RESPONSE_TOPIC, is_topic),
         correlation_data: copy(CORRELATION_DATA, is_short),
         payload_format: format.filter(|format| *format == 0 || *format == 1 && is_utf8()),
-        expiry_s: header(record, EXPIRY_S).and_then(number),
+        expiry_s: record.header(EXPIRY_S).and_then(number),
         user: user_properties(record, copies),
         ..PublishProperties::default()
     }
@@ -90,10 +90,6 @@ fn user_properties(record: &RecordView, copies: &mut Copies) -> Vec<(Bytes, Byte
         .take(USER_COUNT_MAX)
         .map(|(name, value)| (copies.copy(name), copies.copy(value)))
         .collect()
-}
-
-fn header<'r>(record: &RecordView<'r>, wanted: &[u8]) -> Option<&'r [u8]> {
-    record.headers().find(|(name, _)| *name == wanted)?.1
 }
 
 pub(super) fn is_topic(name: &[u8]) -> bool {

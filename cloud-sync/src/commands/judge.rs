@@ -117,7 +117,7 @@ impl<'a> Judge<'a> {
 
     fn take(&mut self, now_ms: i64, record: &RecordView<'_>) {
         // A gateway has written it. Even a receipt for it could go round for ever.
-        if header(record, COMMAND_HEADER.as_bytes()).is_none() {
+        if record.header(COMMAND_HEADER.as_bytes()).is_none() {
             let id = format!("{}@{}", record.offset, record.timestamp_ms);
             let verdict = self.judge(now_ms, &id, record);
             self.conclude(now_ms, &id, Some(record), verdict);
@@ -167,7 +167,7 @@ impl<'a> Judge<'a> {
     }
 
     fn expiry_s(&self, record: &RecordView<'_>) -> Option<u32> {
-        let own = header(record, b"mqtt.expiry_s");
+        let own = record.header(b"mqtt.expiry_s");
         own.map_or(Some(self.config.expiry_s), |it| {
             str::from_utf8(it).ok()?.trim().parse().ok()
         })
@@ -211,7 +211,7 @@ impl<'a> Judge<'a> {
 /// A receipt has the key and the correlation data of its command.
 fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json: &Value) -> Record {
     let id = Bytes::from(id.to_owned());
-    let correlation = quoted(command.and_then(|it| header(it, CORRELATION_DATA)));
+    let correlation = quoted(command.and_then(|it| it.header(CORRELATION_DATA)));
     let headers = [
         (COMMAND_HEADER.as_bytes(), Some(id.clone())),
         (CORRELATION_DATA, correlation),
@@ -229,12 +229,8 @@ fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json:
     }
 }
 
-fn header<'r>(record: &RecordView<'r>, wanted: &[u8]) -> Option<&'r [u8]> {
-    record.headers().find(|(name, _)| *name == wanted)?.1
-}
-
 fn topic_of<'r>(record: &RecordView<'r>) -> Option<&'r [u8]> {
-    header(record, b"mqtt.topic").or(record.key)
+    record.header(b"mqtt.topic").or(record.key)
 }
 
 fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {

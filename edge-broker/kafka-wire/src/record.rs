@@ -191,6 +191,12 @@ impl<'a> RecordView<'a> {
         self.headers
     }
 
+    /// The value of the first header with this name, unless that has none.
+    #[must_use]
+    pub fn header(&self, wanted: &[u8]) -> Option<&'a [u8]> {
+        self.headers().find(|(name, _)| *name == wanted)?.1
+    }
+
     /// Its parts.
     #[must_use]
     pub fn parts(&self) -> RecordParts<'a, HeaderViews<'a>> {

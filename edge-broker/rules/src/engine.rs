@@ -126,9 +126,9 @@ impl Engine {
         let payload: Option<Json> = text.and_then(|it| serde_json::from_slice(it).ok());
         let row = Row {
             payload: payload.as_ref(),
-            topic: header(record, TOPIC_HEADER),
+            topic: record.header(TOPIC_HEADER),
             key: record.key,
-            client: header(record, CLIENT_HEADER),
+            client: record.header(CLIENT_HEADER),
             timestamp_ms: record.timestamp_ms,
             ..Row::default()
         };
@@ -234,10 +234,6 @@ impl Engine {
         };
         passed.into_iter().for_each(|step| self.steps.push(step));
     }
-}
-
-fn header<'r>(record: &RecordView<'r>, wanted: &[u8]) -> Option<&'r [u8]> {
-    record.headers().find(|(name, _)| *name == wanted)?.1
 }
 
 /// The key by which a deadband or a window groups a message.

@@ -395,8 +395,8 @@ impl<'r> Message<'r> {
 
     /// The message in a record of a Kafka client, if that has an MQTT topic.
     pub fn produced(topic: Option<&'r [u8]>, record: &RecordView<'r>) -> Option<Message<'r>> {
-        let expiry_s = record.headers().find(|(name, _)| *name == b"mqtt.expiry_s");
-        let expiry_s = expiry_s.and_then(|(_, text)| std::str::from_utf8(text?).ok()?.parse().ok());
+        let expiry_s = record.header(b"mqtt.expiry_s");
+        let expiry_s = expiry_s.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
         Some(Message {
             expiry: expiry_s.map(|seconds| (record.timestamp_ms, seconds)),
             topic: std::str::from_utf8(topic?).ok()?,
