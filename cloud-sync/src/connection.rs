@@ -53,6 +53,11 @@ pub(crate) struct Dialer {
     idle_max: Option<Duration>,
 }
 
+// `CloudSync` and `Seat` promise these traits. All that a dialer changes is its kept token, TLS
+// settings and counters, and a panic leaves none of them half written.
+impl std::panic::UnwindSafe for Dialer {}
+impl std::panic::RefUnwindSafe for Dialer {}
+
 /// For how long a connection may be used, and how to replace it then.
 ///
 /// It is replaced rather than logged in again, because a broker refuses that when the new token has
