@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use test_support::clock::{WallClock, wall_ms};
+use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::load;
 use test_support::mqtt::Hello;
@@ -31,7 +31,7 @@ fn a_while() {
 #[test]
 fn a_leap_of_the_clock_costs_nothing_and_keeps_nothing() {
     let scratch = scratch();
-    let clock = WallClock::showing(&scratch.path().join("clock"), wall_ms());
+    let clock = Clocks::showing(&scratch.path().join("clock"), wall_ms());
     let setup = Setup::on(&scratch.path().join("data"))
         .central("127.0.0.1:1")
         .config("[storage]\nslice_bytes = \"1MiB\"\ncompression = \"none\"\nwear_gb_per_day = 0")

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use test_support::bridged::Subscriber;
-use test_support::clock::WallClock;
+use test_support::clock::Clocks;
 use test_support::commands::{command, status_of};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{Network, found, raises};
@@ -152,7 +152,7 @@ fn only_committed_commands_count() {
 #[test]
 fn commands_wait_for_the_clock_and_a_new_topic_is_read_from_its_start() {
     let (central, dir) = (Gateway::fresh(), scratch());
-    let clock = WallClock::showing(&dir.path().join("clock"), 1_000_000);
+    let clock = Clocks::showing(&dir.path().join("clock"), 1_000_000);
     let gateway = site(&central, "").clock(&clock).start();
     send(&central, SET, "late", 301_000, &[]);
     send(&central, SET, "first", 0, &[]);

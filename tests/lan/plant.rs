@@ -15,7 +15,7 @@ use rustix::process::Signal;
 
 use crate::ledger::Ledger;
 use crate::watcher::Alone;
-use test_support::clock::{WallClock, wall_ms};
+use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup, program_under};
 use test_support::gateways::{AGREED, Referee, found, leads, members};
 use test_support::image::{Disk, PAIRS};
@@ -56,7 +56,7 @@ struct Running {
     /// Its disk before it started.
     before: Folder,
     syncs: SyncFaults,
-    clock: WallClock,
+    clock: Clocks,
 }
 
 impl Plant {
@@ -116,7 +116,7 @@ impl Plant {
         fs::create_dir_all(&disk).unwrap();
         let _ = fs::remove_file(disk.with_extension("trace"));
         let syncs = SyncFaults::new(&disk.with_extension("control"));
-        let clock = WallClock::showing(&disk.with_extension("clock"), wall_ms());
+        let clock = Clocks::showing(&disk.with_extension("clock"), wall_ms());
         let shim = Shim::watching(&disk)
             .recording_to(&disk.with_extension("trace"))
             .steered_by(&syncs);
@@ -228,7 +228,7 @@ impl Plant {
     }
 
     /// Its wall clock.
-    pub fn clock(&self, place: u8) -> &WallClock {
+    pub fn clock(&self, place: u8) -> &Clocks {
         &self.gateways[&place].clock
     }
 

@@ -14,7 +14,7 @@ use uplink::token::msk::Signer;
 use self::server::{CLIENT, SECRET, TokenServer};
 use crate::forwarding::{read_until, versions};
 use crate::proxies::{Proxy, secret_file};
-use test_support::clock::WallClock;
+use test_support::clock::Clocks;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::{GuardedDoor, Kafka};
 use test_support::mqtt::Hello;
@@ -137,7 +137,7 @@ fn a_signature_of_1970_is_the_fault_of_the_clock(cloud: &Cloud) {
     let keys = "[default]\naws_access_key_id = ID\naws_secret_access_key = made-up\n";
     let file = secret_file(&cloud.dir.join("credentials"), keys);
     let keys = format!("aws_credentials_file = {file:?}\naws_region = 'eu-west-1'");
-    let clock = WallClock::showing(&cloud.dir.join("clock"), 1_000_000);
+    let clock = Clocks::showing(&cloud.dir.join("clock"), 1_000_000);
     // A pinned certificate has no dates.
     let pinned = cloud.door.certificate.to_str().unwrap();
     let setup = cloud.gateway("msk", "", &keys).clock(&clock);

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::forwarding::{read_until, versions};
-use test_support::clock::{WallClock, wall_ms};
+use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
 use test_support::mqtt::Hello;
@@ -28,7 +28,7 @@ fn records_of_1970_are_in_kafka_with_the_time_they_were_taken() {
     let scratch = scratch();
     let mut kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
     kafka.kill();
-    let clock = WallClock::showing(&scratch.path().join("clock"), 1_000_000);
+    let clock = Clocks::showing(&scratch.path().join("clock"), 1_000_000);
     let setup = Setup::on(&scratch.path().join("data"))
         .central(&kafka.address())
         .config("[central]\ndrain_jitter_s = 0\n")
@@ -66,7 +66,7 @@ fn records_of_a_clock_that_is_ahead_wait_for_the_right_time() {
     const AHEAD_MS: i64 = 3 * 3_600_000;
     let scratch = scratch();
     let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
-    let clock = WallClock::showing(&scratch.path().join("clock"), wall_ms() + AHEAD_MS);
+    let clock = Clocks::showing(&scratch.path().join("clock"), wall_ms() + AHEAD_MS);
     let setup = Setup::on(&scratch.path().join("data"))
         .central(&kafka.address())
         .config("[central]\ndrain_jitter_s = 0\nlinger_ms = 50\n")

@@ -507,7 +507,7 @@ static void wait_while_stalled(void) {
   struct timespec t = {0, 10000000};
   while (control) {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now); // the real one, also beside clock.c
     uint64_t ms = now.tv_sec * 1000ull + now.tv_nsec / 1000000;
     if (ms >= atomic_load(&control->stalled_until_ms)) return;
     nanosleep(&t, 0);

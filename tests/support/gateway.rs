@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::clock::WallClock;
+use super::clock::Clocks;
 use super::mqtt::{Client, Hello, SOON};
 use super::process::{Process, under};
 use super::shim::Shim;
@@ -126,20 +126,29 @@ impl Setup {
 
     /// Loads the shim into it.
     pub fn shim(self, shim: &Shim) -> Setup {
-        self.preload(shim.environment())
+        self.preload(shim.environment(), |others, this| {
+            format!("{others}:{this}")
+        })
     }
 
-    /// Gives it a wall clock of its own.
-    pub fn clock(self, clock: &WallClock) -> Setup {
-        self.preload(clock.environment())
+    /// Runs it on a machine with clocks of its own.
+    pub fn clock(self, clock: &Clocks) -> Setup {
+        // It comes first, because it passes on the files that it does not open itself.
+        self.preload(clock.environment(), |others, this| {
+            format!("{this}:{others}")
+        })
     }
 
     /// Adds the environment of a preload library; there may be several.
-    fn preload(mut self, environment: Vec<(String, String)>) -> Setup {
+    fn preload(
+        mut self,
+        environment: Vec<(String, String)>,
+        join: fn(&str, &str) -> String,
+    ) -> Setup {
         for (name, value) in environment {
             let mut before = self.env.iter_mut();
             match before.find(|(known, _)| *known == name && name == "LD_PRELOAD") {
-                Some((_, libraries)) => *libraries += &format!(":{value}"),
+                Some((_, libraries)) => *libraries = join(libraries, &value),
                 None => self.env.push((name, value)),
             }
         }

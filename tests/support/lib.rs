@@ -3,7 +3,7 @@
 //! [`gateway`] starts, kills and asks the real program, and [`gateways`] makes a site of several.
 //! [`site`] is a site within one process. [`mqtt`] and [`raw_kafka`] are clients of our own,
 //! [`load`] knows what was acknowledged, and [`crowd`] has clients with sessions. [`shim`],
-//! [`recording`] and [`image`] make power cuts, [`clock`] a wrong time, [`relay`] a bad link, and
+//! [`recording`] and [`image`] make power cuts, [`clock`] another time, [`relay`] a bad link, and
 //! [`lan`] a network that can be cut. The tests of the doors use this package, so it needs no door.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::print_stdout)]

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
-use test_support::clock::{WallClock, wall_ms};
+use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
 use test_support::gateways::{Network, both_vote, raises};
 use test_support::mqtt::{Hello, SOON};
@@ -207,7 +207,7 @@ impl Plant {
 }
 
 /// Makes a certificate, and a clock that shows the tenth day before its end.
-fn near_the_end_of_a_certificate(dir: &Path) -> WallClock {
+fn near_the_end_of_a_certificate(dir: &Path) -> Clocks {
     let made = test_support::gateway::ask_on(dir, &["certificate", "--json"]);
     let made: serde_json::Value = serde_json::from_str(&made).unwrap();
     let day = format!("{} -10 days", made["until"].as_str().unwrap());
@@ -216,12 +216,12 @@ fn near_the_end_of_a_certificate(dir: &Path) -> WallClock {
         .parse()
         .unwrap();
     assert!(seconds * 1000 > wall_ms());
-    WallClock::showing(&dir.with_extension("clock"), seconds * 1000)
+    Clocks::showing(&dir.with_extension("clock"), seconds * 1000)
 }
 
 /// A gateway without a clock, whose disk another program has filled.
 fn in_the_field(disk: &SmallDisk, top: &Path) -> Gateway {
-    let clock = WallClock::showing(&top.join("1970"), 86_400_000);
+    let clock = Clocks::showing(&top.join("1970"), 86_400_000);
     let setup = Setup::on(&disk.at.join("data")).config("[storage]\nslice_bytes = \"1MiB\"");
     let gateway = setup.clock(&clock).start();
     let mut device = gateway.connect(&Hello::v5("press"));
