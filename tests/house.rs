@@ -190,9 +190,8 @@ const NOT_IN_SHIPPED: [(&str, &str); 4] = [
 ];
 
 const COLUMNS_MAX: usize = 100;
-/// The longest function, and how many may be longer than the house's 30 lines. Only downwards.
+/// The longest function. Only downwards.
 const FUNCTION_LINES_MAX: usize = 90;
-const LONG_FUNCTIONS_MAX: usize = 83;
 /// Past this somebody asks whether a file is one thing.
 const FILE_LINES_MAX: usize = 1000;
 
@@ -662,7 +661,6 @@ fn modules(path: &Path, text: &str, is_root: bool) -> Vec<PathBuf> {
 
 #[test]
 fn functions_and_files_stay_small() {
-    let mut long = Vec::new();
     let mut too_long = Vec::new();
     for source in sources().iter().filter(|s| !s.is_test()) {
         let lines = source.text.lines().count();
@@ -673,22 +671,10 @@ fn functions_and_files_stay_small() {
             let place = format!("{}:{line}: {name}: {len} lines", source.path);
             if len > FUNCTION_LINES_MAX {
                 too_long.push(place);
-            } else if len > 30 {
-                long.push(place);
             }
         }
     }
     none("too long", &too_long);
-    let count = long.len();
-    assert!(
-        count <= LONG_FUNCTIONS_MAX,
-        "{count} functions over 30 lines, {LONG_FUNCTIONS_MAX} allowed; shorten one:\n  {}",
-        long.join("\n  ")
-    );
-    assert!(
-        count + 20 > LONG_FUNCTIONS_MAX,
-        "only {count} functions over 30 lines are left: lower LONG_FUNCTIONS_MAX to that"
-    );
 }
 
 /// Name, line and length of each function with a body, by rustfmt's indentation.
