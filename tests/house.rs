@@ -334,7 +334,7 @@ fn nameless_comments(source: &Source) -> Vec<String> {
 
 #[test]
 fn twins_of_conformance_tests_are_there() {
-    let page = fs::read_to_string(root().join("docs/conformance.md")).unwrap();
+    let page = fs::read_to_string(root().join("bridge/src/tests/conformance.md")).unwrap();
     let twins = page.lines().filter_map(|line| {
         let cell = line.strip_prefix('|')?.split('|').nth(1)?.trim();
         cell.strip_prefix('`')?.strip_suffix('`')
@@ -351,7 +351,10 @@ fn twins_of_conformance_tests_are_there() {
         .filter(is_lost)
         .map(str::to_owned)
         .collect();
-    none("docs/conformance.md names a test that is not there", &lost);
+    none(
+        "bridge/src/tests/conformance.md names a test that is not there",
+        &lost,
+    );
 }
 
 #[test]

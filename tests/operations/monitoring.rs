@@ -56,7 +56,7 @@ fn promtool_accepts_the_files_and_every_alert_has_a_case() {
     let causes = rules.split("cause=~\"").nth(1).unwrap().split('"').next();
     let mut names = names_after(&rules, "code=\"");
     names.extend(causes.unwrap().split('|'));
-    let known = read("../../docs/ledger.md") + &read("../../docs/operations.md");
+    let known = read("../../docs/ledger.md") + &read("../../docs/alarms.md");
     for name in names {
         assert!(known.contains(&format!("| `{name}` |")), "{name}");
     }

@@ -1,6 +1,6 @@
 //! The standard, statement by statement, as Eclipse Paho's conformance tests check it.
 //!
-//! `docs/conformance.md` lists each of those tests with its twin here or in a module beside this
+//! `conformance.md` lists each of those tests with its twin here or in a module beside this
 //! one. The numbers are those of the standard, which numbers its two versions differently.
 
 use std::time::Duration;

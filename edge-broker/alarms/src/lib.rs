@@ -78,11 +78,11 @@ mod tests {
         let row =
             |code: &AlarmCode| format!("| `{}` | {} |\n", code.as_str(), code.texts().join(" | "));
         let rows: String = AlarmCode::ALL.iter().map(row).collect();
-        let page = include_str!("../../../docs/operations.md");
+        let page = include_str!("../../../docs/alarms.md");
         let is_there = page.contains(&format!("|---|\n{rows}\n"));
         assert!(
             is_there,
-            "the table of alarms in docs/operations.md should be:\n{rows}"
+            "the table of alarms in docs/alarms.md should be:\n{rows}"
         );
     }
 }

@@ -1,5 +1,5 @@
 //! Every alarm: its code, its meaning, its effect on clients, and the remedy. The texts are
-//! Markdown, and links in them lead from `docs/operations.md`.
+//! Markdown, and links in them lead from `docs/alarms.md`.
 
 alarms! {
     CentralUnreachable = "central.unreachable",
@@ -94,8 +94,8 @@ alarms! {
         "The gateway cannot write its log. The disk has turned read-only, or the log was written \
          by a newer version, or it no longer matches the log of the site.",
         "Messages are held. QoS 0, reading and forwarding continue.",
-        "[Replace the card](#replace-a-card), or install the version that the alarm names. A \
-         gateway in a site copies the log from the others by itself.";
+        "[Replace the card](operations.md#replace-a-card), or install the version that the alarm \
+         names. A gateway in a site copies the log from the others by itself.";
     StorageQuarantined = "storage.quarantined",
         "Messages were lost, or damaged files were moved to `quarantine/` in the data folder.",
         "None.",
@@ -141,7 +141,7 @@ alarms! {
     MemoryPressure = "memory.pressure",
         "Something was refused or dropped for lack of memory within the last five minutes, the \
          budget is used up, or the process uses more than `memory.bytes_max`.",
-        "See [Memory](#memory).",
+        "See [Memory](operations.md#memory).",
         "Raise the limit, connect fewer clients, or end sessions that nobody needs.";
     RetainedFull = "retained.full",
         "The index of retained messages has no room for another topic.",
@@ -177,7 +177,7 @@ alarms! {
          slices, and by what the site drops during the copy.";
     SiteUnreadable = "site.unreadable",
         "Another gateway runs a newer version whose messages this one cannot read.",
-        "That gateway's messages wait there.", "[Update](install.md#update) this gateway.";
+        "That gateway's messages wait there.", "[Update](upgrading.md) this gateway.";
     SitePort = "site.port",
         "The other gateways cannot reach this one, because its UDP port is in use or \
          `site.listen` is not an address of this machine.",
