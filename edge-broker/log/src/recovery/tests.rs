@@ -121,8 +121,8 @@ fn a_write_of_another_store_does_not_count() {
     }
 }
 
-/// Found by a review: a write with the highest sequence there is ended every start of the store,
-/// since the next one was to follow it.
+/// A write with the highest possible sequence must not stop the store from starting, although no
+/// write can follow it.
 #[test]
 fn numbers_that_cannot_be_end_no_start() {
     for seed in 0..3000 {

@@ -90,7 +90,7 @@ fn a_value_of_another_place_is_refused() {
     assert!(check(secret(), value.clone(), 41, 1).is_err());
 }
 
-/// Found by a review: a length of 4 GB in a value was reserved before anything else was looked at.
+/// A damaged value can claim a length of 4 GB, so the length is checked before memory is reserved.
 #[test]
 fn a_length_beyond_the_slice_reserves_nothing() {
     for (data_bytes, is_too_long) in [(200, true), (u32::MAX, true), (100, false)] {

@@ -70,7 +70,7 @@ fn cost(store: &Store<SledDisk>, offsets: &[i64]) -> u64 {
     bytes_read() - before
 }
 
-/// A review found that one record of 4 kB in an old slice cost the 32 MB of its file, and again
+/// One record of 4 kB in an old slice must not cost the 32 MB of its file, neither at first nor
 /// after four other slices.
 #[test]
 fn one_old_record_costs_its_index_and_itself() {

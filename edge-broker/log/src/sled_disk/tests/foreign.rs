@@ -79,9 +79,9 @@ fn torn_around(dir: &Path, forged: &[u8]) {
     assert!(torn > 0);
 }
 
-/// Found by a review: a client published what a write looks like on the disk, and a power cut tore
-/// the write around it. The start took it for one of ours: it panicked at each try, or cut the
-/// chain and had lost everything without saying so.
+/// A client publishes what a write looks like on the disk, and a power cut tears the write around
+/// it. A start that took it for one of ours would panic at each try, or cut the chain and lose
+/// everything without saying so.
 #[test]
 fn a_forged_write_in_a_torn_one_is_not_found() {
     for (sequence, previous, durable, data_bytes) in [
