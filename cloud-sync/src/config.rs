@@ -27,7 +27,7 @@ settings::settings! {
             "name of a topic there; {topic} = name here, {site} = site.name";
         include: Vec<String> = Vec::new(), Texts,
             "topics that Kafka clients create here stay here, but for those of routes and these; \
-             * = any letters. A topic's own edge.forward wins";
+             * = any characters. A topic's own edge.forward wins";
         exclude: Vec<String> = ["_*", "*-changelog", "*-repartition"].map(Into::into).into(), Texts,
             "topics of Kafka clients that stay here, whatever include says";
         #[serde(with = "settings::text")]

@@ -284,7 +284,7 @@ async fn adopt(cursor: &Cursor, marks: Vec<(TopicPartition, i64)>) -> Result<(),
         return Ok(());
     }
     let refused = |error| {
-        let message = format!("the marks cannot be moved: {error}");
+        let message = format!("the forwarded offsets cannot be stored: {error}");
         Problem::new(
             message,
             "check that the disk takes writes, and run it again",

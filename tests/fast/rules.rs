@@ -53,7 +53,7 @@ fn a_deadband_remembers_its_last_values_across_a_kill() {
     );
     let lines = [
         "temps   read 3   written 2",
-        "1 message passed unchanged: no JSON",
+        "1 message passed unchanged: not JSON",
     ];
     assert_contains_all(&gateway.command("status"), &lines);
     assert_contains(

@@ -52,12 +52,12 @@ pub(super) fn say(label: &Label, note: &Note) {
              IdempotentWrite on the cluster"
         ),
         Note::AwaitsClock { seconds } => log::info!(
-            "no time service has set the clock yet: records with doubtful stamps wait up to \
-             {seconds} s for the right time"
+            "no time service has set the clock yet: records with doubtful timestamps wait up \
+             to {seconds} s for the right time"
         ),
         Note::StampsRefused => log::warn!(
-            "central refuses the stamps of this gateway's clock: records wait until the clock is \
-             set, or the stamps are possible"
+            "central refuses the timestamps of this gateway's clock: records wait until the clock \
+             is set, or until central accepts their timestamps"
         ),
         Note::NewProducer { identity } => {
             log::debug!(

@@ -21,7 +21,7 @@ settings::settings! {
         name: String = String::new(), Name,
             "its progress is stored under this name, so a new name starts anew";
         topics: Vec<String> = vec!["*".into()], Texts,
-            "which of the forwarded topics it takes; * = any letters";
+            "which of the forwarded topics it takes; * = any characters";
         hold: bool = true, Bool,
             "true = messages that it lacks are the last to go when space is short | false = they \
              go as if it had them, and are counted in the ledger";

@@ -125,7 +125,7 @@ impl Verifier {
             return Err(Failure::refused(
                 "--adopt is for a single gateway, and this is one of a site",
             )
-            .fix("start it: it copies the current log, and the marks, from the others"));
+            .fix("start it: it copies the log and the forwarded offsets from the others"));
         }
         let ready = async {
             uplink::leadership::gained(&self.site).await;

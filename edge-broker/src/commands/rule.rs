@@ -82,7 +82,7 @@ pub(super) fn unchanged(counts: &Counts) -> impl Iterator<Item = String> {
     let causes = [
         (
             counts.unreadable,
-            "no JSON, too deep, too large, or without the deadband's fields",
+            "not JSON, too deep, too large, or without the deadband's fields",
         ),
         (counts.without_room, "more keys than keys_max"),
     ];

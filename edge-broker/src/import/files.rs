@@ -119,7 +119,7 @@ fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Optio
 }
 
 fn about_passwords(text: &str) -> Vec<String> {
-    let mistakes = told("Mend", read_passwords(text).1);
+    let mistakes = told("Fix", read_passwords(text).1);
     mistakes
         .chain(told("Check", doubt_passwords(text)))
         .collect()
@@ -131,7 +131,7 @@ fn about_rights(text: &str) -> Vec<String> {
             let doubts = told("Check", AccessFile::doubts(text));
             doubts.chain(overruled(&file)).collect()
         }
-        Err(mistakes) => told("Mend", mistakes).collect(),
+        Err(mistakes) => told("Fix", mistakes).collect(),
     }
 }
 

@@ -141,7 +141,10 @@ fn take_general(draft: &mut Draft, line: &Line) {
         ("log_type", ..) => take_log_type(draft, line),
         ("persistent_client_expiration", ..) => match seconds(line.word()) {
             Some(seconds) => draft.number("session_expiry_s_max", seconds, line),
-            None => draft.miss(line, "This is no time. Write it as 14d, and import again."),
+            None => draft.miss(
+                line,
+                "This is not a duration. Write it as 14d, and import again.",
+            ),
         },
         (_, _, None) if !LIMITS.contains(&option) => remark(draft, line),
         (_, None, _) => draft.miss(line, words::NO_NUMBER),

@@ -94,7 +94,7 @@ fn a_house_with_users_keeps_its_port_and_its_rights() {
     assert_eq!(mqtt.not_permitted.as_str(), "ignore");
     assert_eq!(mqtt.packet_bytes_max, 200_000);
     assert_eq!(config.log.level, "warn");
-    let remedies = ["Mend its line 1: ", "`pattern deny house/%u/secret` wins"];
+    let remedies = ["Fix its line 1: ", "`pattern deny house/%u/secret` wins"];
     check(&made, &remedies);
 }
 

@@ -17,7 +17,7 @@ settings::settings! {
             r#"the dashboard, and /health /ready /metrics /status; "" = off"#;
         hosts: Vec<String> = Vec::new(), Texts,
             "names under which it answers, besides addresses and the machine's own name; * = any \
-             letters";
+             characters";
         cert_file: String = String::new(), Text,
             "a certificate (PEM) for HTTPS; without one, only this machine can log in";
         key_file: String = String::new(), Text, "its private key (PEM)";

@@ -57,8 +57,8 @@ pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
         AlarmCode::AccountsFile,
         now_ms,
         problems.first()?.clone(),
-        "mend the file; the gateway reads it again by itself, until then its users and rules of \
-         before go on",
+        "fix the file; the gateway reads it again by itself, and until then the users and rules \
+         that it read last stay in force",
     ))
 }
 

@@ -163,11 +163,11 @@ fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
         AlarmCode::ClockRefused,
         now_ms - refusal.since_ms as i64,
         format!(
-            "central refuses the stamps of this gateway's clock: it shows {}{taken}",
+            "central refuses the timestamps of this gateway's clock: it shows {}{taken}",
             show_time(now_ms)
         ),
         "set the clock (timedatectl), to UTC and not to local time, or central's where that \
-              one is wrong; until then records wait, and stamps are mended once it is set",
+              one is wrong; until then records wait, and timestamps are corrected once it is set",
     ))
 }
 

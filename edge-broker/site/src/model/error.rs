@@ -108,7 +108,7 @@ impl fmt::Display for Refused {
                 f.write_str("no gateway leads the site now, see edge-broker site status; try again")
             }
             Refused::Unknown => {
-                f.write_str("the gateway ended under way, outcome unknown; send it again")
+                f.write_str("the gateway stopped before the outcome was known; send it again")
             }
             Refused::Stopping => f.write_str("the gateway is stopping; send it again later"),
             Refused::OutOfOrder { expected } => {

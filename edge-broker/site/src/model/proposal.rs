@@ -171,7 +171,7 @@ fn unpack(bytes: &Bytes) -> Result<AppendRequest, ApplyError> {
 }
 
 fn unreadable() -> ApplyError {
-    ApplyError::Batch("a parcel of another gateway is not whole".to_owned())
+    ApplyError::Batch("a proposal from another gateway is incomplete".to_owned())
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ impl State {
         let message = format!("the configuration was not taken, and {runs}: {first}{more}");
         let fix = match failure.fixes.as_slice() {
             [fix] if fix.contains("reload") => fix.clone(),
-            _ => "see edge-broker reload --dry-run, mend that, and run edge-broker reload".into(),
+            _ => "see edge-broker reload --dry-run, fix that, and run edge-broker reload".into(),
         };
         self.rejected = Some(Alarm::new(
             AlarmCode::ConfigRejected,

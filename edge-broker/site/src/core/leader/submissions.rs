@@ -132,7 +132,7 @@ impl<T> Leader<T> {
     /// A member of a later version says something that this one cannot read.
     fn cannot_read(&self, now: Now, from: u64, error: &ApplyError, out: &mut Outbox<T>) {
         let text = format!(
-            "gateway {} hands in what cannot be read: {error}",
+            "gateway {} sends messages that this gateway cannot read: {error}",
             node_id(from)
         );
         let fix = "update edge-broker on this gateway to the version that the other one runs";
