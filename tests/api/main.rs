@@ -1,4 +1,4 @@
-//! The public items of every library, compared with those of the last release.
+//! The public items of every library that is not internal, compared with those of the releases.
 //!
 //! The comparison is that for a minor release, whatever the version says. Two changes are allowed,
 //! and listed: a new field in a struct of settings, and a variant at the end of an enum that is
@@ -12,27 +12,42 @@ mod signatures;
 
 use rustdoc::Libraries;
 
-/// The commit of version 0.2.0.
-const RELEASED: &str = "03b1873";
+/// The commits of the versions 0.2.0 and 0.3.0.
+///
+/// The last one does not stand for those before it: a type that has become a struct of settings
+/// since, or a stored enum, may grow against the last release but not against an earlier one.
+const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
 
 #[test]
 fn no_library_breaks_its_users() {
-    let baseline = std::env::var("EDGE_API_BASELINE").unwrap_or(RELEASED.into());
-    let (old, new) = (Libraries::of_commit(&baseline), Libraries::of_checkout());
-    let mut breaks = signatures::changes(&old, &new);
-    for name in old.names() {
-        let (checks, findings) = semver::check(name, &old, &new);
+    let named = std::env::var("EDGE_API_BASELINE");
+    let baselines = named.as_deref().map_or(RELEASED.to_vec(), |it| vec![it]);
+    let new = Libraries::of_checkout();
+    let breaks = baselines.iter().flat_map(|it| breaks_since(it, &new));
+    let breaks: Vec<String> = breaks.collect();
+    assert!(
+        breaks.is_empty(),
+        "keep what these commits have beside anything new:\n  {}",
+        breaks.join("\n  ")
+    );
+}
+
+fn breaks_since(baseline: &str, new: &Libraries) -> Vec<String> {
+    let old = Libraries::of_commit(baseline);
+    let mut breaks = signatures::changes(&old, new);
+    for name in old.public_names() {
+        let (checks, findings) = semver::check(name, &old, new);
         for finding in findings {
-            match finding.allowance(name, &old, &new) {
-                Some(kind) => println!("proved api: allowed in {name}, {kind}: {}", finding.item),
+            match finding.allowance(name, &old, new) {
+                Some(kind) => println!(
+                    "proved api: allowed in {name} since {baseline}, {kind}: {}",
+                    finding.item
+                ),
                 None => breaks.push(format!("{name}: {}: {}", finding.lint, finding.text)),
             }
         }
         println!("proved api: {name}: {checks} checks against {baseline}");
     }
-    assert!(
-        breaks.is_empty(),
-        "keep what {baseline} has beside anything new:\n  {}",
-        breaks.join("\n  ")
-    );
+    let with_commit = |text| format!("{baseline}: {text}");
+    breaks.into_iter().map(with_commit).collect()
 }

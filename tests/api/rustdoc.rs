@@ -15,8 +15,13 @@ const FLAGS: &str = "-Z unstable-options --output-format=json --cap-lints=allow 
 /// Only rustdoc gets the variable. Build scripts watch it, so cargo would build everything again.
 const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
 
+/// The file in a version's folder that names its internal libraries, one on each line.
+const INTERNAL: &str = "internal.txt";
+
 pub struct Libraries {
     folder: PathBuf,
+    /// These promise nothing, and are read only for the items that the others re-export.
+    internal: String,
     by_name: BTreeMap<String, Value>,
 }
 
@@ -47,12 +52,19 @@ impl Libraries {
             )
         };
         let files = fs::read_dir(&folder).unwrap();
-        let by_name = files.map(|file| library(file.unwrap().path())).collect();
-        Libraries { folder, by_name }
+        let files = files.map(|file| file.unwrap().path());
+        let files = files.filter(|file| !file.ends_with(INTERNAL));
+        Libraries {
+            by_name: files.map(library).collect(),
+            internal: fs::read_to_string(folder.join(INTERNAL)).unwrap_or_default(),
+            folder,
+        }
     }
 
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.by_name.keys().map(String::as_str)
+    /// The libraries whose items this version promises to keep.
+    pub fn public_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.by_name.keys().map(String::as_str);
+        names.filter(|name| !self.internal.lines().any(|line| line == *name))
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -199,24 +211,32 @@ fn document(workspace: &Path, into: &Path) {
     }
     output_of(cargo.env("RUSTDOC", rustdoc).env("RUSTDOCFLAGS", FLAGS));
     fs::create_dir_all(&part).unwrap();
-    for name in library_names(workspace) {
+    let mut internal = Vec::new();
+    for package in packages(workspace) {
+        let mut targets = package["targets"].as_array().unwrap().iter();
+        let Some(library) = targets.find(|target| target["kind"][0] == "lib") else {
+            continue;
+        };
+        let name = library["name"].as_str().unwrap();
         let file = format!("{name}.json");
         fs::rename(target.join("doc").join(&file), part.join(file)).unwrap();
+        internal.extend(is_internal(&package).then(|| name.to_owned()));
     }
+    fs::write(part.join(INTERNAL), internal.join("\n")).unwrap();
     let _ = fs::remove_dir_all(into);
     fs::rename(part, into).unwrap();
 }
 
-fn library_names(workspace: &Path) -> Vec<String> {
+fn packages(workspace: &Path) -> Vec<Value> {
     let mut cargo = Command::new("cargo");
     cargo.args(["metadata", "--no-deps", "--format-version=1"]);
     let metadata: Value = output_of(cargo.current_dir(workspace)).parse().unwrap();
-    let packages = metadata["packages"].as_array().unwrap().iter();
-    let targets = packages.flat_map(|package| package["targets"].as_array().unwrap());
-    let libraries = targets.filter(|target| target["kind"][0] == "lib");
-    libraries
-        .map(|it| it["name"].as_str().unwrap().to_owned())
-        .collect()
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+fn is_internal(package: &Value) -> bool {
+    let description = package["description"].as_str().unwrap_or_default();
+    description.starts_with("Internal:") || package["name"] == "test-support"
 }
 
 fn output_of(command: &mut Command) -> String {

@@ -28,7 +28,7 @@ pub fn changes(old: &Libraries, new: &Libraries) -> Vec<String> {
 
 fn signatures(libraries: &Libraries) -> Signatures {
     let mut all = Signatures::new();
-    for name in libraries.names() {
+    for name in libraries.public_names() {
         add(&mut all, libraries, name, libraries.root(name).unwrap());
     }
     all
