@@ -93,14 +93,14 @@ pub fn observe(released_routes: &Facts) -> Facts {
 }
 
 /// Runs a line of [`COMMANDS`], adds the fields of its answer, and gives the first answer.
-fn ask(facts: &mut Facts, gateway: &Gateway, command: &str) -> Value {
+pub fn ask(facts: &mut Facts, gateway: &Gateway, command: &str) -> Value {
     let (name, rest) = command.split_once(':').unwrap();
     let args: Vec<&str> = name.split(' ').chain(rest.split_whitespace()).collect();
     let said = gateway.ask(&[&args[..], &["--json"]].concat());
     add_json(facts, name, said.as_bytes())
 }
 
-fn add_json(facts: &mut Facts, name: &str, said: &[u8]) -> Value {
+pub fn add_json(facts: &mut Facts, name: &str, said: &[u8]) -> Value {
     let values = serde_json::Deserializer::from_slice(said).into_iter();
     let mut values: Vec<Value> = values.map(|value| value.expect(name)).collect();
     for value in &values {
@@ -134,7 +134,7 @@ fn add_fields(facts: &mut Facts, path: &str, value: &Value) {
 }
 
 /// Adds what `status`, `/status` and `/metrics` show at this moment.
-fn add_status(facts: &mut Facts, gateway: &Gateway) {
+pub fn add_status(facts: &mut Facts, gateway: &Gateway) {
     add_fields(facts, "json status: $", &gateway.status());
     add_json(facts, "/status", gateway.get("/status").1.as_bytes());
     for line in gateway.get("/metrics").1.lines() {

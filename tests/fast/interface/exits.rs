@@ -16,6 +16,8 @@ pub fn observe() -> Facts {
     of_commands(&mut note);
     of_serve(&mut note);
     of_status(&mut note);
+    of_reload(&mut note);
+    of_central(&mut note);
     facts
 }
 
@@ -67,6 +69,34 @@ fn of_status(mut note: impl FnMut(&str, ExitStatus)) {
     note_at("status while central is away", "degraded", cut_off);
     let full = Setup::fresh().config("[storage]\nfree_bytes_min = \"1TiB\"");
     note_at("status while the disk is full", "not-storing", full);
+}
+
+fn of_reload(mut note: impl FnMut(&str, ExitStatus)) {
+    let folder = scratch();
+    let file = folder.path().join("gateway.toml");
+    std::fs::write(&file, "").unwrap();
+    let setup = Setup::on(&folder.path().join("data")).file(&file);
+    let doors = ["--mqtt", "127.0.0.1:0", "--kafka", "", "--admin", ""];
+    let gateway = setup.args(&doors).start();
+    for (when, text) in [
+        ("reload", "[mqtt]\nhold_s_max = 5"),
+        ("reload that needs a restart", "[site]\nname = \"other\""),
+        ("reload of a wrong file", "no_such_key = 1"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        note(when, gateway.run(&["reload"]).status);
+    }
+}
+
+fn of_central(mut note: impl FnMut(&str, ExitStatus)) {
+    let away = reserved_address().to_string();
+    let gateway = Setup::fresh().central(&away).start();
+    let (check, fleet) = (["central", "check"], ["fleet", "--central", &away]);
+    note(
+        "central check while central is away",
+        gateway.run(&check).status,
+    );
+    note("fleet while central is away", gateway.run(&fleet).status);
 }
 
 fn refused(setup: &Setup) -> ExitStatus {

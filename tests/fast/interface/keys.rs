@@ -11,6 +11,15 @@ use super::Facts;
 use test_support::gateway::program;
 use test_support::scratch;
 
+const UPLINKS: [&str; 2] = [
+    "name = 'a'\nmqtt = 'mqtts://a'",
+    "name = 'a'\nkafka = 'a:1'",
+];
+const RULES: [&str; 2] = [
+    "name = 'a'\nfrom = 'b'\nto = 'c'\ndeadband = { payload = 0 }",
+    "name = 'a'\nfrom = 'b'\nto = 'c'\nwindow_s = 1\nselect = 'count(*) AS n'",
+];
+
 /// Tries the released values, and when a release is recorded, those of today as well.
 pub fn observe(released: &Facts) -> Facts {
     let folder = scratch();
@@ -29,16 +38,19 @@ pub fn observe(released: &Facts) -> Facts {
 /// The answer to a file with nothing but this fact, such as `key [mqtt] hold_s_max = 60`.
 fn check(file: &Path, fact: &str) -> Value {
     let (section, line) = fact["key ".len()..].split_once(' ').unwrap();
-    if !section.contains("[uplink") {
-        return answer(file, &format!("{section}\n{line}\n"));
-    }
-    // An uplink needs a name and a server, and the key may belong to either kind.
-    let answers = ["mqtt = \"mqtts://a\"", "kafka = \"a:1\""].map(|server| {
-        let needed = ["name = \"a\"", server].into_iter();
+    // An uplink needs a name and a server, and the key may belong to either kind. A rule needs
+    // its topics, and the key may belong to a deadband or to a window.
+    let (list, kinds) = match section {
+        "[[rule]]" => ("[[rule]]", RULES),
+        _ if section.contains("[uplink") => ("[[uplink]]", UPLINKS),
+        _ => return answer(file, &format!("{section}\n{line}\n")),
+    };
+    let answers = kinds.map(|needed| {
+        let needed = needed.lines();
         let needed = needed.filter(|it| it.split(' ').next() != line.split(' ').next());
         let needed: String = needed.map(|it| format!("{it}\n")).collect();
-        let section = section.replace("[[uplink]]", "");
-        answer(file, &format!("[[uplink]]\n{needed}{section}\n{line}\n"))
+        let section = section.replace(list, "");
+        answer(file, &format!("{list}\n{needed}{section}\n{line}\n"))
     });
     let rank = |it: &Value| (it["ok"] != true, it.to_string().contains("unknown key"));
     answers.into_iter().min_by_key(rank).unwrap()
