@@ -1,8 +1,8 @@
 //! Devices in the field keep working: their flash is opened, and their bytes are understood.
 //!
-//! `tests/fixtures/device-0.2/` at the top of the repository holds the flash of a device of version
-//! 0.2 and three of its conversations in protocol 1. A release records its own with
-//! `EDGE_RECORD=0.3 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
+//! Each folder `tests/fixtures/device-*` at the top of the repository holds the flash of a released
+//! device and three of its conversations in protocol 1. A release records its own with
+//! `EDGE_RECORD=0.4 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,7 +14,7 @@ use firmware_client::gateway::{Output, Rules, Session};
 use firmware_client::outbox::Flash;
 use firmware_client::{Client, Device, Level, Outbox, Ram};
 
-const VERSIONS: [&str; 1] = ["0.2"];
+const VERSIONS: [&str; 2] = ["0.2", "0.3"];
 
 const DEVICE: Device = Device {
     name: "press-7",

@@ -4,7 +4,7 @@
 //! them with the program of the checkout, or with the one that `EDGE_BROKER_PROGRAM` names:
 //!
 //! ```text
-//! EDGE_RECORD=0.3 cargo test --workspace --test fast old_data::this_version
+//! EDGE_RECORD=0.4 cargo test --workspace --test fast old_data::this_version
 //! ```
 //!
 //! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
@@ -17,6 +17,7 @@ pub mod gateway;
 mod kafka;
 mod mqtt;
 pub mod pair;
+mod uplinks;
 
 use test_support::mqtt::Hello;
 use test_support::scratch;
@@ -29,6 +30,46 @@ fn a_gateway_of_version_0_2_is_opened_with_all_its_state() {
 #[test]
 fn a_pair_of_version_0_2_meets_again_and_hands_in_its_spool() {
     pair::check(archive::unpack("pair-0.2").path());
+}
+
+#[test]
+fn a_gateway_of_version_0_3_is_opened_with_all_its_state() {
+    gateway::check(archive::unpack("gateway-0.3").path());
+}
+
+#[test]
+fn a_pair_of_version_0_3_meets_again_and_hands_in_its_spool() {
+    pair::check(archive::unpack("pair-0.3").path());
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_3_go_on_after_a_kill() {
+    uplinks::check(archive::unpack("uplinks-0.3").path(), &["gw1"]);
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_3_go_on_from_a_checkpoint() {
+    uplinks::check(archive::unpack("uplinks-0.3").path(), &[uplinks::STOPPED]);
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_3_go_on_from_a_backup() {
+    uplinks::check_backup(archive::unpack("uplinks-0.3").path());
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_3_go_on_in_a_pair() {
+    uplinks::check(archive::unpack("pair-uplinks-0.3").path(), &pair::NAMES);
+}
+
+#[test]
+fn this_version_can_record_uplinks() {
+    for (kind, names) in [("uplinks", &["gw1"][..]), ("pair-uplinks", &pair::NAMES)] {
+        let folder = scratch();
+        uplinks::write(folder.path(), names);
+        archive::keep_if_asked(kind, folder.path());
+        uplinks::check(folder.path(), names);
+    }
 }
 
 #[test]

@@ -8,8 +8,15 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use test_support::gateway::Setup;
+use test_support::gateway::{Setup, program};
 use test_support::{scratch, tools};
+
+/// The backup in the folder of a fixture.
+pub const BACKUP: &str = "gateway.ebk";
+
+/// The configuration in the backup of the gateway that has every kind of state.
+pub const BACKUP_CONFIG: &str =
+    "[site]\nname = \"plant-north\"\n\n[mqtt]\nsession_expiry_s_max = 4294967295\n";
 
 /// The file of a fixture.
 pub fn fixture(name: &str) -> PathBuf {
@@ -38,6 +45,15 @@ pub fn keep_if_asked(kind: &str, folder: &Path) {
     tar.args(["--exclude=*.sock", "--exclude=lock", "--exclude=ballast"]);
     tar.arg("-cJf").arg(archive);
     tools::stdout_of(tar.arg("-C").arg(folder).arg("."));
+}
+
+/// Writes [`BACKUP`] of a gateway that has ended. Its paths are relative, so none is recorded.
+pub fn back_up(folder: &Path, data: &str, config: &str) {
+    std::fs::write(folder.join("edge-broker.toml"), config).unwrap();
+    let mut backup = program();
+    backup.args(["backup", BACKUP, "--data", data]);
+    backup.args(["--config", "edge-broker.toml"]);
+    tools::stdout_of(backup.current_dir(folder));
 }
 
 /// Saves what the writer of a fixture saw, for the test that opens it.

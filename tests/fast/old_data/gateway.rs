@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::archive::{after_a_boot, can_boot, notes, save_notes};
+use super::archive::{BACKUP_CONFIG, after_a_boot, back_up, can_boot, notes, save_notes};
 use super::{accounts, devices, kafka, mqtt};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, SOON};
@@ -83,6 +83,7 @@ pub fn write(folder: &Path) {
     let ledger = gateway.status()["ledger"]["entries"].clone();
     let answers = answers(&gateway, &questions(&gateway));
     gateway.kill9();
+    back_up(folder, "data", BACKUP_CONFIG);
     let notes = json!({ "passwords": passwords, "ledger": ledger, "answers": answers });
     save_notes(folder, &notes);
 }

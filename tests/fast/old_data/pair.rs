@@ -11,7 +11,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, found, members};
 use test_support::mqtt::Hello;
 
-const NAMES: [&str; 2] = ["gw1", "gw2"];
+pub const NAMES: [&str; 2] = ["gw1", "gw2"];
 
 /// Messages in the log of both gateways, and as many in the spool of the second one.
 const SHARED: usize = 20;

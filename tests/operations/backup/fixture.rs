@@ -1,7 +1,7 @@
-//! The backup in `tests/fixtures`, which every later version restores. It is never written again.
+//! The backups in `tests/fixtures`, which every later version restores. None is written again.
 //!
-//! It is a backup of the folder that version 0.2 has left there, so the same clients check it.
-//! A new format records its own with `EDGE_RECORD_FORMAT=2`.
+//! Each is a backup of a gateway's folder there, so the same clients check it. From version 0.3 on,
+//! the archive of that folder has its backup, too.
 
 // These modules also write the fixtures, which is not needed here.
 #![allow(dead_code)]
@@ -18,13 +18,10 @@ mod mqtt;
 use std::fs;
 use std::path::Path;
 
-use test_support::gateway::{ask_on, program};
+use archive::{BACKUP, BACKUP_CONFIG};
+use test_support::gateway::ask_on;
 use test_support::raw_kafka::groups::offsets_of;
 use test_support::recording::Folder;
-use test_support::tools;
-
-const CONFIG: &str =
-    "[site]\nname = \"plant-north\"\n\n[mqtt]\nsession_expiry_s_max = 4294967295\n";
 
 /// Restores a backup of that folder, and uses its state as its clients would.
 fn check(folder: &Path, file: &Path) {
@@ -32,9 +29,9 @@ fn check(folder: &Path, file: &Path) {
     ask_on(&data, &["restore", file.to_str().unwrap()]);
     assert_eq!(
         fs::read_to_string(data.join("backup.toml")).unwrap(),
-        CONFIG
+        BACKUP_CONFIG
     );
-    let setup = archive::after_a_boot(&data).config(CONFIG);
+    let setup = archive::after_a_boot(&data).config(BACKUP_CONFIG);
     let gateway = setup.args(&["--device", "127.0.0.1:0"]).start();
     assert_eq!(gateway.status()["ledger"]["lost"], 0);
     for round in ["checkpoint", "log"] {
@@ -55,27 +52,22 @@ fn a_backup_of_format_1_is_restored() {
 }
 
 #[test]
+fn a_backup_of_version_0_3_is_restored() {
+    let folder = archive::unpack("gateway-0.3");
+    check(folder.path(), &folder.path().join(BACKUP));
+}
+
+#[test]
 fn the_folder_of_an_older_version_is_backed_up_and_stays_as_it_is() {
-    let folder = archive::unpack("gateway-0.2");
-    let (data, file) = (folder.path().join("data"), folder.path().join("gw7.ebk"));
-    fs::write(folder.path().join("edge-broker.toml"), CONFIG).unwrap();
-    let before = Folder::read(&data);
-    let mut backup = program();
-    backup.args([
-        "backup",
-        "gw7.ebk",
-        "--data",
-        "data",
-        "--config",
-        "edge-broker.toml",
-    ]);
-    tools::stdout_of(backup.current_dir(folder.path()));
-    fs::remove_file(data.join("last-backup.json")).unwrap();
-    assert!(Folder::read(&data).by_path() == before.by_path());
-    check(folder.path(), &file);
-    if let Ok(format) = std::env::var("EDGE_RECORD_FORMAT") {
-        let fixture = archive::fixture(&format!("backup-{format}.ebk"));
-        assert!(!fixture.exists(), "a fixture is never written again");
-        fs::copy(file, fixture).unwrap();
+    for fixture in ["gateway-0.2", "gateway-0.3"] {
+        let folder = archive::unpack(fixture);
+        let data = folder.path().join("data");
+        let note = data.join("last-backup.json");
+        let _ = fs::remove_file(&note);
+        let before = Folder::read(&data);
+        archive::back_up(folder.path(), "data", BACKUP_CONFIG);
+        fs::remove_file(note).unwrap();
+        assert!(Folder::read(&data).by_path() == before.by_path());
+        check(folder.path(), &folder.path().join(BACKUP));
     }
 }
