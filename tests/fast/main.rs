@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod accounts;
+mod age;
 mod bridge;
 mod central_commands;
 mod clients;

@@ -16,6 +16,7 @@ mod frame_builder;
 mod membership;
 mod proposer;
 mod retention;
+mod site_clock;
 mod spans;
 mod submissions;
 mod topics;
@@ -46,8 +47,6 @@ use crate::model::{Applied, Control, State, Writer, Written};
 pub struct Leader<T> {
     /// An entry of its own term is applied, so it knows all that earlier leaders wrote.
     is_ready: bool,
-    /// The next frame is the first one of this leader.
-    resumes: bool,
     submissions: Submissions,
     coordination: CoordinatorState<T>,
     controls: VecDeque<PendingControl<T>>,
@@ -78,7 +77,6 @@ impl<T> Leader<T> {
     pub fn new() -> Self {
         Leader {
             is_ready: false,
-            resumes: false,
             submissions: Submissions::default(),
             coordination: CoordinatorState::default(),
             controls: VecDeque::new(),
@@ -94,10 +92,10 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Takes appends from now on. `resumes` says that another gateway may have led before.
-    pub fn begin(&mut self, resumes: bool, state: &State) {
+    /// Takes appends from now on.
+    pub fn begin(&mut self, state: &State) {
         self.spans = OpenSpans::of(state);
-        (self.is_ready, self.resumes) = (true, resumes);
+        self.is_ready = true;
     }
 
     /// Ends the leadership. Decisions of the coordinator may or may not be in the next leader's

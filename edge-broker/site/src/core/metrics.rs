@@ -138,7 +138,7 @@ impl<T> SiteCore<T> {
     /// A moment of the site's time, by the wall clock as it is now. Once a clock was ahead, the
     /// site's time stays ahead, and what it dates would lie in the future.
     pub fn wall_ms_of(&self, now: Now, site_time_ms: i64) -> i64 {
-        now.wall_ms - (self.proposer.site_time_ms(now) - site_time_ms)
+        now.wall_ms - (self.proposer.site_time_ms(now, &self.replica) - site_time_ms)
     }
 
     /// Bytes of the store that must stay, by its last report.

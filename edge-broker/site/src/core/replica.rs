@@ -30,10 +30,14 @@ pub struct Replica {
     /// The reason for which no more entries are applied.
     pub halted: Option<ApplyError>,
     pub stopping: bool,
+    /// The time since boot at which this process started.
+    started_ms: u64,
+    /// The time since boot at which this process applied the newest frame, or else started.
+    frame_seen_ms: u64,
 }
 
 impl Replica {
-    pub fn new(mut config: CoreConfig, recovery: &Recovery, mut state: State) -> Replica {
+    pub fn new(mut config: CoreConfig, recovery: &Recovery, mut state: State, now: Now) -> Replica {
         if state.voters.is_empty() && !config.voters.is_empty() {
             state.voters.clone_from(&config.voters);
             state.voters.sort_unstable();
@@ -50,6 +54,8 @@ impl Replica {
             state,
             halted: None,
             stopping: false,
+            started_ms: now.mono_ms,
+            frame_seen_ms: now.mono_ms,
         }
     }
 
@@ -89,13 +95,24 @@ impl Replica {
         self.state.delivery(tp, self.config.site.forwarding)
     }
 
-    /// This moment by the clock of this gateway's boot.
+    /// A frame has just been applied.
+    pub fn note_frame(&mut self, now: Now) {
+        self.frame_seen_ms = now.mono_ms;
+    }
+
+    /// How long this process has been running without a frame.
+    pub fn idle_ms(&self, now: Now) -> u64 {
+        now.mono_ms.saturating_sub(self.frame_seen_ms)
+    }
+
+    /// How long this process had been running when it saw the newest frame.
+    pub fn logged_run_ms(&self) -> u64 {
+        self.frame_seen_ms.saturating_sub(self.started_ms)
+    }
+
+    /// The present, for questions about ages. It does not depend on who wrote the newest frame.
     pub fn moment(&self, now: Now) -> Moment {
-        Moment {
-            store_id: self.store_id,
-            boot_id: self.config.boot_id,
-            boot_ms: now.mono_ms,
-        }
+        self.state.ages.moment_after(self.idle_ms(now))
     }
 
     /// The name of a gateway, for people.

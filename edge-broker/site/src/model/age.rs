@@ -1,18 +1,20 @@
 //! How old frames are: running time, which no wall clock can change.
 //!
-//! Running time is what passed while the site's gateways were up: milliseconds since boot, summed
-//! over boots. Apply counts it from the frames' headers, so all gateways agree:
+//! Running time is what passed while a gateway of the site was running. Apply counts it from the
+//! frames, so all gateways agree. A term of Raft has one leader, and ends with its process. So the
+//! time between two frames of a term is the difference of their moments. Between two terms only
+//! that time counts which the new leader says that it has been running since it saw a frame:
 //!
 //! ```text
-//! boot 1 of gateway A   ├──── 500 ────┤ 900     frames 1, 2     ran 500 (first frame: 0), +400
-//! power off             ┆ three weeks           nobody knows    +0
-//! boot 2 of gateway A      ├── 200               frame 3         +200: up since, at least
-//! gateway B leads          ├──────── 70_000      frame 4         +300, as B says: it saw frame 3
-//! … a second later         ├──────── 71_000      frame 5         +1000
+//! term 4, gateway A    ├─ 500 ─── 900 ┤          frames 1, 2    0 (the first frame), +400
+//! stopped, or off      ┆ three weeks                            +0
+//! term 5, gateway A        ├─ 200 ┤              frame 3        +200, as A says: it started then
+//! term 6, gateway B        ├────────── 70_000    frame 4        +300, as B says: it saw frame 3
+//! … a second later         ├────────── 71_000    frame 5        +1000
 //! ```
-//! So nothing looks older than it is, whatever clocks show and clients stamp; time without power
-//! makes nothing older. By the wall clock, half a second of a wrong year was enough to drop records
-//! that central lacked.
+//! So nothing looks older than it is, whatever clocks show, clients stamp, or machines count as
+//! their uptime. By the wall clock, half a second of a wrong year would be enough to drop records
+//! that central lacks.
 //!
 //! Frames are committed in the order in which they were written (raft's), so the index of a frame
 //! is enough to ask for its age.
@@ -32,9 +34,6 @@ const PRECISION_MS: u64 = 1 << 15;
 
 /// The rungs are thinned out once in so many frames.
 const THINNING_FRAMES: u64 = 1024;
-
-/// Leaders remembered beside the last one.
-const OTHERS_MAX: usize = 8;
 
 /// A moment on a gateway's own clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,28 +70,36 @@ pub struct Ages {
     /// The newest frame.
     index: u64,
     ran_ms: u64,
+    /// Its moment, or the default once its term is over.
     at: Moment,
-    /// The last moments of other leaders, and the running time then.
-    #[serde(skip)]
-    pub(crate) others: Vec<(Moment, u64)>,
     /// Older ones, the further apart the older they are.
     rungs: Vec<Rung>,
 }
 
 impl Ages {
-    /// Running time at a moment after everything applied.
+    /// Running time at a moment after everything applied. Only a moment on the clock of the newest
+    /// frame can be compared with it.
     pub fn ran_ms(&self, at: Moment) -> u64 {
-        let newest = (self.at, self.ran_ms);
-        let known = self.others.iter().chain([&newest]);
-        let passed = known.filter_map(|(known, ran_ms)| {
-            let passed_ms = match at.boot_id == known.boot_id {
-                true => at.boot_ms.saturating_sub(known.boot_ms),
-                false if at.store_id == known.store_id => at.boot_ms,
-                false => return None,
-            };
-            Some(ran_ms.saturating_add(passed_ms))
-        });
-        passed.fold(self.ran_ms, u64::max)
+        let is_same_clock = (at.store_id, at.boot_id) == (self.at.store_id, self.at.boot_id);
+        let passed_ms = match is_same_clock {
+            true => at.boot_ms.saturating_sub(self.at.boot_ms),
+            false => 0,
+        };
+        self.ran_ms.saturating_add(passed_ms)
+    }
+
+    /// The moment that lies so long after the newest frame, on that frame's clock.
+    pub(crate) fn moment_after(&self, idle_ms: u64) -> Moment {
+        Moment {
+            boot_ms: self.at.boot_ms.saturating_add(idle_ms),
+            ..self.at
+        }
+    }
+
+    /// The term of the newest frame is over. Its machine may have been up for weeks since then,
+    /// with no gateway running.
+    pub(crate) fn end_term(&mut self) {
+        self.at = Moment::default();
     }
 
     /// Running time at the newest frame.
@@ -117,13 +124,6 @@ impl Ages {
                 self.thin_out();
             }
         }
-        if self.index > 0 && at.store_id != self.at.store_id {
-            let is_other = |(known, _): &(Moment, u64)| known.store_id != at.store_id;
-            self.others.retain(is_other);
-            self.others.push((self.at, self.ran_ms));
-            let beyond = self.others.len().saturating_sub(OTHERS_MAX);
-            self.others.drain(..beyond);
-        }
         (self.index, self.ran_ms, self.at) = (index, ran_ms, at);
     }
 
@@ -139,11 +139,6 @@ impl Ages {
             next_period != rung.ran_ms >> shift || Some(*rung) == oldest
         });
         self.rungs.reverse();
-    }
-
-    /// Whether the newest frame is of this gateway. Another one's clock counts from its next frame.
-    pub(crate) fn follows(&self, store_id: u64) -> bool {
-        self.at.store_id == store_id
     }
 
     /// The newest frame that is surely older than `age_ms` at a moment.

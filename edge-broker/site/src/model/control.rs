@@ -163,9 +163,9 @@ pub enum Control {
         /// When the leader proposed it, by the leader's clock.
         at: Moment,
     },
-    /// The first frame of another leader.
+    /// The first frame of a term.
     Resumed {
-        /// Milliseconds since it saw the frame before.
+        /// Milliseconds that its leader has been running since it saw the frame before.
         idle_ms: u64,
     },
     /// Parts of a proposal that its frame does not have.

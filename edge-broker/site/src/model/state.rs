@@ -204,6 +204,9 @@ impl State {
             let frame = Frame::decode(data.clone()).map_err(ApplyError::Frame)?;
             found = Some((frame.header(), decode_items(&frame)?));
         }
+        if term != self.applied_term {
+            self.ages.end_term();
+        }
         (self.applied_index, self.applied_term) = (index, term);
         let mut applied = Applied::default();
         match found {

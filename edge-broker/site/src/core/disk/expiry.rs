@@ -3,7 +3,7 @@
 use super::Disk;
 use crate::core::Replica;
 use crate::core::retention::{Expired, Plan, expiry};
-use crate::model::Now;
+use crate::model::{Now, State};
 
 /// Starts move by expiry at most once in this time, because each move may cost a sync.
 const PAUSE_MS: u64 = 20_000;
@@ -11,7 +11,7 @@ const PAUSE_MS: u64 = 20_000;
 /// With a shorter retention the leader looks more often, but not more often than this.
 const CHECK_MS: u64 = 500;
 
-/// Running time is only stored with frames, and a power cut loses the time since the last one. So a
+/// Running time is only stored with frames, and a restart loses the time since the last one. So a
 /// log that waits for time to pass gets a frame at least this often.
 const IDLE_MS_MAX: u64 = 3_600_000;
 
@@ -53,15 +53,22 @@ impl Disk {
         planned
     }
 
-    /// Whether the leader has to write a frame, so that records age. It saw none for `idle_ms`.
-    pub fn is_idle_too_long(&self, idle_ms: u64, replica: &Replica) -> bool {
+    /// Whether the leader has to write a frame, so that ages survive a restart. It does so more
+    /// often after its start, because a gateway may never run for an hour. Then at least half of
+    /// each run counts.
+    pub fn is_idle_too_long(&self, now: Now, replica: &Replica) -> bool {
         let state = &replica.state;
-        let idle_ms_max = match state.ages.follows(replica.store_id) {
-            true => IDLE_MS_MAX,
-            false => PAUSE_MS,
-        };
         let has_dead = |slice| super::sweep::has_dead_records(slice, state);
-        idle_ms >= idle_ms_max
-            && (expiry::expiring(state).next().is_some() || self.usage.slices.iter().any(has_dead))
+        replica.idle_ms(now) >= replica.logged_run_ms().clamp(PAUSE_MS, IDLE_MS_MAX)
+            && (expires_by_age(state) || self.usage.slices.iter().any(has_dead))
     }
+}
+
+/// Whether the state has records, sessions, groups or transactional ids that can expire.
+fn expires_by_age(state: &State) -> bool {
+    let mut sessions = state.clients.iter();
+    expiry::expiring(state).next().is_some()
+        || sessions.any(|(_, session)| session.away_since.is_some())
+        || !state.coordinated.groups.is_empty()
+        || !state.coordinated.transactions.is_empty()
 }

@@ -37,7 +37,7 @@ impl<T> SiteCore<T> {
         };
         self.disk.note_log_bytes(entry.data.len());
         if !entry.data.is_empty() {
-            self.proposer.note_frame(now);
+            self.replica.note_frame(now);
         }
         let (replica, out) = (&self.replica, &mut self.out);
         self.consensus.note_applied(&applied, line, replica, out);
@@ -45,7 +45,7 @@ impl<T> SiteCore<T> {
         let last_append = self.complete(now, &applied);
         self.out
             .show(self.replica.store_id, entry, applied, last_append);
-        self.lead_if_ready();
+        self.lead_if_ready(now);
         if let Some(leader) = &mut self.leader {
             leader.declare_cursors(&self.replica);
         }
@@ -88,14 +88,14 @@ impl<T> SiteCore<T> {
     }
 
     /// Appends are taken only once an entry of the leader's own term is applied.
-    fn lead_if_ready(&mut self) {
+    fn lead_if_ready(&mut self, now: Now) {
         let (leads, replica, consensus) = (self.leads(), &self.replica, &mut self.consensus);
         let term = consensus.term();
         let is_due = !leads && consensus.is_elected() && replica.state.applied_term == term;
         // Applying the news leads back here.
-        if is_due && !self.proposer.announce_news(replica, consensus) {
+        if is_due && !self.proposer.announce_news(now, replica, consensus) {
             let leader = self.leader.get_or_insert_with(Leader::new);
-            leader.begin(!consensus.is_alone(replica), &replica.state);
+            leader.begin(&replica.state);
             self.appender
                 .uncommitted_mut()
                 .turn_to(Some((replica.store_id, term)));
@@ -115,7 +115,8 @@ impl<T> SiteCore<T> {
         let level = level.min(self.replica.config.site.level);
         if self.leads() && level > self.replica.state.level {
             let (entries, consensus) = ([Control::Level { level }], &mut self.consensus);
-            self.proposer.announce(&entries, &self.replica, consensus);
+            self.proposer
+                .announce(now, &entries, &self.replica, consensus);
             self.advance(now);
         }
     }

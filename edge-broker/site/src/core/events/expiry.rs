@@ -34,13 +34,11 @@ impl<T> SiteCore<T> {
         if self.consensus.leader().is_none() || replica.halted.is_some() || replica.stopping {
             return;
         }
-        let idle_ms = self.proposer.idle_ms(now);
+        let idle_ms = replica.idle_ms(now);
         let index = self.consensus.index_at_all(replica);
         disk.continue_sweep(now, index, replica, &mut self.out);
         let closes = disk.begin_sweep(now, idle_ms, index, replica);
-        if (closes || leads && disk.is_idle_too_long(idle_ms, replica))
-            && !self.appender.has_notes()
-        {
+        if (closes || leads && disk.is_idle_too_long(now, replica)) && !self.appender.has_notes() {
             // This entry changes nothing, and every version reads it.
             let (starts, loss) = (Vec::new(), None);
             let nothing = Control::StartsMoved { starts, loss };

@@ -141,7 +141,7 @@ impl<T> SiteCore<T> {
             return;
         };
         let entries = consensus.entries_of_one_alone(&others, replica);
-        if consensus.is_elected() && self.proposer.announce(&entries, replica, consensus) {
+        if consensus.is_elected() && self.proposer.announce(now, &entries, replica, consensus) {
             consensus.set_by_hand(false);
         }
         self.advance(now);

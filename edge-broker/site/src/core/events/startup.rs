@@ -49,14 +49,14 @@ impl<T> SiteCore<T> {
         let last = recovery.last_index.max(state.applied_index);
         let proven = recovery.proven_index.clamp(state.applied_index, last);
         let next = (state.applied_index + 1).max(recovery.first_index);
-        let replica = Replica::new(config, &recovery, state);
+        let replica = Replica::new(config, &recovery, state, now);
         let mut core = SiteCore {
             disk: Disk::new(now, proven, saved.map_or(0, |c| c.data.len()), &replica),
             consensus: Consensus::new(replica.store_id),
             appender: Appender::new(replica.boot_count),
             rpc: Rpc::new(now, replica.boot_count),
             leader: None,
-            proposer: Proposer::new(now, replica.state.site_time_ms),
+            proposer: Proposer::new(),
             ids: TopicIds::new(replica.config.seed),
             kafka_memory: KafkaMemory::default(),
             reported: ReportedProgress::default(),

@@ -82,11 +82,12 @@ impl<T> Leader<T> {
         if is_own && entries.clone().next().is_none() && draft.is_empty() {
             return Proposed::Nothing(left_out);
         }
-        let about = self.about(now, proposal, left_out, replica, proposer);
-        let entries = entries.chain(&draft.changes).chain(&about);
+        let left_out = (!left_out.is_empty()).then_some(Control::LeftOut { parts: left_out });
+        let entries = entries.chain(&draft.changes).chain(&left_out);
         let entries = entries.filter(|entry| entry.level() <= replica.state.level);
-        let data = proposer.encode(now, proposal, entries, &draft.batches, consensus);
-        let Some(frame) = proposer.propose_tracked(data, consensus) else {
+        let batches = &draft.batches;
+        let Some(frame) = proposer.propose(now, proposal, entries, batches, replica, consensus)
+        else {
             self.controls.extend(controls);
             return Proposed::Refused;
         };
@@ -117,30 +118,11 @@ impl<T> Leader<T> {
         let fill = |draft: &mut BatchAccumulator| draft.take(&request, &Omitted::default(), spot);
         let (draft, ()) = proposer.accumulate(fill, replica, consensus);
         let proposal = replica.empty_proposal(0, now.mono_ms);
-        let about = self.about(now, &proposal, Vec::new(), replica, proposer);
-        let entries = entries.iter().chain(&about);
-        let data = proposer.encode(now, &proposal, entries, &draft.batches, consensus);
-        let (index, _) = proposer.propose_tracked(data, consensus)?;
+        let batches = &draft.batches;
+        let (index, _) =
+            proposer.propose(now, &proposal, entries.iter(), batches, replica, consensus)?;
         self.note_proposed(index, draft, replica, proposer, out);
         Some(index)
-    }
-
-    /// The leader's own words about the frame of a proposal.
-    fn about(
-        &self,
-        now: Now,
-        proposal: &Proposal,
-        left_out: Vec<LeftOut>,
-        replica: &Replica,
-        proposer: &Proposer<T>,
-    ) -> Vec<Control> {
-        let at = replica.moment(now);
-        let handed_in = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
-        let resumed = self.resumes.then(|| Control::Resumed {
-            idle_ms: proposer.idle_ms(now),
-        });
-        let parts = (!left_out.is_empty()).then_some(Control::LeftOut { parts: left_out });
-        [handed_in, resumed, parts].into_iter().flatten().collect()
     }
 
     /// Puts a proposal's records into batches, but for some.
@@ -223,7 +205,6 @@ impl<T> Leader<T> {
         let records = draft.batches.iter().map(|(_, batch)| batch.record_count());
         let payload_bytes = self.payload_of_clients(&draft, replica);
         proposer.count_records(records.map(u64::from).sum(), payload_bytes);
-        self.resumes = false;
         out.touch(draft.ends.keys().copied());
         self.note_steps(index, &draft.changes);
         self.spans.note(index, &draft.batches);

@@ -9,6 +9,7 @@ use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader, TopicId, TopicPartition};
 use kafka_wire::{BatchBuilder, RecordBatch};
 
 use super::batch_accumulator::BatchAccumulator;
+use super::site_clock::{FrameTime, SiteClock};
 use crate::core::rpc::{Asker, TopicOutcome};
 use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
@@ -22,8 +23,6 @@ pub struct Proposer<T> {
     /// Buffers of earlier frames, to be used again.
     builders: Vec<BatchBuilder>,
     site_clock: SiteClock,
-    /// When the last frame was applied here.
-    frame_seen_ms: u64,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
     announced: bool,
@@ -37,36 +36,13 @@ struct Inflight<T> {
     topics: Vec<(Asker<T>, TopicId)>,
 }
 
-/// Site time: the wall clock, but it never goes back and never stands still.
-struct SiteClock {
-    site_ms: i64,
-    mono_ms: u64,
-}
-
-impl SiteClock {
-    fn peek(&self, now: Now) -> i64 {
-        let elapsed = now.mono_ms.saturating_sub(self.mono_ms);
-        self.site_ms
-            .saturating_add_unsigned(elapsed)
-            .max(now.wall_ms)
-    }
-
-    fn advance(&mut self, now: Now) -> i64 {
-        self.site_ms = self.peek(now);
-        self.mono_ms = self.mono_ms.max(now.mono_ms);
-        self.site_ms
-    }
-}
-
 impl<T> Proposer<T> {
-    pub fn new(now: Now, site_ms: i64) -> Self {
-        let mono_ms = now.mono_ms;
+    pub fn new() -> Self {
         Proposer {
             inflight: BTreeMap::new(),
             inflight_bytes: 0,
             builders: Vec::new(),
-            site_clock: SiteClock { site_ms, mono_ms },
-            frame_seen_ms: mono_ms,
+            site_clock: SiteClock::default(),
             lost: Vec::new(),
             announced: false,
             counters: Counters::default(),
@@ -92,16 +68,8 @@ impl<T> Proposer<T> {
         fits && !consensus.is_transferring()
     }
 
-    pub fn site_time_ms(&self, now: Now) -> i64 {
-        self.site_clock.peek(now)
-    }
-
-    pub fn note_frame(&mut self, now: Now) {
-        self.frame_seen_ms = now.mono_ms;
-    }
-
-    pub fn idle_ms(&self, now: Now) -> u64 {
-        now.mono_ms.saturating_sub(self.frame_seen_ms)
+    pub fn site_time_ms(&self, now: Now, replica: &Replica) -> i64 {
+        self.site_clock.site_ms(now, replica)
     }
 
     /// The counters of records. Those of writes are the disk's.
@@ -130,43 +98,23 @@ impl<T> Proposer<T> {
         (draft, filled)
     }
 
-    pub(super) fn encode<'c>(
+    /// Hands a frame to Raft and follows it. Returns its index and term if Raft took it.
+    pub(super) fn propose<'c>(
         &mut self,
         now: Now,
         proposal: &Proposal,
         entries: impl Iterator<Item = &'c Control>,
         batches: &[(TopicPartition, RecordBatch)],
-        consensus: &Consensus,
-    ) -> Bytes {
-        let header = FrameHeader {
-            level: FRAME_LEVEL,
-            proposer_term: consensus.term(),
-            store_id: proposal.store_id,
-            first_intake: proposal.number,
-            site_time_ms: self.site_clock.advance(now),
-            boot_id: proposal.boot_id,
-            boot_ms: proposal.boot_ms,
-        };
-        let bytes = batches
-            .iter()
-            .map(|(_, batch)| batch.bytes().len() + 32)
-            .sum::<usize>();
-        let mut frame = FrameBuilder::with_capacity(&header, bytes + 64);
-        entries.for_each(|entry| frame.push_control(&entry.encode()));
-        for (tp, batch) in batches {
-            frame.push_batch(*tp, batch.bytes());
-        }
-        frame.finish()
-    }
-
-    /// Hands a frame to Raft and follows it. Returns its index and term if Raft took it.
-    pub(super) fn propose_tracked(
-        &mut self,
-        data: Bytes,
+        replica: &Replica,
         consensus: &mut Consensus,
     ) -> Option<(u64, u64)> {
+        let time = self
+            .site_clock
+            .time_of_frame(now, consensus.term(), replica);
+        let data = encode(&time, proposal, entries, batches);
         let (frame_bytes, topics) = (data.len(), Vec::new());
         let at = consensus.propose_to_raft(data)?;
+        self.site_clock.note_proposed(&time);
         self.inflight_bytes += frame_bytes;
         let frame = Inflight {
             frame_bytes,
@@ -242,17 +190,21 @@ impl<T> Proposer<T> {
     /// Proposes a frame of these entries alone. False if raft did not take it.
     pub fn announce(
         &mut self,
+        now: Now,
         entries: &[Control],
         replica: &Replica,
         consensus: &mut Consensus,
     ) -> bool {
-        let now = Now {
-            mono_ms: self.site_clock.mono_ms,
-            wall_ms: self.site_clock.site_ms,
-        };
         let proposal = replica.empty_proposal(0, now.mono_ms);
-        let data = self.encode(now, &proposal, entries.iter(), &[], consensus);
-        consensus.propose_to_raft(data).is_some()
+        let time = self
+            .site_clock
+            .time_of_frame(now, consensus.term(), replica);
+        let data = encode(&time, &proposal, entries.iter(), &[]);
+        let is_taken = consensus.propose_to_raft(data).is_some();
+        if is_taken {
+            self.site_clock.note_proposed(&time);
+        }
+        is_taken
     }
 
     /// These records go into the ledger with the store's new id.
@@ -262,13 +214,18 @@ impl<T> Proposer<T> {
 
     /// A gateway alone announces a new id or level before any append. Returns whether that is still
     /// to be applied.
-    pub fn announce_news(&mut self, replica: &Replica, consensus: &mut Consensus) -> bool {
+    pub fn announce_news(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        consensus: &mut Consensus,
+    ) -> bool {
         // Another gateway of the site may not read what is new.
         let is_behind = !consensus.has_peers() && replica.state.level < replica.config.site.level;
         let has_news = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
         if has_news && !std::mem::replace(&mut self.announced, true) {
             let news = self.news(replica, consensus);
-            self.announce(&news, replica, consensus);
+            self.announce(now, &news, replica, consensus);
         }
         has_news
     }
@@ -288,6 +245,33 @@ impl<T> Proposer<T> {
         }
         news
     }
+}
+
+fn encode<'c>(
+    time: &FrameTime,
+    proposal: &Proposal,
+    entries: impl Iterator<Item = &'c Control>,
+    batches: &[(TopicPartition, RecordBatch)],
+) -> Bytes {
+    let header = FrameHeader {
+        level: FRAME_LEVEL,
+        proposer_term: time.term,
+        store_id: proposal.store_id,
+        first_intake: proposal.number,
+        site_time_ms: time.site_ms,
+        boot_id: proposal.boot_id,
+        boot_ms: proposal.boot_ms,
+    };
+    let bytes = batches.iter().map(|(_, batch)| batch.bytes().len() + 32);
+    let mut frame = FrameBuilder::with_capacity(&header, bytes.sum::<usize>() + 64);
+    for entry in time.entries(proposal) {
+        frame.push_control(&entry.encode());
+    }
+    entries.for_each(|entry| frame.push_control(&entry.encode()));
+    for (tp, batch) in batches {
+        frame.push_batch(*tp, batch.bytes());
+    }
+    frame.finish()
 }
 
 /// The outcome of an operation whose control entry is applied.

@@ -13,51 +13,30 @@ fn at(store_id: u64, boot_id: u64, boot_ms: u64) -> Moment {
 }
 
 #[test]
-fn within_a_boot_age_is_what_passed_also_over_processes() {
+fn within_a_term_age_is_what_passed() {
     let mut ages = Ages::default();
     ages.note(1, at(7, 1, 5_000), 0);
     ages.note(2, at(7, 1, 9_000), 0);
-    // The process was down for an hour, the machine was not.
     ages.note(3, at(7, 1, 9_000 + HOUR_MS), 0);
     let now = at(7, 1, 10_000 + HOUR_MS);
     let found = [1, 2, 3].map(|index| ages.age_ms(index, now));
     assert_eq!(found, [HOUR_MS + 5_000, HOUR_MS + 1_000, 1_000]);
+    assert_eq!(ages.moment_after(1_000), now);
 }
 
 #[test]
-fn without_power_nothing_gets_older() {
-    let mut ages = Ages::default();
-    ages.note(1, at(7, 1, 5_000), 0);
-    let now = at(7, 2, 300);
-    assert_eq!(ages.age_ms(1, now), 300, "up since then, at least");
-    ages.note(2, now, 0);
-    assert_eq!(ages.age_ms(1, at(7, 2, 400)), 400);
-    assert_eq!(ages.age_ms(2, at(7, 2, 400)), 100);
-}
-
-#[test]
-fn the_first_frame_of_another_gateway_makes_nothing_older() {
-    let mut ages = Ages::default();
-    ages.note(1, at(7, 1, 5_000), 0);
-    ages.note(2, at(8, 2, 1_000 * HOUR_MS), 0);
-    assert_eq!(ages.age_ms(1, at(8, 2, 1_000 * HOUR_MS + 10)), 10);
-    ages.note(3, at(7, 1, 9_000), 0);
-    assert_eq!(ages.age_ms(1, at(7, 1, 9_020)), 4_020);
-}
-
-#[test]
-fn frames_of_three_gateways_in_turn_get_as_old_as_those_of_one() {
-    let mut ages = Ages::default();
-    for frame in 0..6_000 {
-        let (store_id, passed_ms) = (7 + frame % 3, frame * 100);
-        ages.note(
-            frame + 1,
-            at(store_id, store_id, 1_000_000 * store_id + passed_ms),
-            0,
-        );
+fn between_terms_only_the_word_of_the_new_leader_counts() {
+    let weeks_ms = 1_000 * HOUR_MS;
+    // The same boot, another boot of the same machine, and another gateway.
+    for next in [at(7, 1, weeks_ms), at(7, 2, weeks_ms), at(8, 2, weeks_ms)] {
+        let mut ages = Ages::default();
+        ages.note(1, at(7, 1, 5_000), 0);
+        ages.end_term();
+        assert_eq!(ages.age_ms(1, next), 0);
+        assert_eq!(ages.age_ms(1, ages.moment_after(250)), 250);
+        ages.note(2, next, 300);
+        assert_eq!(ages.age_ms(1, ages.moment_after(100)), 400);
     }
-    let age_ms = ages.age_ms(1, at(7, 7, 7_000_000 + 600_000));
-    assert!((599_000..=600_000).contains(&age_ms), "{age_ms}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::ser::{Serialize, SerializeTuple, Serializer};
 
 use super::State;
+use crate::model::age::Moment;
 use crate::model::control::Level;
 
 /// Version byte in front of a checkpoint's state.
@@ -17,6 +18,9 @@ pub(super) const VERSION: u8 = 1;
 type OfClients = (Vec<u64>, BTreeMap<u64, u64>);
 /// The same for devices.
 type OfDevices = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
+
+/// Versions up to 0.3 keep the last moments of earlier leaders in this place.
+type Unused = Vec<(Moment, u64)>;
 
 /// The next part of the stored form.
 fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
@@ -53,7 +57,7 @@ impl Serialize for Parts<'_> {
         }
         if state.level >= Level::FOURTH {
             let gateways = (clients.gateways(), state.sessions.gateways());
-            out.serialize_element(&(&state.members, &ages.others, gateways))?;
+            out.serialize_element(&(&state.members, Unused::new(), gateways))?;
         }
         if state.level >= Level::FIFTH {
             out.serialize_element(&state.members.reached)?;
@@ -105,7 +109,7 @@ impl State {
         state.sessions = take_later(&mut rest)?;
         state.clients = take_later(&mut rest)?;
         state.members = take_later(&mut rest)?;
-        state.ages.others = take_later(&mut rest)?;
+        take_later::<Unused>(&mut rest)?;
         let ((gateways, marks), of_devices): (OfClients, OfDevices) = take_later(&mut rest)?;
         state.members.reached = take_later(&mut rest)?;
         let given: Vec<BTreeMap<String, String>>;

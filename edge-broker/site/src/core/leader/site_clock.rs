@@ -1,0 +1,79 @@
+//! The time of each frame that this gateway proposes: its site time, and what ages are counted by.
+//!
+//! Site time is the leader's wall clock, but it never stands still, and a gateway that boots in
+//! 1970 goes on from the log.
+
+use crate::core::Replica;
+use crate::model::age::Moment;
+use crate::model::{Control, Level, Now, Proposal};
+
+/// The clock of this gateway's frames.
+#[derive(Default)]
+pub(super) struct SiteClock {
+    /// The last frame that Raft took from this gateway, if it knew all frames before it.
+    last: Option<FrameTime>,
+}
+
+/// When a frame is proposed.
+#[derive(Clone, Copy)]
+pub(super) struct FrameTime {
+    pub term: u64,
+    pub site_ms: i64,
+    at: Moment,
+    /// The running time since the frame before, if that is of another term.
+    idle_ms: u64,
+    /// The leader has applied all frames of earlier terms.
+    is_ready: bool,
+    level: Level,
+}
+
+impl SiteClock {
+    /// The site time now. A leader's own frames in flight are ahead of the state.
+    pub fn site_ms(&self, now: Now, replica: &Replica) -> i64 {
+        let (known_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
+            Some(last) => (last.site_ms, now.mono_ms.saturating_sub(last.at.boot_ms)),
+            None => (replica.state.site_time_ms, replica.idle_ms(now)),
+        };
+        known_ms.saturating_add_unsigned(passed_ms).max(now.wall_ms)
+    }
+
+    /// The time of a frame that is proposed now.
+    pub fn time_of_frame(&self, now: Now, term: u64, replica: &Replica) -> FrameTime {
+        // A gateway of a pair that goes on alone says so before it has applied the last frames of
+        // the other one. It cannot tell yet what time these have, or how long ago they came.
+        let is_ready = replica.state.applied_term == term;
+        let resumes = is_ready && self.last_in(term).is_none();
+        FrameTime {
+            term,
+            site_ms: if is_ready {
+                self.site_ms(now, replica)
+            } else {
+                0
+            },
+            at: replica.empty_proposal(0, now.mono_ms).cut_at(),
+            idle_ms: if resumes { replica.idle_ms(now) } else { 0 },
+            is_ready,
+            level: replica.state.level,
+        }
+    }
+
+    /// Raft has taken the frame of this time.
+    pub fn note_proposed(&mut self, time: &FrameTime) {
+        self.last = time.is_ready.then_some(*time);
+    }
+
+    fn last_in(&self, term: u64) -> Option<&FrameTime> {
+        self.last.as_ref().filter(|last| last.term == term)
+    }
+}
+
+impl FrameTime {
+    /// The entries that tell this time in the frame of a proposal. They come first in it.
+    pub fn entries(&self, proposal: &Proposal) -> impl Iterator<Item = Control> {
+        let FrameTime { at, idle_ms, .. } = *self;
+        let handed_in = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
+        let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
+        let entries = [handed_in, resumed].into_iter().flatten();
+        entries.filter(|entry| entry.level() <= self.level)
+    }
+}
