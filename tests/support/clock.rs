@@ -65,6 +65,13 @@ impl Clocks {
         self.write();
     }
 
+    /// Begins so long ago, so that the date is the real one again when that time has passed. Its
+    /// gateway must not run yet.
+    pub fn begin_earlier(&self, time: Duration) {
+        self.skipped_ms.fetch_sub(millis(time), SeqCst);
+        self.write();
+    }
+
     /// Boots the machine anew after this time without power. Its gateway must have ended.
     pub fn reboot_after(&self, off: Duration) {
         self.skipped_ms.fetch_add(millis(off), SeqCst);
