@@ -17,6 +17,7 @@
 //! | was never set, but a later boot knows the time | the latest possible, as for boot 1 above |
 //! | was ahead, and was set back in the same boot | the stored one less the leap |
 //! | was ahead, and the next boot begins over an hour before its end | the latest possible |
+//! | was behind, and a confirmed date has replaced it in the same boot | the right one |
 //! | was never corrected | the stored one; nothing is guessed |
 //!
 //! The log of the gateway keeps the stored stamps. A stamp that this clock cannot have made is a
@@ -26,11 +27,14 @@
 //! it: records stamped 16:50 are of 13:50. A boot that ended at 17:00 was ahead as well where the
 //! next one begins at 14:00. Without internet no time service ever confirms a clock: there a date
 //! set by hand counts as much as the one before. A clock that leaps forward from a possible date
-//! proves nothing: the machine may have slept. Such stamps are left alone.
+//! proves nothing: the machine may have slept. Such stamps are left alone, unless the gateway
+//! **refutes** that clock, with a stretch of no length in which it counts as unset.
 //!
 //! Pure. Told by control entries and frame headers, so every gateway of a site agrees. A gateway
 //! whose clock is right says so once in each boot. Its spans are noted when a stretch ends, and
 //! only where records wait for central.
+
+mod bounds;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,14 +53,8 @@ const SLACK_MS: i64 = 60_000;
 /// is the next boot that is behind.
 const SAVED_MS: i64 = 3_600_000;
 
-/// Boots remembered; beyond it the oldest is forgotten with its spans, which stay as stamped.
-const BOOTS_MAX: usize = 64;
-
-/// Stretches of one boot; beyond it the newest takes over.
-const STRETCHES_MAX: usize = 32;
-
-/// Spans of one partition; beyond it the oldest is forgotten.
-const SPANS_MAX: usize = 64;
+/// In the place of a stretch's number, this stands for all stretches of a boot.
+const ALL_STRETCHES: u32 = u32::MAX;
 
 /// How far the wall clock can be believed. The order is the stored form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -96,8 +94,12 @@ struct Boot {
 impl Stretch {
     /// Neither leapt the clock, nor is it believed more or less.
     pub fn continues(&self, before: &Stretch) -> bool {
-        let leap_ms = (self.offset_ms - before.offset_ms).abs();
-        self.trust == before.trust && leap_ms < STEP_MS
+        self.trust == before.trust && self.has_offset(before.offset_ms)
+    }
+
+    /// Whether no leap lies between this clock and one with that offset.
+    pub fn has_offset(&self, offset_ms: i64) -> bool {
+        (self.offset_ms - offset_ms).abs() < STEP_MS
     }
 }
 
@@ -165,6 +167,13 @@ impl Boot {
         next.or(self.bound_ms.map(|_| self.last_ms))
     }
 
+    /// The uptime in which the log may still have been on another machine. One that restores a
+    /// backup can have been up for months.
+    fn foreign_ms(&self) -> i64 {
+        let first_ms = self.stretches.first().map_or(0, |it| it.from_ms as i64);
+        if first_ms > SAVED_MS { first_ms } else { 0 }
+    }
+
     /// The stretch at a time since boot.
     fn stretch_at(&self, boot_ms: u64) -> usize {
         let begun = self.stretches.partition_point(|s| s.from_ms <= boot_ms);
@@ -184,7 +193,6 @@ impl Boot {
     fn leap(&mut self, to: Stretch) {
         // A leap before that ended its settling.
         self.stretches.retain(|s| s.from_ms <= to.from_ms);
-        self.stretches.truncate(STRETCHES_MAX - 2);
         let settled = Stretch {
             from_ms: to.from_ms.saturating_add_signed(SLACK_MS),
             ..to
@@ -194,18 +202,26 @@ impl Boot {
         self.stretches.extend(settles.then_some(settled));
     }
 
+    /// Whether its gateway has found out later that this clock was wrong.
+    fn is_refuted(&self, about: &Stretch) -> bool {
+        let mut later = self.stretches.iter().filter(|s| s.from_ms > about.from_ms);
+        about.trust != ClockTrust::Unset
+            && later.any(|s| s.trust == ClockTrust::Unset && s.has_offset(about.offset_ms))
+    }
+
     /// The right wall clock at the boot, as far as it concerns a stretch.
     fn truth_ms(&self, stretch: usize) -> Option<i64> {
         let about = self.stretches.get(stretch)?;
-        let right = |s: &&Stretch| s.trust == ClockTrust::Right;
+        let right = |s: &&Stretch| s.trust == ClockTrust::Right && !self.is_refuted(s);
         let (before, from_it) = self.stretches.split_at(stretch);
         let known = from_it.iter().find(right);
         let known = known.or_else(|| before.iter().rfind(right));
         let possible = about.trust != ClockTrust::Unset;
         let known = known.or(possible.then_some(about));
         // Set back since then, it was ahead. A date that is believed less proves nothing.
-        let newest = |known: &Stretch| self.stretches.iter().rfind(|s| s.trust >= known.trust);
-        let known = known.and_then(|known| Some(known.offset_ms.min(newest(known)?.offset_ms)));
+        let believed = self.stretches.iter().filter(|s| !self.is_refuted(s));
+        let newest = |known: &Stretch| believed.clone().rfind(|s| s.trust >= known.trust);
+        let known = known.map(|it| it.offset_ms.min(newest(it).unwrap_or(it).offset_ms));
         match (known, self.bound_ms) {
             (Some(known), Some(bound)) if known - bound <= SAVED_MS => Some(known),
             (known, bound) => bound.or(known),
@@ -249,6 +265,7 @@ impl Clocks {
             return false;
         }
         self.end_stretch(store_id, waiting);
+        self.make_room_for_leap(boot_id);
         match self.boots.iter_mut().find(|boot| boot.id == boot_id) {
             Some(boot) => {
                 boot.leap(to);
@@ -266,7 +283,27 @@ impl Clocks {
             self.bound_earlier_boots(store_id, boot_id, to.offset_ms);
         }
         self.tidy();
+        self.limit_boots();
         true
+    }
+
+    /// Dates the boots of gateways that have left the site, or whose card was replaced, and that
+    /// never knew the time: they ended before this right clock was noted.
+    pub fn bound_departed(&mut self, now: &Stretch, is_member: impl Fn(u64) -> bool) {
+        if now.trust != ClockTrust::Right {
+            return;
+        }
+        let now_ms = now.offset_ms.saturating_add_unsigned(now.from_ms);
+        let mut began_ms = BTreeMap::new();
+        let departed = self.boots.iter_mut().filter(|it| !is_member(it.store_id));
+        for boot in departed.rev() {
+            let next_ms = began_ms.entry(boot.store_id).or_insert(now_ms);
+            let bound_ms = next_ms.saturating_sub_unsigned(boot.last_ms);
+            if boot.truth_ms(0).is_none() {
+                boot.bound_ms = Some(bound_ms);
+            }
+            *next_ms = boot.truth_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
+        }
     }
 
     /// Notes which records the clock stamped that has just been replaced, in case that it proves
@@ -294,9 +331,7 @@ impl Clocks {
 
     fn add_span(&mut self, tp: TopicPartition, from: i64, to: i64, of: (u64, usize)) {
         let spans = self.spans.entry(tp).or_default();
-        if spans.len() >= SPANS_MAX {
-            spans.remove(0);
-        }
+        bounds::make_room_for_span(spans);
         let (boot, stretch) = (of.0, of.1 as u32);
         spans.push(Span {
             from,
@@ -308,13 +343,13 @@ impl Clocks {
 
     /// Each boot ended, at the latest, when the next one began.
     fn bound_earlier_boots(&mut self, store_id: u64, boot_id: u64, began_ms: i64) {
-        let mut began_ms = began_ms;
+        let mut began_ms = began_ms + self.boot(boot_id).map_or(0, Boot::foreign_ms);
         let later = |boot: &&mut Boot| boot.id != boot_id;
         let earlier = self.boots.iter_mut().rev().skip_while(later).skip(1);
         for boot in earlier.filter(|boot| boot.store_id == store_id) {
             let bound_ms = began_ms.saturating_sub_unsigned(boot.last_ms);
             boot.bound_ms = Some(bound_ms);
-            began_ms = boot.truth_ms(0).unwrap_or(bound_ms);
+            began_ms = boot.truth_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
         }
     }
 
@@ -370,12 +405,6 @@ impl Clocks {
 
     /// Forgets what nothing refers to any more.
     fn tidy(&mut self) {
-        while self.boots.len() > BOOTS_MAX {
-            let gone = self.boots.remove(0).id;
-            self.spans
-                .values_mut()
-                .for_each(|spans| spans.retain(|span| span.boot != gone));
-        }
         self.spans.retain(|_, spans| !spans.is_empty());
         // From the oldest on: what stands between an open boot and the next one is its measure.
         while let Some(oldest) = self.boots.first() {
@@ -406,10 +435,10 @@ impl Clocks {
                 let Some(boot) = self.boot(span.boot) else {
                     continue;
                 };
-                // Of too many stretches the newest took over.
+                let is_of_all = span.stretch == ALL_STRETCHES;
                 let newest = boot.stretches.len().saturating_sub(1);
                 let (mut span, stretch) = (span.clone(), newest.min(span.stretch as usize));
-                let is_settled = boot.is_settled(stretch);
+                let is_settled = boot.is_settled(stretch) && !is_of_all;
                 let goes_on = boot.stretch_at(boot.last_ms) == stretch && self.is_newest(boot);
                 if n + 1 == spans.len() && goes_on && !is_settled {
                     // It still grows, and a new list for every commit would cost too much.
@@ -419,6 +448,8 @@ impl Clocks {
                 let earlier = (first..=stretch).rev();
                 list.extend(earlier.filter_map(|stretch| boot.mend(&span, stretch)));
             }
+            // Spans of several gateways may overlap, and one that is known must not be hidden.
+            list.sort_by_key(|mend| mend.add_ms.is_none());
             list.into()
         };
         Mends(

@@ -427,8 +427,13 @@ impl State {
             let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
             waiting.extend(all.map(|(tp, marks)| (tp, self.first_unsent(tp), marks.end)));
         }
-        self.clocks
-            .note(header.store_id, header.boot_id, to, waiting.into_iter())
+        let (store_id, members) = (header.store_id, &self.members.list);
+        let is_news = (self.clocks).note(store_id, header.boot_id, to, waiting.into_iter());
+        if is_news {
+            let is_member = |id| id == store_id || members.contains_key(&id);
+            self.clocks.bound_departed(&to, is_member);
+        }
+        is_news
     }
 }
 

@@ -1,5 +1,6 @@
 //! Clocks that leap, boots that end too early: what becomes of the stamps made meanwhile.
 
+use super::bounds::{BOOTS_MAX, SPANS_STEP, STRETCHES_MAX};
 use super::*;
 
 const STORE: u64 = 7;
@@ -258,7 +259,7 @@ fn what_central_has_is_forgotten() {
 #[test]
 fn what_is_remembered_is_bounded() {
     let mut gateway = Gateway::default();
-    for _ in 0..200 {
+    for _ in 0..300 {
         gateway = gateway.boots();
         for stretch in 0..40_u64 {
             let wall_ms = (stretch * 5_000) as i64;
@@ -274,7 +275,7 @@ fn what_is_remembered_is_bounded() {
             .iter()
             .all(|b| b.stretches.len() <= STRETCHES_MAX)
     );
-    assert!(clocks.spans[&tp(0)].len() <= SPANS_MAX);
+    assert!(clocks.spans[&tp(0)].len() <= BOOTS_MAX + SPANS_STEP);
 }
 
 /// Without internet a time service runs and sets nothing: the operator does, with `date -s`.
@@ -308,4 +309,133 @@ fn a_doubtful_date_says_nothing_about_what_a_time_service_has_set() {
     let gateway = gateway.appends(1_000);
     let gateway = gateway.clock(10_000, TODAY - 20 * HOUR, Unsynced);
     assert_eq!(gateway.mended(0, TODAY + 900), TODAY + 900);
+}
+
+impl Gateway {
+    /// Asserts that these stamps of its records are mended to dates of the last so many days.
+    #[track_caller]
+    fn dates_all(&self, stamps: &[i64], days: i64) {
+        let mends = self.clocks.mends().of(tp(0));
+        for (offset, stamp_ms) in (0..).zip(stamps) {
+            let age_ms = TODAY - mended_ms(&mends, offset, *stamp_ms);
+            let possible = -SLACK_MS..days * 24 * HOUR;
+            assert!(possible.contains(&age_ms), "{offset} is {age_ms} ms old");
+        }
+    }
+}
+
+#[test]
+fn a_hundred_boots_without_a_clock_keep_their_order() {
+    let mut gateway = Gateway::default();
+    for _ in 0..100 {
+        gateway = gateway.boots().clock(10, 10, Unset).appends(1_000);
+    }
+    let gateway = gateway.boots().clock(0, TODAY, Right);
+    for offset in 0..100 {
+        assert_eq!(gateway.mended(offset, 1_000), TODAY - (99 - offset) * 1_000);
+    }
+}
+
+#[test]
+fn no_number_of_boots_leaves_a_stamp_of_a_clock_that_was_unset() {
+    const YEAR: i64 = 365 * 24 * HOUR;
+    // Always 1970, a saved date that goes on, and the dates of different images.
+    let begins: [fn(i64) -> i64; 3] = [|_| 0, |boot| boot * 60_000, |boot| boot % 5 * 10 * YEAR];
+    for begin in begins {
+        let (mut gateway, mut stamps) = (Gateway::default(), Vec::new());
+        for boot in 0..3 * BOOTS_MAX as i64 {
+            gateway = gateway.boots().clock(0, begin(boot), Unset).appends(1_000);
+            stamps.push(begin(boot) + 1_000);
+            if boot % 7 == 0 {
+                let set_ms = TODAY - 24 * HOUR + boot * 60_000;
+                gateway = gateway.clock(2_000, set_ms, Right).appends(3_000);
+                stamps.push(set_ms + 1_000);
+            }
+        }
+        let gateway = gateway.boots().clock(0, TODAY, Right);
+        assert!(gateway.clocks.boots.len() <= BOOTS_MAX);
+        gateway.dates_all(&stamps, 2);
+    }
+}
+
+#[test]
+fn no_number_of_leaps_leaves_a_stamp_of_a_clock_that_was_unset() {
+    for is_set_between in [false, true] {
+        let (mut gateway, mut stamps) = (Gateway::default().boots(), Vec::new());
+        for leap in 0..200 {
+            let (ms, shown_ms) = (leap as u64 * 200_000, leap % 20 * 1_000 * HOUR);
+            gateway = gateway.clock(ms, shown_ms, Unset).appends(ms + 1_000);
+            stamps.push(shown_ms + 1_000);
+            if is_set_between {
+                let right_ms = TODAY - 200 * 200_000 + ms as i64;
+                gateway = gateway.clock(ms + 2_000, right_ms + 2_000, Right);
+            }
+        }
+        let gateway = gateway.clock(200 * 200_000, TODAY, Right);
+        gateway.dates_all(&stamps, 1);
+    }
+}
+
+#[test]
+fn two_gateways_without_a_clock_that_take_turns_are_both_mended() {
+    let mut gateway = Gateway::default();
+    let note = |gateway: &mut Gateway, to: fn(u64) -> Stretch| {
+        for boot in [1, 2] {
+            gateway.clocks.note(boot, boot, to(boot), [].into_iter());
+        }
+    };
+    note(&mut gateway, |_| stretch(0, 0, Unset));
+    let stamps = Vec::from_iter((0..1_000).map(|turn| turn * 1_000));
+    for (turn, ms) in (0..).zip(&stamps) {
+        gateway.boot = 1 + turn % 2;
+        gateway = gateway.appends(*ms as u64);
+    }
+    note(&mut gateway, |_| stretch(1_000_000, TODAY, Right));
+    assert!(gateway.clocks.spans[&tp(0)].len() <= SPANS_STEP);
+    gateway.dates_all(&stamps, 1);
+}
+
+#[test]
+fn many_partitions_leave_room_for_fewer_boots() {
+    let mut gateway = Gateway::default();
+    for boot in 0..50 {
+        gateway = gateway.boots().clock(0, 0, Unset).appends(1_000);
+        for partition in 1..1_000 {
+            let (span, clocks) = ((boot, boot + 1), &mut gateway.clocks);
+            clocks.stamp(tp(partition), span, gateway.boot, 1_000);
+        }
+    }
+    let gateway = gateway.boots().clock(0, TODAY, Right);
+    assert!(gateway.clocks.boots.len() < 40);
+    gateway.dates_all(&[1_000; 50], 1);
+}
+
+#[test]
+fn the_boots_of_a_card_that_was_replaced_ended_before_the_new_one_knew_the_time() {
+    let gateway = Gateway::default().boots().clock(0, 0, Unset).appends(1_000);
+    let mut gateway = gateway.boots().clock(0, 0, Unset).appends(5_000);
+    let now = stretch(720 * HOUR as u64, TODAY, Right);
+    gateway.clocks.bound_departed(&now, |_| true);
+    assert_eq!(gateway.mended(1, 5_000), 5_000, "a member may yet learn it");
+    gateway.clocks.bound_departed(&now, |store| store != STORE);
+    assert_eq!(gateway.mended(1, 5_000), TODAY);
+    assert_eq!(gateway.mended(0, 1_000), TODAY - 5_000);
+}
+
+#[test]
+fn a_possible_date_that_was_refuted_is_mended_by_the_next_one() {
+    let behind = TODAY - 240 * HOUR;
+    let gateway = Gateway::default().boots().clock(0, behind, Right);
+    let gateway = gateway.appends(1_000).clock(2_000, behind + 2_000, Unset);
+    let gateway = gateway.clock(2_000, TODAY + 2_000, Right).appends(100_000);
+    assert_eq!(gateway.mended(0, behind + 1_000), TODAY + 1_000);
+
+    // The program starts again, with the machine's date until central answers.
+    let gateway = gateway.clock(200_000, behind + 200_000, Right);
+    let gateway = gateway.appends(300_000);
+    let gateway = gateway.clock(400_000, behind + 400_000, Unset);
+    let gateway = gateway.clock(400_000, TODAY + 400_000, Right);
+    assert_eq!(gateway.mended(0, behind + 1_000), TODAY + 1_000);
+    assert_eq!(gateway.mended(1, TODAY + 100_000), TODAY + 100_000);
+    assert_eq!(gateway.mended(2, behind + 300_000), TODAY + 300_000);
 }

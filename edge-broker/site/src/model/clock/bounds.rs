@@ -1,0 +1,201 @@
+//! Keeps the boots, stretches and spans within their limits.
+//!
+//! Beyond a limit dates become less exact, but a stamp of a clock that was unset always keeps a
+//! mend. Such stamps go into a **summary**: a boot that never was, whose stretches are the ranges
+//! of dates that those clocks showed. Like any other boot, it ended when the next one began.
+//!
+//! Version 0.3 has lower limits, and forgets what is beyond them. It reads all of this, because the
+//! stored form is the same.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::{ALL_STRETCHES, Boot, ClockTrust, Clocks, Span, Stretch};
+
+/// Boots that are remembered one by one.
+pub(super) const BOOTS_MAX: usize = 256;
+/// With more spans than this in all partitions together, only [`BOOTS_MIN`] boots are.
+const ALL_SPANS_MAX: usize = 32_768;
+const BOOTS_MIN: usize = 32;
+
+/// Stretches of one boot.
+pub(super) const STRETCHES_MAX: usize = 32;
+
+/// Each time that a partition has so many more spans, those of one boot become one.
+pub(super) const SPANS_STEP: usize = 64;
+
+/// Gateways that take turns make a span with each frame.
+pub(super) fn make_room_for_span(spans: &mut Vec<Span>) {
+    if !spans.is_empty() && spans.len().is_multiple_of(SPANS_STEP) {
+        join_spans(spans, |_| true);
+    }
+}
+
+/// Leaves one span for each of these boots, which may then cover records of other boots as well.
+fn join_spans(spans: &mut Vec<Span>, joins: impl Fn(u64) -> bool) {
+    let mut joined = BTreeMap::new();
+    for span in spans.extract_if(.., |span| joins(span.boot)) {
+        let whole = joined.entry(span.boot).or_insert_with(|| span.clone());
+        (whole.from, whole.to) = (whole.from.min(span.from), whole.to.max(span.to));
+        if whole.stretch != span.stretch {
+            whole.stretch = ALL_STRETCHES;
+        }
+    }
+    spans.extend(joined.into_values());
+    spans.sort_by_key(|span| span.to);
+}
+
+impl Boot {
+    /// The dates that its clock has shown while it was unset.
+    fn unset_dates(&self) -> impl Iterator<Item = RangeInclusive<i64>> {
+        let stretches = self.stretches.iter().enumerate();
+        let unset = stretches.filter(|(_, it)| it.trust == ClockTrust::Unset);
+        unset.map(|(at, it)| {
+            let end_ms = self.end_of(at).unwrap_or(self.last_ms).max(it.from_ms);
+            let [from, to] =
+                [it.from_ms, end_ms].map(|ms| it.offset_ms.saturating_add_unsigned(ms));
+            from..=to
+        })
+    }
+
+    /// Becomes the summary of these dates, of which there is at least one.
+    fn summarise(&mut self, mut dates: Vec<RangeInclusive<i64>>) {
+        let end_ms = self.truth_ms(self.stretches.len() - 1);
+        let end_ms = end_ms.map(|began_ms| began_ms.saturating_add_unsigned(self.last_ms));
+        dates.sort_by_key(|range| *range.start());
+        let gap =
+            |dates: &[RangeInclusive<i64>], at: usize| dates[at].start() - dates[at - 1].end();
+        while let Some(at) = (1..dates.len()).min_by_key(|at| gap(&dates, *at))
+            && (gap(&dates, at) <= 0 || dates.len() > STRETCHES_MAX)
+        {
+            let later = dates.remove(at);
+            dates[at - 1] = *dates[at - 1].start()..=*later.end().max(dates[at - 1].end());
+        }
+        (self.stretches, self.last_ms) = (Vec::new(), 0);
+        for range in dates {
+            self.stretches.push(Stretch {
+                from_ms: self.last_ms,
+                offset_ms: range.start().saturating_sub_unsigned(self.last_ms),
+                trust: ClockTrust::Unset,
+            });
+            self.last_ms += range.end().abs_diff(*range.start());
+        }
+        self.bound_ms = end_ms.map(|end_ms| end_ms.saturating_sub_unsigned(self.last_ms));
+    }
+}
+
+impl Clocks {
+    /// Makes room for the two stretches of a leap.
+    pub(super) fn make_room_for_leap(&mut self, boot_id: u64) {
+        let is_full = |it: &Boot| it.id == boot_id && it.stretches.len() + 2 > STRETCHES_MAX;
+        while let Some(at) = self.boots.iter().position(is_full) {
+            let stretches = &self.boots[at].stretches;
+            let (older, _) = stretches.split_at(stretches.len() - STRETCHES_MAX / 4);
+            let is_spare = |pair: &[Stretch]| {
+                pair[0].trust != ClockTrust::Unset || pair[0].from_ms == pair[1].from_ms
+            };
+            let gone = match older.windows(2).position(is_spare) {
+                Some(spare) => spare..spare + 1,
+                None => {
+                    let count = older.len();
+                    self.summarise_stretches(at, count);
+                    0..count
+                }
+            };
+            self.forget_stretches(boot_id, gone);
+        }
+    }
+
+    /// Puts a summary of a boot's first stretches before it.
+    fn summarise_stretches(&mut self, at: usize, count: usize) {
+        let mut summary = self.boots[at].clone();
+        let (boot_id, began_ms) = (summary.id, summary.truth_ms(0));
+        summary.last_ms = summary.stretches[count].from_ms;
+        summary.stretches.truncate(count);
+        summary.id = boot_id.rotate_left(32).wrapping_add(summary.last_ms);
+        summary.bound_ms = began_ms;
+        summary.summarise(summary.unset_dates().collect());
+        for spans in self.spans.values_mut() {
+            let is_older = |it: &&Span| it.stretch == ALL_STRETCHES || it.stretch as usize <= count;
+            let older = spans
+                .iter()
+                .filter(|it| it.boot == boot_id)
+                .filter(is_older);
+            let copies = older.map(|span| Span {
+                boot: summary.id,
+                stretch: ALL_STRETCHES,
+                ..*span
+            });
+            let copies: Vec<Span> = copies.collect();
+            spans.splice(..0, copies);
+            join_spans(spans, |boot| boot == summary.id);
+        }
+        self.boots.insert(at, summary);
+    }
+
+    /// The spans of the stretches that go are left to the other stretches of their boot.
+    fn forget_stretches(&mut self, boot_id: u64, gone: std::ops::Range<usize>) {
+        let spans = self.spans.values_mut().flatten();
+        for span in spans.filter(|it| it.boot == boot_id && it.stretch != ALL_STRETCHES) {
+            if gone.contains(&(span.stretch as usize)) {
+                span.stretch = ALL_STRETCHES;
+            } else if span.stretch as usize >= gone.end {
+                span.stretch -= gone.len() as u32;
+            }
+        }
+        if let Some(boot) = self.boots.iter_mut().find(|it| it.id == boot_id) {
+            boot.stretches.drain(gone);
+        }
+    }
+
+    /// Gives up the oldest boots while there are too many.
+    pub(super) fn limit_boots(&mut self) {
+        let all_spans = |clocks: &Clocks| clocks.spans.values().map(Vec::len).sum::<usize>();
+        while self.boots.len() > BOOTS_MAX
+            || self.boots.len() > BOOTS_MIN && all_spans(self) > ALL_SPANS_MAX
+        {
+            if !(0..self.boots.len()).any(|at| self.give_up(at)) {
+                // Each is of another gateway.
+                self.forget_boot(0);
+            }
+        }
+    }
+
+    /// Forgets a boot whose dates were possible, or makes one summary of it and a later one. False
+    /// if it has to stay.
+    fn give_up(&mut self, at: usize) -> bool {
+        let boot = &self.boots[at];
+        let was_unset = |boot: &Boot| boot.unset_dates().next().is_some();
+        if self.is_newest(boot) {
+            return false;
+        } else if !was_unset(boot) {
+            self.forget_boot(at);
+            return true;
+        }
+        let is_next = |it: &Boot| it.store_id == boot.store_id;
+        let next = (at + 1..self.boots.len()).find(|next| is_next(&self.boots[*next]));
+        let is_over = |it: &Boot| was_unset(it) && !self.is_newest(it);
+        let Some(next) = next.filter(|next| is_over(&self.boots[*next])) else {
+            return false;
+        };
+        let dates = boot.unset_dates().chain(self.boots[next].unset_dates());
+        let (dates, ids) = (dates.collect(), [boot.id, self.boots[next].id]);
+        self.boots[next].summarise(dates);
+        self.boots.remove(at);
+        for spans in self.spans.values_mut() {
+            for span in spans.iter_mut().filter(|it| ids.contains(&it.boot)) {
+                (span.boot, span.stretch) = (ids[1], ALL_STRETCHES);
+            }
+            join_spans(spans, |boot| boot == ids[1]);
+        }
+        true
+    }
+
+    fn forget_boot(&mut self, at: usize) {
+        let gone = self.boots.remove(at).id;
+        self.spans.retain(|_, spans| {
+            spans.retain(|span| span.boot != gone);
+            !spans.is_empty()
+        });
+    }
+}
