@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{lock, wall_ms};
+use door::{date::machine_ms, lock};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
     Refused, Site, Topic,
@@ -23,7 +23,7 @@ use kafka_wire::protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 use smol::future::FutureExt;
 use smol::{Task, Timer};
-use uplink::{Guard, leadership};
+use uplink::{Guard, clock::ServerClock, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
@@ -70,6 +70,7 @@ struct Shared {
     site: Site,
     cursor: Cursor,
     topic: RemoteTopic,
+    clock: Arc<ServerClock>,
     config: CommandsConfig,
     encoder: Encoder,
     /// The shortest and the longest wait after a failure.
@@ -83,6 +84,7 @@ impl Commands {
     pub(crate) fn start(
         config: &CentralConfig,
         dialer: Dialer,
+        clock: Arc<ServerClock>,
         site: &Site,
         encoder: Encoder,
     ) -> Self {
@@ -98,6 +100,7 @@ impl Commands {
                 rights: "Describe and Read",
                 if_missing: "create it there, with one partition",
             },
+            clock,
             config: config.commands.clone(),
             encoder,
             retry: [config.retry_ms_min, config.retry_ms_max]
@@ -178,12 +181,18 @@ impl Shared {
                 self.topic.check_partitions(&mut leader).await?;
                 checked = Instant::now();
             }
-            self.check_clock()?;
+            self.check_clock().await?;
             let polled = poll(&mut leader, &partition, &mut next, wait).await;
             let polled = polled.map_err(|error| self.topic.failure(error))?;
-            self.check_clock()?;
+            for batch in &polled.batches {
+                self.clock.handle_stamp(batch.max_timestamp_ms());
+            }
+            self.check_clock().await?;
             let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
-            while let Some(step) = judge.next_step(wall_ms(), &polled, &mut next) {
+            while let Some(step) = judge.next_step(self.clock.dates(), &polled, &mut next) {
+                if let Some(ahead_ms) = step.future_ms {
+                    self.clock.handle_future_command(ahead_ms);
+                }
                 let after = judge::place_at(&partition, next);
                 self.store(step, (std::mem::replace(&mut place, after.clone()), after))
                     .await?;
@@ -193,8 +202,9 @@ impl Shared {
     }
 
     /// A clock that is behind would take an expired command for a fresh one.
-    fn check_clock(&self) -> Result<(), TopicFailure> {
-        match self.site.clock_trust(wall_ms()) {
+    async fn check_clock(&self) -> Result<(), TopicFailure> {
+        self.clock.compared().await;
+        match self.site.clock_trust(machine_ms()) {
             ClockTrust::Right => Ok(()),
             _ => Err(TopicFailure::new(
                 "the clock is not set, so nobody knows which of them have expired",

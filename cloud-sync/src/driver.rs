@@ -29,7 +29,7 @@ use smol::{
     channel::{Receiver, Sender, bounded},
     lock::Mutex as AsyncMutex,
 };
-use uplink::{Guard, Label, Meter, Report};
+use uplink::{Guard, Label, Meter, Report, clock::ServerClock};
 
 use self::perhaps_twice::Counted;
 use crate::{
@@ -63,6 +63,7 @@ pub(crate) struct Shared {
     perhaps_twice: Mutex<Counted>,
     meter: Arc<Meter>,
     pub dialer: Dialer,
+    pub clock: Arc<ServerClock>,
     started: Instant,
     configured: bool,
     link_bytes_max: u64,
@@ -75,6 +76,7 @@ impl Shared {
         let meter = Arc::<Meter>::default();
         Self {
             dialer: Dialer::new(label.clone(), config, meter.clone()),
+            clock: Arc::default(),
             label,
             core: Mutex::new(core),
             perhaps_twice: Mutex::default(),
@@ -175,8 +177,10 @@ pub(crate) fn prepare(
     config: CentralConfig,
     site: Site,
     cursor: Cursor,
+    clock: Arc<ServerClock>,
 ) -> (Arc<Shared>, Sender<Event>, Start) {
-    let shared = Arc::new(Shared::new(Label::kafka(cursor.name()), &config));
+    let shared = Shared::new(Label::kafka(cursor.name()), &config);
+    let shared = Arc::new(Shared { clock, ..shared });
     shared.meter.resume(cursor.link());
     let (events, inbox) = bounded(EVENTS_MAX);
     let driver = Driver {

@@ -43,8 +43,8 @@ use std::sync::Arc;
 
 use edge_site::{CENTRAL, Cursor, Site};
 use smol::channel::{Sender, bounded};
-use uplink::Report;
 pub use uplink::{FileProblem, dead_letter::letter_at};
+use uplink::{Report, clock::ServerClock};
 
 pub use crate::{
     check::{CheckedTopic, check},
@@ -75,7 +75,18 @@ pub fn start(config: CentralConfig, site: Site) -> CloudSync {
 
 /// The same as [`start`], for the Kafka uplink of any cursor.
 pub fn start_uplink(config: CentralConfig, site: Site, cursor: Cursor) -> CloudSync {
-    let (shared, events, start) = driver::prepare(config, site, cursor);
+    start_with_clock(config, site, cursor, Arc::default())
+}
+
+/// The same as [`start_uplink`]. Records and commands wait until the clocks have been compared.
+#[doc(hidden)]
+pub fn start_with_clock(
+    config: CentralConfig,
+    site: Site,
+    cursor: Cursor,
+    clock: Arc<ServerClock>,
+) -> CloudSync {
+    let (shared, events, start) = driver::prepare(config, site, cursor, clock);
     if shared.is_configured() {
         let guarded = shared.clone();
         smol::spawn(async move { guarded.guard.run("forwarder", start.run()).await }).detach();
@@ -109,12 +120,17 @@ impl CloudSync {
         site: &Site,
         encoder: Encoder,
     ) -> Commands {
-        Commands::start(config, self.shared.dialer.clone(), site, encoder)
+        let (dialer, clock) = (self.shared.dialer.clone(), self.shared.clock.clone());
+        Commands::start(config, dialer, clock, site, encoder)
     }
 
     /// The topic for status records, on this uplink's link.
     pub fn status_topic(&self, config: &CentralConfig) -> StatusTopic {
-        StatusTopic::of(config, self.shared.dialer.clone())
+        StatusTopic::of(
+            config,
+            self.shared.dialer.clone(),
+            self.shared.clock.clone(),
+        )
     }
 
     /// Tries a parked topic again at once; false when no forwarded topic has that local name.

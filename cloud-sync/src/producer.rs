@@ -57,6 +57,9 @@ const PIPELINE_MAX: usize = 16;
 /// An answer that takes longer makes us look whether its request has left at all.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// A time outside of the years 2020 to 2200 is no date. Most topics answer with -1.
+const DATES_MS: std::ops::Range<i64> = 1_577_836_800_000..7_258_118_400_000;
+
 /// A request for a link.
 pub(crate) enum Request {
     Produce(ProduceRequest),
@@ -258,7 +261,8 @@ fn invalid(error: &ProtocolError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
-/// Appends one batch, and waits until all replicas have it.
+/// Appends one batch, and waits until all replicas have it. Returns the broker's time, if the topic
+/// stamps its records with that.
 ///
 /// In a transaction, it must be the first batch of its producer there since that took its id over.
 pub(crate) async fn append(
@@ -266,7 +270,7 @@ pub(crate) async fn append(
     producer: Option<&TransactionalProducer>,
     (topic, partition): (&str, i32),
     batch: RecordBatch,
-) -> Result<(), CallError> {
+) -> Result<Option<i64>, CallError> {
     let data = data(
         partition,
         batch,
@@ -281,7 +285,10 @@ pub(crate) async fn append(
         let mut answers = answer.responses.iter().flat_map(|t| &t.partition_responses);
         answers.next().map_or(NO_ANSWER, |answer| answer.error_code)
     };
-    call(leader, VERSION_MAX, &request, code).await.map(drop)
+    let answer = call(leader, VERSION_MAX, &request, code).await?;
+    let mut answers = answer.responses.iter().flat_map(|t| &t.partition_responses);
+    let stamp_ms = answers.next().map(|answer| answer.log_append_time_ms);
+    Ok(stamp_ms.filter(|ms| DATES_MS.contains(ms)))
 }
 
 /// One Produce message; the codec patches offsets and producer fields in its copy.

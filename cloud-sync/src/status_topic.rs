@@ -10,7 +10,7 @@ use std::time::Duration;
 use door::wall_ms;
 use edge_site::{CleanupPolicy, Compression, Record, RecordView, Unpacked};
 use kafka_wire::BatchBuilder;
-use uplink::Label;
+use uplink::{Label, clock::ServerClock};
 
 use crate::{
     CentralConfig,
@@ -38,6 +38,8 @@ const FETCH_WAIT: Duration = Duration::from_secs(5);
 pub struct StatusTopic {
     topic: RemoteTopic,
     leader: Option<(Connection, Partition)>,
+    /// It is told the time at which central appends a record.
+    clock: Arc<ServerClock>,
 }
 
 /// An event for a reader of the topic.
@@ -55,6 +57,7 @@ impl StatusTopic {
         let mut status = Self::of(
             config,
             Dialer::new(Label::kafka(uplink), config, Arc::default()),
+            Arc::default(),
         );
         status.topic.may_create = false;
         status.topic.rights = "Describe and Read, and Write to forget a gateway,";
@@ -62,7 +65,7 @@ impl StatusTopic {
         status
     }
 
-    pub(crate) fn of(config: &CentralConfig, dialer: Dialer) -> Self {
+    pub(crate) fn of(config: &CentralConfig, dialer: Dialer, clock: Arc<ServerClock>) -> Self {
         let topic = RemoteTopic {
             dialer,
             bootstrap: config.bootstrap.clone(),
@@ -74,6 +77,7 @@ impl StatusTopic {
         Self {
             topic,
             leader: None,
+            clock,
         }
     }
 
@@ -94,8 +98,14 @@ impl StatusTopic {
                 None => self.topic.connect().await?,
             };
             let place = (&*partition.topic, partition.index);
+            let sent_ms = door::date::steady_ms();
             match producer::append(&mut leader, None, place, batch.clone()).await {
-                Ok(()) => break self.leader = Some((leader, partition)),
+                Ok(appended_ms) => {
+                    if let Some(appended_ms) = appended_ms {
+                        self.clock.handle_time(appended_ms, sent_ms);
+                    }
+                    break self.leader = Some((leader, partition));
+                }
                 Err(_) if is_reused => {}
                 Err(error) => return Err(self.topic.failure(error)),
             }

@@ -5,11 +5,9 @@
 
 use std::path::Path;
 
+use host::machine::{Mount, Mounts, is_image};
 use rustix::fs::Access;
 use rustix::io::Errno;
-
-/// The image sets this to 1.
-const VARIABLE: &str = "EDGE_BROKER_IMAGE";
 
 /// Section, key and default in the image. Nobody reaches a container's own loopback address. Some
 /// engines let every client seem to come from there, so it proves nothing either.
@@ -25,10 +23,6 @@ const DEFAULTS: [(&str, &str, &str); 5] = [
 const ID_DIGITS: usize = 64;
 const SHORT_ID_DIGITS: usize = 12;
 
-fn is_image() -> bool {
-    std::env::var_os(VARIABLE).is_some_and(|value| value == "1")
-}
-
 /// The keys of a section that have another default in the image; none outside of it.
 pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let changed = DEFAULTS.into_iter();
@@ -38,12 +32,12 @@ pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static s
 
 /// The words in front of a command that run it in this container; none outside of the image.
 pub fn exec_words() -> Option<String> {
-    is_image().then(|| exec_words_by(&mounts()))
+    is_image().then(|| exec_words_by(&Mounts::read()))
 }
 
 /// A warning if the data folder is lost with the container.
 pub fn volume_warning(data: &Path) -> Option<String> {
-    let why = is_image().then(|| why_lost(&mounts(), data))??;
+    let why = is_image().then(|| why_lost(&Mounts::read(), data))??;
     let data = data.display();
     Some(format!(
         "{data} {why}, so all messages and users are lost when this container is replaced; start \
@@ -64,49 +58,21 @@ pub fn owner_fix(data: &Path) -> Option<String> {
     })
 }
 
-fn mounts() -> String {
-    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    String::from_utf8_lossy(&table).into_owned()
-}
-
-/// A line of `/proc/self/mountinfo`.
-struct Mount<'a> {
-    /// The folder or file of the filesystem that is mounted.
-    source: &'a str,
-    /// The place at which this process sees it.
-    place: String,
-    filesystem: &'a str,
-}
-
-impl<'a> Mount<'a> {
-    fn parse(line: &'a str) -> Option<Mount<'a>> {
-        let (mount, filesystem) = line.split_once(" - ")?;
-        let mut fields = mount.split(' ').skip(3);
-        Some(Mount {
-            source: fields.next()?,
-            place: fields.next()?.replace(r"\040", " "),
-            filesystem: filesystem.split(' ').next()?,
-        })
-    }
-
-    /// The id that stands in its source, below a folder whose name has this ending.
-    fn id_below(&self, ending: &str) -> Option<&'a str> {
-        let is_id = |name: &str| {
-            name.len() == ID_DIGITS && name.bytes().all(|digit| digit.is_ascii_hexdigit())
-        };
-        let names = self.source.split('/');
-        let mut pairs = names.clone().zip(names.skip(1));
-        let found = pairs.find(|(folder, name)| folder.ends_with(ending) && is_id(name));
-        found.map(|(_, id)| id)
-    }
+/// The id that stands in the source of a mount, below a folder whose name has this ending.
+fn id_below<'t>(mount: &Mount<'t>, ending: &str) -> Option<&'t str> {
+    let is_id =
+        |name: &str| name.len() == ID_DIGITS && name.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let names = mount.source.split('/');
+    let mut pairs = names.clone().zip(names.skip(1));
+    let found = pairs.find(|(folder, name)| folder.ends_with(ending) && is_id(name));
+    found.map(|(_, id)| id)
 }
 
 /// Docker and Podman mount `/etc/hostname` from a folder that has the container's id as its name.
-fn exec_words_by(mounts: &str) -> String {
-    let mut mounts = mounts.lines().filter_map(Mount::parse);
-    let hostname = mounts.find(|mount| mount.place == "/etc/hostname");
+fn exec_words_by(mounts: &Mounts) -> String {
+    let hostname = mounts.of(Path::new("/etc/hostname"));
     let found = hostname.and_then(|mount| {
-        let id = mount.id_below("containers")?.get(..SHORT_ID_DIGITS)?;
+        let id = id_below(&mount, "containers")?.get(..SHORT_ID_DIGITS)?;
         let is_podman = mount.source.ends_with("/userdata/hostname");
         Some((if is_podman { "podman" } else { "docker" }, id))
     });
@@ -114,21 +80,18 @@ fn exec_words_by(mounts: &str) -> String {
     format!("{engine} exec {id}")
 }
 
-/// The reason for which a folder goes with its container. Of several mounts at one place, the last
-/// hides the others.
-fn why_lost(mounts: &str, data: &Path) -> Option<&'static str> {
-    let mounts = mounts.lines().filter_map(Mount::parse);
-    let above = mounts.filter(|mount| data.starts_with(&mount.place));
-    let mount = above.max_by_key(|mount| mount.place.len())?;
-    if mount.place == "/" {
+/// The reason for which a folder goes with its container.
+fn why_lost(mounts: &Mounts, data: &Path) -> Option<&'static str> {
+    let mount = mounts.of(data)?;
+    if mount.place == Path::new("/") {
         Some("is no volume")
-    } else if matches!(mount.filesystem, "tmpfs" | "ramfs") {
+    } else if !mount.is_overlay() && mounts.why_volatile(data).is_some() {
         Some("is only in memory")
     } else if mount.source.contains("/kubernetes.io~empty-dir/") {
         Some("is an emptyDir")
     } else {
         // The engine makes such a volume by itself, because the image asks for one.
-        let id = mount.id_below("volumes");
+        let id = id_below(&mount, "volumes");
         id.map(|_| "is a volume without a name")
     }
 }
@@ -139,13 +102,13 @@ mod tests {
 
     const ROOT: &str = "700 650 0:50 / / ro,relatime master:1 - overlay overlay rw,lowerdir=/a\n";
 
-    fn table(mounts: &[(&str, &str, &str)]) -> String {
+    fn table(mounts: &[(&str, &str, &str)]) -> Mounts {
         let id = "0123456789abcdef".repeat(4);
         let lines = mounts.iter().map(|(source, place, filesystem)| {
             let source = source.replace("ID", &id);
             format!("701 700 8:1 {source} {place} rw - {filesystem} /dev/sda1 rw\n")
         });
-        ROOT.to_owned() + &lines.collect::<String>()
+        Mounts(ROOT.to_owned() + &lines.collect::<String>())
     }
 
     #[test]
@@ -168,7 +131,8 @@ mod tests {
         }
         let of_pod = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/data";
         assert_eq!(why(&[(of_pod, "/data", "xfs")]), Some("is an emptyDir"));
-        assert_eq!(why_lost("", Path::new("/data")), None, "/proc is missing");
+        let without_proc = Mounts(String::new());
+        assert_eq!(why_lost(&without_proc, Path::new("/data")), None);
     }
 
     #[test]

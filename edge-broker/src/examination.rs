@@ -146,6 +146,7 @@ pub fn settings(config: &Arc<Config>, is_running: bool) -> doctor::Settings {
         files: config.settings().into_iter().filter_map(file).collect(),
         serial_ports: ports.filter(|path| !path.is_empty()).collect(),
         uplinks: config.uplinks.clone(),
+        allows_volatile: config.storage.allow_volatile,
         referee: config.site.referee.clone(),
         connections_max: config.bridge.mqtt.connections_max as u64,
         memory_bytes_max: config.memory.given(),

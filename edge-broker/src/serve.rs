@@ -51,6 +51,11 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     let config = &mut choice.config;
     logger::start(&config.log);
     logger::log_panics();
+    let dates = edge_site::DateSource {
+        correct: door::date::correct,
+        is_confirmed: machine::clock_confirmed,
+    };
+    dates.install();
     config.storage.dir = folder::create(&config.storage.dir)?;
     folder::finish_restore(&config.storage.dir)?;
     folder::finish_joining(&config.storage.dir)?;

@@ -12,6 +12,8 @@ mod clients;
 mod commands;
 mod compaction;
 mod control_characters;
+mod credentials;
+mod dates;
 mod demo;
 mod devices;
 mod doors;

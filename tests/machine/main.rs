@@ -11,6 +11,7 @@ mod other_user;
 mod read_only;
 mod small_disk;
 mod syscalls;
+mod volatile;
 mod watchdog;
 
 /// All is well again: the ledger knows of no lost message, and no alarm stands.

@@ -96,3 +96,27 @@ fn records_of_a_clock_that_is_ahead_wait_for_the_right_time() {
          it was set"
     );
 }
+
+/// Kafka deletes by the timestamps, and had deleted all of these at its next check.
+#[test]
+fn a_clock_that_stays_ten_days_behind_loses_nothing_to_retention() {
+    let scratch = scratch();
+    let often = "log.retention.check.interval.ms=500\nlog.initial.task.delay.ms=0";
+    let kafka = Kafka::start_with(&scratch.path().join("kafka"), &versions()[0], often);
+    let clock = Clocks::showing(&scratch.path().join("clock"), wall_ms() - 10 * 86_400_000);
+    let gateway = Setup::on(&scratch.path().join("data"))
+        .central(&kafka.address())
+        .config("[central]\ndrain_jitter_s = 0\nlinger_ms = 50\n")
+        .clock(&clock)
+        .start();
+    publish(&gateway, 20);
+    read_until(&kafka, "mqtt", 20, Duration::from_secs(60));
+    std::thread::sleep(Duration::from_secs(2));
+    let kept = kafka.read("mqtt");
+    assert_eq!(kept.len(), 20);
+    for record in &kept {
+        let sent_ms: i64 = record.payload.parse().unwrap();
+        assert!((record.timestamp_ms - sent_ms).abs() < 10_000, "{record:?}");
+    }
+    assert_contains(&gateway.status().to_string(), "behind that of central");
+}

@@ -225,8 +225,33 @@ impl Setup {
             command.arg("--config").arg(config_file(&self.config));
         }
         command.env_remove("EDGE_BROKER_CONFIG");
+        if is_in_memory(&self.dir) && self.knows(ALLOW_VOLATILE) {
+            command.env(ALLOW_VOLATILE, "true");
+        }
         Process::merged(command.envs(self.env.iter().cloned()))
     }
+
+    /// Whether its program, which may be an older one, has the key of a variable that takes `true`.
+    fn knows(&self, variable: &str) -> bool {
+        let mut check = match &self.program {
+            Some(other) => Command::new(other),
+            None if std::env::var_os("EDGE_BROKER_PROGRAM").is_some() => program(),
+            None => return true,
+        };
+        check
+            .args(["check-config", "/dev/null"])
+            .env(variable, "true");
+        output_within(check, COMMAND_MAX).status.success()
+    }
+}
+
+/// Tests put folders into memory on purpose.
+const ALLOW_VOLATILE: &str = "EDGE_BROKER_STORAGE__ALLOW_VOLATILE";
+
+fn is_in_memory(dir: &Path) -> bool {
+    const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+    let nearest = dir.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
+    nearest.is_some_and(|it| it.f_type == TMPFS_MAGIC)
 }
 
 /// The program that is tested: cargo's, or the one that `EDGE_BROKER_PROGRAM` names, with its

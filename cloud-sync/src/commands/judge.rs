@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use door::filter_matches;
+use door::{date::AGREED_MS, filter_matches};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
 use kafka_wire::Bytes;
 use serde_json::{Value, json};
-use uplink::COMMAND_HEADER;
+use uplink::{COMMAND_HEADER, clock::Dates};
 
 use super::{CommandCounts, CommandsConfig};
 use crate::fetch::{Partition, Polled};
@@ -17,6 +17,9 @@ const COMMAND_BYTES_MAX: usize = 512 << 10;
 
 /// A receipt repeats the key, the MQTT topic and the correlation data up to this size.
 const QUOTED_BYTES_MAX: usize = 1024;
+
+const FROM_THE_FUTURE: &str = "its timestamp is far ahead of the gateway's clock, which nothing \
+                               confirms, so it may have expired; set the clock that is wrong";
 
 const CORRELATION_DATA: &[u8] = b"mqtt.correlation_data";
 
@@ -41,6 +44,8 @@ pub type Encoder = fn(&Command<'_>) -> Result<Record, &'static str>;
 pub(super) struct Step {
     pub records: Vec<(TopicPartition, Record)>,
     pub counts: CommandCounts,
+    /// How far ahead the last command was that has been refused for its date.
+    pub future_ms: Option<i64>,
     bytes: usize,
 }
 
@@ -93,7 +98,7 @@ impl<'a> Judge<'a> {
     }
 
     /// The step that begins at `next`, which it moves behind that step.
-    pub fn next_step(&mut self, now_ms: i64, polled: &Polled, next: &mut i64) -> Option<Step> {
+    pub fn next_step(&mut self, dates: Dates, polled: &Polled, next: &mut i64) -> Option<Step> {
         let from = Some(*next).filter(|from| *from < polled.next)?;
         for batch in &polled.batches {
             for (offset, record) in Unpacked::new(batch, from).records() {
@@ -102,11 +107,11 @@ impl<'a> Judge<'a> {
                     return Some(std::mem::take(&mut self.step));
                 }
                 match record {
-                    Ok(record) => self.take(now_ms, &record),
+                    Ok(record) => self.take(dates, &record),
                     Err(_) => {
                         let id = format!("{offset}@{}", batch.max_timestamp_ms());
                         let verdict = Verdict::Refused("its batch cannot be decoded");
-                        self.conclude(now_ms, &id, None, verdict);
+                        self.conclude(dates.own_ms, &id, None, verdict);
                     }
                 }
             }
@@ -115,16 +120,16 @@ impl<'a> Judge<'a> {
         Some(std::mem::take(&mut self.step))
     }
 
-    fn take(&mut self, now_ms: i64, record: &RecordView<'_>) {
+    fn take(&mut self, dates: Dates, record: &RecordView<'_>) {
         // A gateway has written it. Even a receipt for it could go round for ever.
         if record.header(COMMAND_HEADER.as_bytes()).is_none() {
             let id = format!("{}@{}", record.offset, record.timestamp_ms);
-            let verdict = self.judge(now_ms, &id, record);
-            self.conclude(now_ms, &id, Some(record), verdict);
+            let verdict = self.judge(dates, &id, record);
+            self.conclude(dates.own_ms, &id, Some(record), verdict);
         }
     }
 
-    fn judge(&self, now_ms: i64, id: &str, record: &RecordView<'_>) -> Verdict {
+    fn judge(&mut self, dates: Dates, id: &str, record: &RecordView<'_>) -> Verdict {
         let Some(topic) = topic_of(record) else {
             return Verdict::Refused("it has neither the header mqtt.topic nor a key");
         };
@@ -135,9 +140,17 @@ impl<'a> Judge<'a> {
         let Some(expiry_s) = self.expiry_s(record) else {
             return Verdict::Refused("mqtt.expiry_s is no whole number of seconds, as text");
         };
+        let (life_ms, age_ms) = (
+            i64::from(expiry_s) * 1000,
+            age_ms(dates, record.timestamp_ms),
+        );
+        if !dates.is_known && age_ms < -life_ms.max(AGREED_MS) {
+            // Either clock may be the wrong one, and then by more than the command's life.
+            self.step.future_ms = Some(age_ms.saturating_neg());
+            return Verdict::Refused(FROM_THE_FUTURE);
+        }
         // A timestamp in the future does not prolong it.
-        let age_ms = now_ms.saturating_sub(record.timestamp_ms).max(0);
-        let expiry_s = match (i64::from(expiry_s) * 1000 - age_ms) / 1000 {
+        let expiry_s = match (life_ms - age_ms.max(0)) / 1000 {
             ..=0 => return Verdict::Expired,
             left_s => left_s as u32,
         };
@@ -148,7 +161,7 @@ impl<'a> Judge<'a> {
                 id,
                 expiry_s,
             },
-            now_ms,
+            dates.own_ms,
         )
     }
 
@@ -206,6 +219,14 @@ impl<'a> Judge<'a> {
         self.step.bytes += record_bytes(record.parts().bytes());
         self.step.records.push((tp, record));
     }
+}
+
+/// The age of a command by central's clock. If its producer is ahead of that clock as well, central
+/// is probably the one that is wrong.
+fn age_ms(dates: Dates, timestamp_ms: i64) -> i64 {
+    let age_by = |now_ms: i64| now_ms.saturating_sub(timestamp_ms);
+    let by_server = dates.server_ms.map(age_by).filter(|ms| *ms >= -AGREED_MS);
+    by_server.unwrap_or(age_by(dates.own_ms))
 }
 
 /// A receipt has the key and the correlation data of its command.

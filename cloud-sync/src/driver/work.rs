@@ -120,8 +120,9 @@ impl Driver {
             read_to: 0,
         };
         let (site, events) = (self.site.clone(), self.events.clone());
-        let packer = self.packer.clone();
+        let (packer, clock) = (self.packer.clone(), self.shared.clock.clone());
         self.spawn(async move {
+            clock.compared().await;
             let (tp, number) = (request.tp, request.number);
             let outcome = read_and_pack(&site, packer.as_ref(), request, packing).await;
             let _ = events

@@ -175,7 +175,11 @@ impl App {
         self.bridge.reload_certificates().await;
         self.kafka.reload_certificates().await;
         let uplinks = self.uplinks.clone();
-        let problems = smol::unblock(move || uplinks.check_files()).await;
+        let problems = smol::unblock(move || {
+            uplinks.read_credentials();
+            uplinks.check_files()
+        });
+        let problems = problems.await;
         *lock(&self.files) = Files {
             problems,
             next_ms: now_ms + FILES_INTERVAL_MS,
@@ -216,7 +220,10 @@ async fn collect(app: &App) -> Report {
         current: &app.current(),
     };
     app.parts.status(&snapshot, &mut report);
-    report.alarms.extend(alarms::of_clock(&report));
+    let unset_ms = machine::unset_clock_ms();
+    (report.alarms).extend(unset_ms.map(|ms| alarms::of_clock(&report, ms)));
+    let volatile = snapshot.current.volatile.as_deref();
+    (report.alarms).extend(volatile.map(|why| alarms::of_volatile(&report, &app.facts.data, why)));
     report.alarms.extend(alarms::of_letters(&report));
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);

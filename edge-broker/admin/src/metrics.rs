@@ -305,6 +305,14 @@ impl Page<'_> {
             let row = |one: &Uplink| Some((label("uplink", &one.name), value(one)?));
             self.counters(name, help, report.uplinks.iter().filter_map(row));
         }
+        let ends = report.uplinks.iter().flat_map(|one| {
+            one.credentials.iter().map(|it| {
+                let labels = [label("uplink", &one.name), label("key", &it.key)];
+                (labels.concat(), it.end_ms as f64 / 1e3)
+            })
+        });
+        let help = "End of an uplink's certificate or token, in seconds since 1970";
+        self.table("uplink_certificate_end_seconds", help, ends);
         self.command_table(report);
         self.rule_tables(report);
     }

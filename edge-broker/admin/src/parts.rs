@@ -61,6 +61,8 @@ pub struct Current {
     pub settings: Vec<crate::api::Setting>,
     /// `storage.wear_gb_per_day` and why it is so, in words.
     pub wear_budget: String,
+    /// Why a power cut empties the data folder, unless `storage.allow_volatile` accepts that.
+    pub volatile: Option<String>,
     /// The filter of a route that asks for the level `site`.
     pub wants_site: Option<String>,
     /// Real addresses.

@@ -313,6 +313,18 @@ pub struct Uplink {
     /// The commands that this gateway has fetched by it; none if it fetches none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<cloud_sync::CommandCounts>,
+    /// Its certificates and tokens that have a known end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub credentials: Vec<Credential>,
+}
+
+/// A certificate or token of an uplink.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Credential {
+    /// The key that names its file, such as `tls.cert_file`.
+    pub key: String,
+    /// The end of its validity, in milliseconds since 1970.
+    pub end_ms: i64,
 }
 
 /// One rule.

@@ -1,13 +1,15 @@
 //! Sends the status records of one uplink: in an interval, and when the alarms change.
 
 use std::sync::{Arc, LazyLock, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bridge::upstream::Upstream;
-use cloud_sync::StatusTopic;
+use cloud_sync::{StatusTopic, TopicFailure};
 use door::lock;
-use smol::Task;
+use edge_site::Site;
 use smol::channel::{Receiver, Sender, bounded};
+use smol::{Task, Timer};
+use uplink::clock::ServerClock;
 
 use crate::report::Report;
 use crate::status_record::StatusRecord;
@@ -19,13 +21,65 @@ const CHANGE_BURST: u64 = 5;
 /// The wait after the first failure. It doubles up to the interval.
 const RETRY_MS_MIN: u64 = 2000;
 
+/// Records wait at most so long until the log has taken note of a date that central has corrected.
+const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The site looks at the clock again after so long, and takes a change of this size for a leap.
+const CLOCK_LOOK: Duration = Duration::from_secs(1);
+const LEAP_MS: u64 = 1000;
+
 static RUN: LazyLock<String> = LazyLock::new(|| format!("{:08x}", fastrand::u32(..)));
 
 /// The destination of the records.
 pub enum Outlet {
-    Kafka(Box<StatusTopic>),
+    Kafka(Box<KafkaOutlet>),
     /// Only the leader has a connection, so it reports for the whole site.
     Mqtt(Upstream),
+}
+
+/// The status topic of a cluster, whose answers also tell its time.
+pub struct KafkaOutlet {
+    topic: StatusTopic,
+    clock: Arc<ServerClock>,
+    site: Site,
+    /// The date less the steady clock, at the last answer or else at the start.
+    offset_ms: i64,
+}
+
+fn offset_ms() -> i64 {
+    door::wall_ms() - door::date::steady_ms()
+}
+
+impl KafkaOutlet {
+    pub fn new(topic: StatusTopic, clock: Arc<ServerClock>, site: Site) -> KafkaOutlet {
+        KafkaOutlet {
+            topic,
+            clock,
+            site,
+            offset_ms: offset_ms(),
+        }
+    }
+
+    /// After a leap of the date, waits until the log has the mends that follow from the answer.
+    async fn await_mends(&mut self) {
+        let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
+        if self.offset_ms.abs_diff(before_ms) > LEAP_MS {
+            Timer::after(CLOCK_LOOK).await;
+            // The first call has the site look at the clock, and its note goes with the next frame.
+            let _ = self.site.ask(|_| ()).await;
+            door::within(MENDS_TIMEOUT, self.site.flush()).await;
+        }
+    }
+
+    /// Writes a record, and lets those go on who wait for the comparison of the clocks.
+    async fn write(&mut self, name: &str, json: Vec<u8>) -> Option<TopicFailure> {
+        self.clock.handle_request();
+        let failure = self.topic.write(name, Some(json)).await.err();
+        if failure.as_ref().is_none_or(|it| it.code.is_none()) {
+            self.await_mends().await;
+            self.clock.handle_answer();
+        }
+        failure
+    }
 }
 
 /// Reports until it is dropped.
@@ -70,14 +124,15 @@ async fn send_when_due(
     let (started, mut schedule) = (Instant::now(), Schedule::default());
     let now_ms = || started.elapsed().as_millis() as u64;
     while let Ok(record) = records.recv().await {
-        if !schedule.is_due(now_ms(), &record) {
+        let wants_time = matches!(&outlet, Outlet::Kafka(kafka) if kafka.clock.is_due());
+        if !wants_time && !schedule.is_due(now_ms(), &record) {
             continue;
         }
         let json = serde_json::to_vec(&record).unwrap_or_default();
         let is_sent = match &mut outlet {
             Outlet::Mqtt(upstream) => upstream.publish_status(json),
-            Outlet::Kafka(topic) => {
-                let failure = topic.write(&record.name, Some(json)).await.err();
+            Outlet::Kafka(kafka) => {
+                let failure = kafka.write(&record.name, json).await;
                 let refused = failure.as_ref().filter(|it| it.code.is_none());
                 let note = refused
                     .map(|it| format!("fleet lacks this gateway: {}; {}", it.message, it.hint));

@@ -8,9 +8,11 @@ use bridge::upstream::{self, Upstream, UpstreamConfig};
 use cloud_sync::{CentralConfig, CloudSync, Command, Commands, CommandsConfig};
 use door::Live;
 use edge_site::{CursorConfig, CursorKind, CursorStart, Record, Site};
-use uplink::{FileProblem, Label};
+use host::machine;
+use uplink::clock::ServerClock;
+use uplink::{Credential, FileProblem, Label, token};
 
-use crate::reporter::{Outlet, Reporter};
+use crate::reporter::{KafkaOutlet, Outlet, Reporter};
 
 /// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -87,6 +89,36 @@ impl UplinkConfig {
         }
     }
 
+    /// Whether it learns its server's time, from the answers to status records.
+    fn asks_for_time(&self) -> bool {
+        self.kafka().is_some_and(|it| !it.status_topic.is_empty())
+    }
+
+    /// Reads its certificates and tokens, and returns those that have a known end.
+    pub(crate) fn credentials(&self) -> Vec<Credential> {
+        let (certificate, authority, secrets) = match &self.target {
+            Target::Kafka(it) => {
+                let secrets = vec![
+                    ("sasl.password_file", &it.sasl.password_file),
+                    (token::TOKEN_FILE, &it.sasl.token_file),
+                    (token::AWS_CREDENTIALS_FILE, &it.sasl.aws_credentials_file),
+                ];
+                (&it.tls.cert_file, &it.tls.ca_file, secrets)
+            }
+            Target::Mqtt(it) => {
+                let secrets = vec![("password_file", &it.password_file)];
+                (&it.tls.cert_file, &it.tls.ca_file, secrets)
+            }
+        };
+        let certificates = [
+            Credential::of_chain("tls.cert_file", certificate),
+            Credential::of_authorities("tls.ca_file", authority),
+        ];
+        let secrets = secrets.into_iter();
+        let tokens = secrets.map(|(key, path)| Credential::of_secret(key, path));
+        certificates.into_iter().chain(tokens).flatten().collect()
+    }
+
     /// The settings of its cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
         let kind = match self.target {
@@ -120,6 +152,9 @@ pub struct Uplink {
     /// The configuration that it was started with.
     pub config: UplinkConfig,
     client: Client,
+    pub(crate) clock: Arc<ServerClock>,
+    /// As of the last look at its files.
+    pub(crate) credentials: Live<Vec<Credential>>,
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,
 }
@@ -133,9 +168,13 @@ impl Uplink {
     /// Starts it. A server that cannot be reached is an alarm, and is tried again.
     pub fn start(config: UplinkConfig, site: &Site, bridge: &Bridge) -> Uplink {
         let cursor = site.cursor(config.name());
+        let is_synced = || machine::clock_synced() == Some(true);
+        let (is_central, is_asked) = (config.label().is_central(), config.asks_for_time());
+        let clock = Arc::new(ServerClock::new(is_synced, is_central, is_asked));
         let client = match config.target.clone() {
             Target::Kafka(config) => {
-                Client::Kafka(cloud_sync::start_uplink(*config, site.clone(), cursor))
+                let (site, clock) = (site.clone(), clock.clone());
+                Client::Kafka(cloud_sync::start_with_clock(*config, site, cursor, clock))
             }
             Target::Mqtt(config) => Client::Mqtt(upstream::start(*config, bridge, cursor)),
         };
@@ -146,7 +185,9 @@ impl Uplink {
             _ => None,
         };
         Uplink {
-            reporter: reporter(&client, &config.target),
+            reporter: reporter(&client, &config.target, &clock, site),
+            credentials: Live::default(),
+            clock,
             config,
             client,
             commands,
@@ -180,12 +221,17 @@ fn encode(command: &Command<'_>) -> Result<Record, &'static str> {
     bridge::command_record(&command.record, command.topic, command.id, command.expiry_s)
 }
 
-fn reporter(client: &Client, target: &Target) -> Option<Reporter> {
+fn reporter(
+    client: &Client,
+    target: &Target,
+    clock: &Arc<ServerClock>,
+    site: &Site,
+) -> Option<Reporter> {
     let (outlet, interval_s) = match (client, target) {
-        (Client::Kafka(client), Target::Kafka(it)) if !it.status_topic.is_empty() => (
-            Outlet::Kafka(client.status_topic(it).into()),
-            it.status_interval_s,
-        ),
+        (Client::Kafka(client), Target::Kafka(it)) if !it.status_topic.is_empty() => {
+            let outlet = KafkaOutlet::new(client.status_topic(it), clock.clone(), site.clone());
+            (Outlet::Kafka(outlet.into()), it.status_interval_s)
+        }
         (Client::Mqtt(client), Target::Mqtt(it)) if !it.status_topic.is_empty() => {
             (Outlet::Mqtt(client.clone()), it.status_interval_s)
         }
@@ -233,10 +279,17 @@ impl Uplinks {
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
+        let tells_date = |it: &UplinkConfig| it.label().is_central() && it.asks_for_time();
+        if !configs.iter().any(tells_date) {
+            door::date::forget_central();
+        }
     }
 
     /// Lets each of them report the gateway, if that is due.
     pub(crate) fn handle_report(&self, report: &crate::report::Report) {
+        if report.clock.synced == Some(true) {
+            door::date::forget_central();
+        }
         for reporter in self.all().iter().flat_map(|one| &one.reporter) {
             reporter.handle_report(report);
         }
@@ -264,6 +317,13 @@ impl Uplinks {
             label.zip(config.check_files())
         };
         self.configs().iter().flat_map(of_one).collect()
+    }
+
+    /// Reads the certificates and tokens of all of them again.
+    pub(crate) fn read_credentials(&self) {
+        for uplink in self.all() {
+            uplink.credentials.set(uplink.config.credentials());
+        }
     }
 
     /// Stops all of them.

@@ -55,6 +55,11 @@ alarms! {
         "The broker of an MQTT uplink refuses the subscription of an `in` line.",
         "The messages of that line do not come in.",
         "Grant the right at the broker, or change the line. It is tried again each minute.";
+    UplinkCertificate = "uplink.certificate",
+        "An uplink's client certificate or `ca_file` ends within 30 days, or a token in one of its \
+         files is in the last tenth of its life.",
+        "None. Once it has ended, messages wait.",
+        "Save a new one in the file that the alarm names. No restart is needed.";
     CentralPerhapsTwice = "central.perhaps_twice",
         "In the last 15 minutes, messages were sent [without \
          proof](forwarding.md#when-there-is-no-proof) that they arrive only once.",
@@ -102,6 +107,10 @@ alarms! {
         "`status` names the lost offsets. A gateway in a site fetches them from the others, and \
          forwarding of their partition waits up to an hour for that. On a single gateway, delete \
          `quarantine/` and restart to clear the alarm.";
+    StorageVolatile = "storage.volatile",
+        "The data folder is only in memory, as on tmpfs or under the overlay of a read-only root.",
+        "Messages are acknowledged as usual, and a power cut or a reboot loses them.",
+        "Move `storage.dir` to a disk, or accept the risk with `storage.allow_volatile = true`.";
     ClockUnsynced = "clock.unsynced",
         "The gateway's clock has not been set. This alarm alone leaves the verdict at `OK`.",
         "None.",
@@ -110,6 +119,11 @@ alarms! {
     ClockRefused = "clock.refused",
         "A Kafka cluster rejects messages because the gateway's clock is wrong.",
         "None; the messages wait.", "Set the clock. The timestamps are then corrected.";
+    ClockWrong = "clock.wrong",
+        "The machine's clock is more than a minute from that of a Kafka cluster, or a command was \
+         dated far in the future.",
+        "Unless a time service confirms the clock, commands expire by the cluster's time.",
+        "Give the machine a time service, or set the cluster's clock if that one is wrong.";
     ConfigRejected = "config.rejected",
         "The configuration file does not run: it has mistakes, cannot be applied, or was on trial \
          and not kept.",

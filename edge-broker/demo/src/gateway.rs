@@ -150,6 +150,8 @@ impl Process {
             command.env_remove(name);
         }
         command
+            // The folder for temporary files is in memory on many machines.
+            .env("EDGE_BROKER_STORAGE__ALLOW_VOLATILE", "true")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -70,7 +70,8 @@ fn found_by(code: AlarmCode) -> Option<&'static str> {
         StorageFull => "room",
         StorageReadOnly => "data folder",
         ClockUnsynced => "clock",
-        MqttCertificate => "certificate",
+        StorageVolatile => "filesystem",
+        MqttCertificate | UplinkCertificate => "certificate",
         DevicePort => "serial",
         SiteReferee => "referee",
         SiteAway | SiteSingleCopy | SiteSpooling => "site",
@@ -121,6 +122,7 @@ fn is_failure(code: AlarmCode) -> bool {
     let others = [
         MessagesDropped,
         StorageQuarantined,
+        StorageVolatile,
         ClockRefused,
         ConfigRejected,
         AccountsFile,

@@ -89,7 +89,8 @@ fn of_disk(subject: &Subject) -> Vec<Line> {
     let mut lines = folder::check(subject, &nearest);
     let settings = subject.settings.as_ref();
     let volume = settings.and_then(|it| it.configuration.volume_warning(&nearest));
-    lines.push(mounts::check(&nearest, volume.as_deref()));
+    let allows_volatile = settings.is_some_and(|it| it.allows_volatile);
+    lines.push(mounts::check(&nearest, volume.as_deref(), allows_volatile));
     lines.extend(wear::check(subject, &nearest));
     lines
 }

@@ -48,6 +48,8 @@ pub struct Settings {
     pub serial_ports: Vec<String>,
     /// Its uplinks.
     pub uplinks: Vec<UplinkConfig>,
+    /// `storage.allow_volatile`.
+    pub allows_volatile: bool,
     /// `site.referee`.
     pub referee: String,
     /// `mqtt.connections_max`.

@@ -14,6 +14,8 @@ pub mod accounts;
 mod address;
 mod admission;
 mod certificate;
+#[doc(hidden)]
+pub mod date;
 pub mod departures;
 mod escape;
 mod files;

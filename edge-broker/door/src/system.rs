@@ -1,7 +1,8 @@
 //! Locks and the wall clock, without the errors that no caller could act on.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::date;
 
 /// Locks a mutex even if it is poisoned. Use it for values that are valid between statements.
 #[inline]
@@ -11,6 +12,5 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The wall clock in milliseconds since 1970, or 0 if it shows an earlier date.
 pub fn wall_ms() -> i64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
-    since_1970.map_or(0, |since| since.as_millis() as i64)
+    date::correct(date::machine_ms())
 }

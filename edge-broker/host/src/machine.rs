@@ -5,6 +5,7 @@
 mod kernel_clock;
 mod medium;
 mod memory;
+mod mounts;
 mod names;
 
 use std::fs;
@@ -17,6 +18,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use medium::{Medium, medium};
 pub use memory::{MemoryLimit, memory_limit};
+pub use mounts::{Mount, Mounts};
 pub use names::{broadcast_addresses, own_addresses, own_names};
 
 /// The day of this release, set with each: no clock that is right shows less.
@@ -60,7 +62,19 @@ pub fn filesystem(path: &Path) -> Option<(u64, u64)> {
 
 /// Whether a time service says that the clock is right; none where nobody says anything.
 pub fn clock_synced() -> Option<bool> {
-    synced_by(Path::new("/run"), kernel_clock::is_synchronised)
+    let said = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
+    // A container has its own /run. The kernel's no could also mean that the host has no service.
+    said.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
+}
+
+/// Whether this is the container image, which says so by a variable.
+pub fn is_image() -> bool {
+    std::env::var_os("EDGE_BROKER_IMAGE").is_some_and(|value| value == "1")
+}
+
+/// Whether a time service or central confirms a wall clock that shows so much.
+pub fn clock_confirmed(wall_ms: i64) -> bool {
+    door::date::is_shown_by_central(wall_ms) || clock_synced() == Some(true)
 }
 
 /// Files that a running chrony, ntpd or openntpd leaves in /run. They tell the kernel.
@@ -85,10 +99,18 @@ pub fn clock_trusted() -> bool {
     clock_synced() == Some(true) || wall_ms() > BUILT_AT_MS
 }
 
+/// The date that the machine's clock shows, if nobody has set it.
+pub fn unset_clock_ms() -> Option<i64> {
+    Some(door::date::machine_ms()).filter(|ms| *ms <= BUILT_AT_MS && clock_synced() != Some(true))
+}
+
 /// How far a wall clock that shows so much can be believed.
 pub fn clock_trust(wall_ms: i64) -> ClockTrust {
     match (clock_synced(), wall_ms > BUILT_AT_MS) {
         (Some(true), _) | (None, true) => ClockTrust::Right,
+        (Some(false), true) if door::date::is_shown_by_central(door::wall_ms()) => {
+            ClockTrust::Right
+        }
         (Some(false), true) => ClockTrust::Unsynced,
         (_, false) => ClockTrust::Unset,
     }

@@ -72,5 +72,7 @@ pub use shell::site::{
     CommitWatch, Cursor, CursorChanges, CursorWatch, Goal, LeadWatch, MembersWatch, SessionsWatch,
     Site, SpoolWatch, SpooledParcel,
 };
+#[doc(hidden)]
+pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;

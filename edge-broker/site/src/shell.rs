@@ -19,7 +19,7 @@ mod log_reader;
 mod notify;
 mod shared;
 pub mod site;
-mod site_thread;
+pub mod site_thread;
 pub mod spool;
 mod storage_thread;
 pub mod ticket;

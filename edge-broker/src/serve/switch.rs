@@ -134,9 +134,11 @@ impl Gateway {
         let devices = app.devices.addresses();
         let mut routes = config.bridge.routes.iter();
         let wants_site = routes.find(|route| route.ack == AckLevel::Site);
+        let volatile = machine::Mounts::read().why_volatile(&config.storage.dir);
         app.set_current(Current {
             settings: config.settings(),
             wear_budget,
+            volatile: volatile.filter(|_| !config.storage.allow_volatile),
             wants_site: wants_site.map(|route| route.filter.clone()),
             doors: Doors {
                 mqtt: mqtt.iter().map(|(at, _)| at.to_string()).collect(),

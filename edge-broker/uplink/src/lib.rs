@@ -8,7 +8,9 @@
 //! | naming an uplink and its keys in messages | [`Label`] |
 //! | connecting, with a proxy and TLS | [`Dialer`], [`ConnectError`], [`check_tls_files`] |
 //! | getting a bearer token | [`token`] |
+//! | knowing when a certificate or token ends | [`Credential`] |
 //! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`] |
+//! | comparing clocks with the server | [`clock`] |
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused | [`dead_letter`] |
 //! | running only at the leader, and surviving a panic | [`leadership`], [`Guard`] |
@@ -17,6 +19,8 @@
 //! The types that `cloud-sync` re-exports are released under its name, and must stay as they are.
 
 pub mod check;
+pub mod clock;
+mod credential;
 pub mod dead_letter;
 mod dialer;
 mod error;
@@ -34,6 +38,7 @@ pub mod token;
 pub mod url;
 
 pub use crate::{
+    credential::{CERTIFICATE_NOTICE_MS, Credential},
     dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
     error::{ConnectError, Stage, causes, plain_words, quote},
     files::{FileProblem, check_secret_file, check_tls_files},

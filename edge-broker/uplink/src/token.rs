@@ -119,6 +119,11 @@ impl fmt::Debug for Tokens {
     }
 }
 
+/// The end of a JSON Web Token in a file, in seconds since 1970.
+pub(crate) fn end_s(text: &str) -> Option<i64> {
+    Token::parse(text, 0).ok()?.end_s()
+}
+
 async fn read(path: &str) -> Result<String, String> {
     let path = path.to_owned();
     smol::unblock(move || door::read_secret(&path)).await

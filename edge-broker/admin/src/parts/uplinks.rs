@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use edge_site::{CursorPhase, CursorStatus};
+use host::machine;
 use smol::future::Boxed;
+use uplink::Credential;
 
 use super::{Part, Snapshot, site};
 use crate::report::{self, Forward, Report, Topic, UplinkTopic};
@@ -12,6 +14,10 @@ use crate::status::{members, uplink_alarms};
 use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
+    fn reload(self: Arc<Self>) -> Boxed<()> {
+        Box::pin(smol::unblock(move || self.read_credentials()))
+    }
+
     fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
         let (cursors, all) = (self.site.cursors(), self.all());
         for uplink in &all {
@@ -47,6 +53,7 @@ impl Part for Uplinks {
 fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report: &mut Report) {
     let (config, now_ms, own) = (&uplink.config, report.time_ms, uplink.report());
     let stored = cursor.map(|cursor| of_cursor(cursor, now_ms));
+    let credentials = uplink.credentials.get();
     let mut shown = report::Uplink {
         name: config.name().to_owned(),
         protocol: config.cursor().kind.to_string(),
@@ -55,6 +62,7 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
         topics: own.status.topics.iter().map(topic).collect(),
         notes: own.notes.clone(),
         commands: uplink.commands.as_ref().map(|it| it.counts()),
+        credentials: credentials.iter().map(credential).collect(),
         ..stored.unwrap_or_default()
     };
     let refusal = uplink.reporter.as_ref().and_then(|it| it.note());
@@ -74,7 +82,24 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     if config.signs_with_clock() && !report.clock.trusted {
         uplink_alarms::blame_clock(&mut alarms, config.name());
     }
+    let label = config.label();
+    if report.clock.trusted {
+        alarms.extend(uplink_alarms::of_credentials(&label, &credentials, now_ms));
+    }
+    // A clock that is not set has an alarm of its own.
+    let skew = uplink.clock.skew();
+    if let Some(skew) = skew.filter(|_| machine::unset_clock_ms().is_none()) {
+        let machine_ms = door::date::machine_ms();
+        alarms.push(uplink_alarms::of_skew(&label, skew, report, machine_ms));
+    }
     report.alarms.extend(alarms);
+}
+
+fn credential(read: &Credential) -> report::Credential {
+    report::Credential {
+        key: read.key.to_owned(),
+        end_ms: read.end_ms,
+    }
 }
 
 /// An uplink as far as the log knows it.

@@ -7,6 +7,7 @@ use alarm_codes::AlarmCode;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
+use uplink::CERTIFICATE_NOTICE_MS;
 
 use crate::report::{Alarm, Clock, Report};
 
@@ -35,12 +36,11 @@ pub type Certificate<'d> = (&'d str, Option<String>, Option<u64>);
 
 /// A certificate that cannot be used, or that clients will refuse within a month.
 pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) -> Option<Alarm> {
-    const EARLY_MS: i64 = 30 * 86_400_000;
     let (url, fault, not_after) = certificate;
     let end_ms = not_after.map_or(i64::MAX, |end_s| end_s.cast_signed().saturating_mul(1000));
     let message = match fault {
         Some(fault) => format!("{url}: {fault}"),
-        None if clock.trusted && end_ms < now_ms + EARLY_MS => {
+        None if clock.trusted && end_ms < now_ms + CERTIFICATE_NOTICE_MS => {
             let day = show_day(end_ms);
             format!("{url}: the certificate ends on {day}, and clients refuse it from then on")
         }
@@ -109,19 +109,30 @@ pub fn of_retained(key: &str, now_ms: i64) -> Alarm {
     )
 }
 
-pub fn of_clock(report: &Report) -> Option<Alarm> {
-    if report.clock.trusted {
-        return None;
-    }
-    Some(Alarm::new(
+/// The machine's clock is not set, and shows so much.
+pub fn of_clock(report: &Report, machine_ms: i64) -> Alarm {
+    let shown = show_time(machine_ms);
+    Alarm::new(
         AlarmCode::ClockUnsynced,
-        report.time_ms - (report.up_s * 1000) as i64,
-        format!(
-            "the clock of this machine is not set yet: it shows {}",
-            show_time(report.time_ms)
-        ),
+        started_ms(report),
+        format!("the clock of this machine is not set yet: it shows {shown}"),
         "nothing to do: once it is set, timestamps are corrected on the way to central",
-    ))
+    )
+}
+
+/// The data folder does not outlive a power cut, for this reason.
+pub fn of_volatile(report: &Report, data: &Path, why: &str) -> Alarm {
+    let data = data.display();
+    Alarm::new(
+        AlarmCode::StorageVolatile,
+        started_ms(report),
+        format!("the data folder {data} is {why}, so a power cut loses acknowledged messages"),
+        "set storage.dir to a folder on a disk, or accept this: storage.allow_volatile = true",
+    )
+}
+
+fn started_ms(report: &Report) -> i64 {
+    report.time_ms - (report.up_s * 1000) as i64
 }
 
 /// Central refused records for good, and nobody knows yet.

@@ -7,10 +7,11 @@ use alarm_codes::AlarmCode;
 use cloud_sync::TopicFailure;
 use edge_site::{CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
-use host::units::{show_bytes, show_time};
-use uplink::{CentralStatus, FileProblem, Label, LinkStatus, TopicState};
+use host::units::{show_age, show_bytes, show_time};
+use uplink::clock::Skew;
+use uplink::{CentralStatus, Credential, FileProblem, Label, LinkStatus, TopicState};
 
-use crate::report::Alarm;
+use crate::report::{Alarm, Report};
 
 /// The alarms of an uplink that runs.
 pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Alarm> {
@@ -56,6 +57,50 @@ pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
         let fix = "set the clock (timedatectl); until then messages wait";
         *alarm = Alarm::new(AlarmCode::ClockUnsynced, alarm.since_ms, message, fix).about(uplink);
     }
+}
+
+/// The alarm of a clock that differs from another. `machine_ms` is what the machine's clock shows.
+pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> Alarm {
+    let set = "give this machine a time service (timedatectl set-ntp true)";
+    let (message, fix) = match skew {
+        Skew::Server(lead_ms) => {
+            let (name, apart) = (label.name(), show_age(lead_ms.unsigned_abs()));
+            let side = if lead_ms > 0 { "behind" } else { "ahead of" };
+            let (own, other) = (show_time(machine_ms), show_time(machine_ms + lead_ms));
+            let fix = match report.clock.synced {
+                Some(true) => format!("set the clock of {name}; a time service confirms this one"),
+                _ => format!("{set}; until then commands are judged by the time of {name}"),
+            };
+            let what = format!("this machine's clock is {apart} {side} that of {name}");
+            (format!("{what}: it shows {own}, and {name} {other}"), fix)
+        }
+        Skew::Command(ahead_ms) => {
+            let (ahead, key) = (show_age(ahead_ms.unsigned_abs()), label.key("status_topic"));
+            (
+                format!(
+                    "a command was refused that is dated {ahead} ahead of this machine's clock"
+                ),
+                format!("{set}, or let {key} name a topic with LogAppendTime"),
+            )
+        }
+    };
+    let alarm = Alarm::new(AlarmCode::ClockWrong, report.time_ms, message, fix);
+    named(label, alarm)
+}
+
+/// The alarm of the certificate or token that ends first, if that is soon.
+pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<Alarm> {
+    let due = all.iter().filter(|it| it.end_ms - it.notice_ms < now_ms);
+    let first = due.min_by_key(|it| it.end_ms)?;
+    let (key, end) = (label.key(first.key), show_time(first.end_ms));
+    let message = match first.end_ms < now_ms {
+        true => format!("{key} ended at {end}, so a new connection may be refused"),
+        false => format!("{key} ends at {end}, and then a new connection may be refused"),
+    };
+    let path = &first.path;
+    let fix = format!("get a new one from its issuer, and save it as {path}; no restart is needed");
+    let alarm = Alarm::new(AlarmCode::UplinkCertificate, now_ms, message, fix);
+    Some(named(label, alarm))
 }
 
 /// Adds the files that no connection could use, unless a failed connection has said more.

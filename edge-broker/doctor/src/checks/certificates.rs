@@ -55,11 +55,11 @@ fn is_dated(key: &str) -> bool {
 
 fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option<Certificate> {
     let all = is_dated(key).then(|| door::certificates(path, key).ok())??;
-    let mut ends = all.iter().filter_map(|one| door::not_after(one));
+    let ends = all.iter().filter_map(|one| door::not_after(one));
     let section = key.strip_suffix(".cert_file");
-    // Authorities fail only when the last of them has ended.
+    // A chain fails with the first of its certificates that ends, and authorities with the last.
     let end_s = if section.is_some() {
-        ends.next()
+        ends.min()
     } else {
         ends.max()
     }?;

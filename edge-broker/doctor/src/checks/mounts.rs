@@ -1,13 +1,14 @@
 //! The kind of filesystem below the data folder: some lose what the gateway has synced.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use host::machine::Mounts;
 
 use crate::line::Line;
 
 const CHECK: &str = "filesystem";
 const MOVE: &str = "set storage.dir to a folder on a local disk with ext4, xfs or btrfs";
 
-const IN_MEMORY: [&str; 2] = ["tmpfs", "ramfs"];
 const REMOTE: [&str; 9] = [
     "nfs",
     "nfs4",
@@ -22,51 +23,28 @@ const REMOTE: [&str; 9] = [
 
 /// Checks the filesystem of a folder, whose path has no links. `volume` is the image's warning
 /// about it, which has its remedy behind a semicolon.
-pub fn check(folder: &Path, volume: Option<&str>) -> Line {
+pub fn check(folder: &Path, volume: Option<&str>, allows_volatile: bool) -> Line {
     if let Some((detail, fix)) = volume.and_then(|warning| warning.rsplit_once("; ")) {
         return Line::warn(CHECK, detail, fix);
     }
-    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    judge(&String::from_utf8_lossy(&table), folder)
+    judge(&Mounts::read(), folder, allows_volatile)
 }
 
-/// One line of /proc/self/mountinfo.
-struct Mount<'t> {
-    point: PathBuf,
-    kind: &'t str,
-    options: &'t str,
-}
-
-/// The mount that holds a path: the deepest one, and of those the newest.
-fn mount_of<'t>(table: &'t str, path: &Path) -> Option<Mount<'t>> {
-    let mounts = table.lines().filter_map(|line| {
-        let (head, tail) = line.split_once(" - ")?;
-        let mut tail = tail.split(' ');
-        Some(Mount {
-            point: head.split(' ').nth(4)?.replace("\\040", " ").into(),
-            kind: tail.next()?,
-            options: tail.nth(1).unwrap_or_default(),
-        })
-    });
-    let above = mounts.filter(|mount| path.starts_with(&mount.point));
-    above.max_by_key(|mount| mount.point.as_os_str().len())
-}
-
-fn judge(table: &str, folder: &Path) -> Line {
-    let Some(Mount { kind, options, .. }) = mount_of(table, folder) else {
+fn judge(mounts: &Mounts, folder: &Path, allows_volatile: bool) -> Line {
+    let Some(mount) = mounts.of(folder) else {
         return Line::skipped(CHECK, "the kernel does not tell");
     };
-    let mut options = options.split(',');
-    let upper = options.find_map(|option| option.strip_prefix("upperdir="));
-    let upper = upper.and_then(|upper| mount_of(table, Path::new(upper)));
+    if let Some(why) = mounts.why_volatile(folder) {
+        let what = format!("the data folder is {why}");
+        return match allows_volatile {
+            true => Line::ok(CHECK, format!("{what}, as storage.allow_volatile allows")),
+            false => Line::fail(CHECK, what + ": a power cut loses every message", MOVE),
+        };
+    }
+    let kind = mount.kind;
     let on = |what: &str| format!("the data folder is on {kind}, {what}");
     match kind {
-        _ if IN_MEMORY.contains(&upper.map_or(kind, |upper| upper.kind)) => Line::fail(
-            CHECK,
-            on("in memory: a power cut loses every message"),
-            MOVE,
-        ),
-        "overlay" | "fuse.fuse-overlayfs" => Line::warn(
+        _ if mount.is_overlay() => Line::warn(
             CHECK,
             on("so its messages go when the container or the overlay does"),
             format!("mount a volume at {}", folder.display()),
@@ -85,6 +63,10 @@ fn judge(table: &str, folder: &Path) -> Line {
 mod tests {
     use super::*;
     use crate::line::Outcome::{Fail, NotChecked, Ok, Warn};
+
+    fn judge(table: &str, folder: &Path) -> Line {
+        super::judge(&Mounts(table.to_owned()), folder, false)
+    }
 
     #[test]
     fn the_deepest_and_newest_mount_decides() {

@@ -74,6 +74,8 @@ settings::settings! {
         #[serde(with = "settings::size")]
         raft_memory_bytes_max: usize = 8 << 20, Bytes(2 * MIB, 256 * MIB),
             "newest part of the log that is also held in memory", needs restart;
+        allow_volatile: bool = false, Bool,
+            "true = no alarm if dir is only in memory, where a power cut loses every message";
     }
 }
 

@@ -29,9 +29,28 @@ const STOP_MAX: Duration = Duration::from_secs(4);
 pub(crate) fn read_clocks() -> Now {
     let since_boot = clock_gettime(ClockId::Monotonic);
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+    let machine_ms = since_1970.map_or(0, |since| since.as_millis() as i64);
     Now {
         mono_ms: since_boot.tv_sec as u64 * 1000 + since_boot.tv_nsec as u64 / 1_000_000,
-        wall_ms: since_1970.map_or(0, |since| since.as_millis() as i64),
+        wall_ms: (DATE_SOURCE.get()).map_or(machine_ms, |source| (source.correct)(machine_ms)),
+    }
+}
+
+/// The program's knowledge of the date, beyond what the machine's clock shows.
+#[doc(hidden)]
+pub struct DateSource {
+    /// The date while the machine's clock shows so much.
+    pub correct: fn(i64) -> i64,
+    /// Whether a time service or central confirms such a date.
+    pub is_confirmed: fn(i64) -> bool,
+}
+
+static DATE_SOURCE: std::sync::OnceLock<DateSource> = std::sync::OnceLock::new();
+
+impl DateSource {
+    /// Makes it the source for all sites of this process. Only the first call counts.
+    pub fn install(self) {
+        let _ = DATE_SOURCE.set(self);
     }
 }
 
@@ -149,6 +168,12 @@ impl SiteThread {
         }
         self.clock_seen = Some((now.mono_ms, offset_ms));
         let trust = (self.shared.config.clock_trust)(now.wall_ms);
+        if DATE_SOURCE
+            .get()
+            .is_some_and(|it| (it.is_confirmed)(now.wall_ms))
+        {
+            self.core.handle_confirmed_clock(now);
+        }
         self.core.handle_clock(now, trust);
     }
 

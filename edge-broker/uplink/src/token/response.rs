@@ -25,6 +25,11 @@ impl Token {
         Token { text, life }
     }
 
+    /// The end that it claims, in seconds since 1970.
+    pub fn end_s(&self) -> Option<i64> {
+        number(&claims(&self.text)?["exp"]).map(|end_s| end_s as i64)
+    }
+
     /// Reads a bare token, or a JSON object that has one. An error never quotes the text.
     pub fn parse(text: &str, now_ms: i64) -> Result<Token, String> {
         let text = text.trim_start_matches('\u{feff}').trim();
@@ -52,11 +57,14 @@ impl Token {
 /// The rest of the life of a JSON Web Token. A clock that is behind cannot prolong it beyond the
 /// time between its issue and its end.
 fn claimed_life_s(token: &str, now_ms: i64) -> Option<f64> {
-    let claims = token.split('.').nth(1)?.trim_end_matches('=');
-    let claims = BASE64URL_NOPAD.decode(claims.as_bytes()).ok()?;
-    let claims: Value = serde_json::from_slice(&claims).ok()?;
+    let claims = claims(token)?;
     let now_s = (now_ms as f64 / 1000.0).max(number(&claims["iat"]).unwrap_or(0.0));
     Some(number(&claims["exp"])? - now_s)
+}
+
+fn claims(token: &str) -> Option<Value> {
+    let claims = token.split('.').nth(1)?.trim_end_matches('=');
+    serde_json::from_slice(&BASE64URL_NOPAD.decode(claims.as_bytes()).ok()?).ok()
 }
 
 /// Some servers write numbers as text.

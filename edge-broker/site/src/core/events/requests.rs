@@ -74,6 +74,11 @@ impl<T> SiteCore<T> {
         );
     }
 
+    /// A time service or central confirms the wall clock; called before [`Self::handle_clock`].
+    pub(crate) fn handle_confirmed_clock(&mut self, now: Now) {
+        self.appender.note_confirmed_clock(now);
+    }
+
     /// How far the wall clock can be believed; called now and then, and when it leapt.
     ///
     /// Without this call nothing is said, and no stamp is ever mended.

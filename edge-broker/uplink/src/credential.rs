@@ -1,0 +1,122 @@
+//! The ends of the certificates and tokens in an uplink's files, known without a connection.
+//!
+//! A connection outlives its certificate, so the end would otherwise show only at the next outage.
+
+use std::time::UNIX_EPOCH;
+
+use serde_json::Value;
+use time::{Date, Month};
+
+use crate::token;
+
+/// A certificate raises an alarm so long before its end.
+pub const CERTIFICATE_NOTICE_MS: i64 = 30 * 86_400_000;
+/// A token raises it in this last part of its life, because one that is renewed lives only hours.
+const TOKEN_NOTICE_PART: i64 = 10;
+
+/// A file whose content is valid until a known moment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Credential {
+    /// The key that names the file, within the uplink's table.
+    pub key: &'static str,
+    /// The file.
+    pub path: String,
+    /// The end of its validity, in milliseconds since 1970.
+    pub end_ms: i64,
+    /// How long before that it raises an alarm.
+    pub notice_ms: i64,
+}
+
+/// Each of these reads a file, and blocks for that. They give none if it cannot be used.
+impl Credential {
+    /// A certificate with its issuers, which ends with the first of them that does.
+    pub fn of_chain(key: &'static str, path: &str) -> Option<Credential> {
+        Some(Self::of_certificate(key, path, ends_s(key, path)?.min()?))
+    }
+
+    /// Authorities, which end with the last of them.
+    pub fn of_authorities(key: &'static str, path: &str) -> Option<Credential> {
+        Some(Self::of_certificate(key, path, ends_s(key, path)?.max()?))
+    }
+
+    fn of_certificate(key: &'static str, path: &str, end_s: u64) -> Credential {
+        Credential {
+            key,
+            path: path.to_owned(),
+            end_ms: end_s.cast_signed().saturating_mul(1000),
+            notice_ms: CERTIFICATE_NOTICE_MS,
+        }
+    }
+
+    /// A secret that names its end. Its life began when the file was written.
+    pub fn of_secret(key: &'static str, path: &str) -> Option<Credential> {
+        let text = (!path.is_empty()).then(|| door::read_secret(path))?.ok()?;
+        let end_ms = secret_end_s(&text)?.saturating_mul(1000);
+        let written = std::fs::metadata(path).and_then(|it| it.modified()).ok()?;
+        let written_ms = written.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let life_ms = end_ms.saturating_sub(written_ms.as_millis() as i64);
+        Some(Credential {
+            key,
+            path: path.to_owned(),
+            end_ms,
+            notice_ms: (life_ms / TOKEN_NOTICE_PART).clamp(0, CERTIFICATE_NOTICE_MS),
+        })
+    }
+}
+
+fn ends_s(key: &str, path: &str) -> Option<impl Iterator<Item = u64>> {
+    let all = (!path.is_empty()).then(|| door::certificates(path, key))?;
+    Some(all.ok()?.into_iter().filter_map(|it| door::not_after(&it)))
+}
+
+/// The end of a JSON Web Token, of a shared access signature, or of temporary keys of AWS.
+fn secret_end_s(text: &str) -> Option<i64> {
+    let of_signature = || {
+        let (_, fields) = text.split_once("SharedAccessSignature ")?;
+        let mut fields = fields.trim().split(['&', ';']);
+        fields.find_map(|it| it.strip_prefix("se=")?.parse().ok())
+    };
+    let of_aws = || {
+        let json: Value = serde_json::from_str(text).ok()?;
+        let keys = json.get("Credentials").unwrap_or(&json);
+        utc_s(keys["Expiration"].as_str()?)
+    };
+    let end_s = token::end_s(text).or_else(of_signature).or_else(of_aws);
+    end_s.filter(|end_s| (0..=YEAR_9999_S).contains(end_s))
+}
+
+const YEAR_9999_S: i64 = 253_370_764_800;
+
+/// Reads `2026-12-28T18:00:00Z`, or the same with `+00:00`.
+fn utc_s(text: &str) -> Option<i64> {
+    let text = text.strip_suffix('Z').or(text.strip_suffix("+00:00"))?;
+    let (year, rest) = text.split_once('-')?;
+    let mut fields = rest.split(['-', 'T', ':', '.']).map(str::parse::<u8>);
+    let mut next = || fields.next()?.ok();
+    let month = Month::try_from(next()?).ok()?;
+    let day = Date::from_calendar_date(year.parse().ok()?, month, next()?).ok()?;
+    let moment = day.with_hms(next()?, next()?, next()?).ok()?;
+    Some(moment.assume_utc().unix_timestamp())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_secret_is_found_in_each_form_that_names_it() {
+        let claims = data_encoding::BASE64URL_NOPAD.encode(br#"{"exp": 86461}"#);
+        for text in [
+            &format!("e30.{claims}.c2ln\n"),
+            &format!(r#"{{"access_token": "e30.{claims}.c2ln", "expires_in": 5}}"#),
+            "SharedAccessSignature sr=hub%2Fdevices%2Fa&sig=c2ln&se=86461",
+            r#"{"Credentials": {"Expiration": "1970-01-02T00:01:01+00:00"}}"#,
+            r#"{"Version": 1, "Expiration": "1970-01-02T00:01:01.500Z"}"#,
+        ] {
+            assert_eq!(secret_end_s(text), Some(86_461), "{text}");
+        }
+        for text in ["", "hunter.2.se=5", r#"{"Expiration": "soon"}"#] {
+            assert_eq!(secret_end_s(text), None, "{text}");
+        }
+    }
+}
