@@ -90,9 +90,14 @@ impl Replica {
         }
     }
 
-    /// How far the uplinks have come with a partition.
+    /// How far the uplinks and the rules have come with a partition.
     pub fn delivery(&self, tp: TopicPartition) -> Delivery {
         self.state.delivery(tp, self.config.site.forwarding)
+    }
+
+    /// Whether an uplink takes a partition. Rules count what they miss in their own ledgers.
+    pub fn has_uplink(&self, tp: TopicPartition) -> bool {
+        self.state.has_uplink(tp, self.config.site.forwarding)
     }
 
     /// A frame has just been applied.

@@ -389,7 +389,7 @@ fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
 /// ledger counts those that nobody has seen.
 fn loss_by_expiry(state: &State, tp: TopicPartition, forwarding: bool) -> Option<LossCause> {
     let is_letters = state.topics.get(&tp.topic)?.name == LETTERS;
-    let is_missed = is_letters || state.delivery(tp, forwarding).least.is_some();
+    let is_missed = is_letters || state.has_uplink(tp, forwarding);
     is_missed.then_some(LossCause::Retention)
 }
 

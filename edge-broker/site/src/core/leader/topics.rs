@@ -241,8 +241,7 @@ impl<T> Leader<T> {
         let topic = self.existing(name, replica)?;
         // From here on no frame may hold its records, or they would apply to nothing.
         self.topics.deleting.push(topic.id);
-        let awaited = replica.delivery(topic.partition(0)).least.is_some();
-        let missed = name == LETTERS || awaited;
+        let missed = name == LETTERS || replica.has_uplink(topic.partition(0));
         let loss = missed.then_some(LossCause::TopicDeleted);
         Ok(Planned::Control(Control::TopicDeleted {
             id: topic.id,
@@ -259,10 +258,9 @@ impl<T> Leader<T> {
         if replica.state.partition(tp).is_none() {
             return Err(TopicError::Unknown(tp.topic.to_string()));
         }
-        let awaited = replica.delivery(tp).least.is_some();
         let control = Control::StartsMoved {
             starts: vec![(tp, start)],
-            loss: awaited.then_some(LossCause::TopicDeleted),
+            loss: replica.has_uplink(tp).then_some(LossCause::TopicDeleted),
         };
         Ok(Planned::Control(control))
     }

@@ -299,6 +299,11 @@ impl State {
         self.delivery_of(tp, has_central, self.cursors().other_uplinks())
     }
 
+    /// Whether an uplink takes a partition.
+    pub(crate) fn has_uplink(&self, tp: TopicPartition, has_central: bool) -> bool {
+        self.delivery_upstream(tp, has_central).least.is_some()
+    }
+
     fn delivery_of<'s>(
         &self,
         tp: TopicPartition,
