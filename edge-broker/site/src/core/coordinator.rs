@@ -50,6 +50,13 @@ pub const ID_BYTES_MAX: usize = 1024;
 /// without transactions. Kafka has the same seven days for both.
 pub const IDLE_MS_MAX: u64 = 7 * 86_400_000;
 
+/// A commit that repeats the offsets of its group is logged only once in this time. An idle
+/// consumer sends one every five seconds, and that must not wear a card out.
+const REPEAT_MS: u64 = 3_600_000;
+
+/// A new leader forgets no group before this time, in which the clients can find it.
+const GRACE_MS: u64 = 600_000;
+
 /// Timeouts are looked at so often.
 const LOOK_MS: u64 = 250;
 
@@ -82,6 +89,8 @@ pub struct Coordinator {
     unwritten_bytes: usize,
     now_ms: u64,
     begun_ms: u64,
+    /// No group is forgotten for so long after the beginning.
+    grace_ms: u64,
     look_at_ms: u64,
     quota: Quota,
     is_counted: bool,
@@ -103,6 +112,7 @@ impl Coordinator {
             decided,
             now_ms,
             begun_ms: now_ms,
+            grace_ms: GRACE_MS,
             look_at_ms: now_ms,
             quota: Quota::default(),
             is_counted: false,
@@ -112,6 +122,12 @@ impl Coordinator {
         coordinator.abort_orphans(partitions);
         coordinator.handle_tick(now_ms, partitions);
         coordinator
+    }
+
+    /// The last leader may have been of a version that logs no repeated commit, so the state does
+    /// not tell which groups are idle.
+    pub(crate) fn handle_unlogged_commits(&mut self) {
+        self.grace_ms = IDLE_MS_MAX;
     }
 
     /// Takes a call. It gets exactly one reply under its number: at once, or when a rebalance has

@@ -76,6 +76,13 @@ impl Coordinated {
         }
     }
 
+    /// Lets the idle time of all groups begin anew, when the site has run for `ran_ms`.
+    pub(crate) fn renew_groups(&mut self, ran_ms: u64) {
+        for group in self.groups.values_mut() {
+            group.at_ms = ran_ms.max(self.at_ms);
+        }
+    }
+
     /// The transaction of a producer id.
     pub fn transaction_of(&self, producer_id: i64) -> Option<&Transaction> {
         self.transactions.get(self.ids.get(&producer_id)?)

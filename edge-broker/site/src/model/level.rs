@@ -25,8 +25,11 @@ impl Level {
     pub const EIGHTH: Level = Level(8);
     /// Cursors of rules and of commands, which move in the frame of their records.
     pub const NINTH: Level = Level(9);
+    /// Ages that hold for years: repeated commits are logged, late deliveries are remembered, and
+    /// site time can be set back.
+    pub(crate) const AGES: Level = Level(10);
     /// The level of this program.
-    pub const NEWEST: Level = Level::NINTH;
+    pub const NEWEST: Level = Level::AGES;
 }
 
 impl Default for Level {

@@ -349,7 +349,7 @@ impl State {
             Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),
             Control::Link { used } => self.link.add(used),
             Control::Lost { lost } => self.lose(&lost, applied),
-            Control::Level { level } => self.level = level.max(self.level),
+            Control::Level { level } => self.raise_level(level),
             Control::Numbered {
                 device,
                 boot,
@@ -387,6 +387,14 @@ impl State {
                 trust,
             } => applied.mends_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
         }
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        if self.level < Level::AGES && level >= Level::AGES {
+            // Older versions logged no commit that repeated an offset, so any group may be in use.
+            self.coordinated.renew_groups(self.ages.ran_until_last_ms());
+        }
+        self.level = level.max(self.level);
     }
 
     /// Whether the sessions of MQTT clients have epochs: in a site, from level 7 on.

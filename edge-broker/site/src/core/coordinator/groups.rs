@@ -6,13 +6,9 @@ use super::group::Group;
 use super::subscription::CONSUMER;
 use super::{
     Coordinator, Description, ENTRY_BYTES, GroupCall, GroupPhase, ID_BYTES_MAX, IDLE_MS_MAX, Join,
-    Listed, Outcome, Reply, Sync, Who,
+    Listed, Outcome, REPEAT_MS, Reply, Sync, Who,
 };
 use crate::model::{Consumers, Decision, Generation, GroupChange};
-
-/// A new leader forgets no group before this time: clients that commit the same offsets again and
-/// again leave no trace in the log, and have to find it first.
-const GRACE_MS: u64 = 600_000;
 
 impl Coordinator {
     /// The outcome of a call; none if the group gives it, now or later.
@@ -181,7 +177,7 @@ impl Coordinator {
             after != (0, 0) || stored.contains_key(id) && now_ms < group.used_ms + IDLE_MS_MAX
         });
         changed.iter().for_each(|id| self.collect(id));
-        if now_ms >= self.begun_ms + GRACE_MS {
+        if now_ms >= self.begun_ms + self.grace_ms {
             self.forget_idle_groups();
         }
     }
@@ -190,7 +186,9 @@ impl Coordinator {
         let groups = self.decided.groups.iter();
         let idle = groups.filter(|(id, group)| {
             let is_used = self.live.contains_key(*id) || self.has_consumers(id);
-            self.now_ms >= group.at_ms + IDLE_MS_MAX && !is_used
+            // An earlier leader may have had commits that it did not log.
+            let unlogged_ms = if group.at_ms < self.begun_ms { REPEAT_MS } else { 0 };
+            self.now_ms >= group.at_ms + unlogged_ms + IDLE_MS_MAX && !is_used
         });
         let idle: Vec<String> = idle.map(|(id, _)| id.clone()).collect();
         for id in idle {

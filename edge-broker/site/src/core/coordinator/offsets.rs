@@ -4,7 +4,7 @@ use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 
 use super::subscription::{CONSUMER, topics};
-use super::{Coordinator, Fetched, GroupPhase, Who};
+use super::{Coordinator, Fetched, GroupPhase, REPEAT_MS, Who};
 use crate::model::{Committed, Decision, GroupChange, GroupMember, Offsets};
 
 impl Coordinator {
@@ -25,11 +25,12 @@ impl Coordinator {
                 return Err(ErrorCode::REBALANCE_IN_PROGRESS);
             }
         }
-        // An idle consumer commits the same every five seconds. That must not wear a card out.
-        let known = self.decided.groups.get(id).map(|group| &group.offsets);
-        offsets.retain(|tp, new| known.and_then(|known| known.get(tp)) != Some(new));
+        let known = self.decided.groups.get(id);
+        // A repeat is logged as a commit of nothing, so that no restart finds the group idle.
+        let is_due = known.is_some_and(|group| now_ms >= group.at_ms + REPEAT_MS);
+        offsets.retain(|tp, new| known.and_then(|known| known.offsets.get(tp)) != Some(new));
         self.take_room(self.growth(id, &offsets), false)?;
-        if !offsets.is_empty() {
+        if is_due || !offsets.is_empty() {
             let change = GroupChange::Committed(offsets);
             self.decide(Decision::Group(id.to_owned(), change));
         }

@@ -294,13 +294,38 @@ fn only_members_commit_while_there_are_any_and_the_same_offset_is_not_written_ag
 #[test]
 fn a_group_is_forgotten_after_seven_days_without_a_commit() {
     let mut desk = Desk::new();
-    for _ in 0..3 {
-        desk.group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
-            .unwrap();
+    for written in 1..=3 {
+        for _ in 0..10 {
+            desk.pass(50);
+            desk.group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
+                .unwrap();
+        }
         desk.pass(IDLE_MS_MAX - 1000);
-        assert_eq!((desk.offsets().offsets, desk.written.len()), (at(5), 1));
+        assert_eq!(desk.offsets().offsets, at(5));
+        assert_eq!(desk.written.len(), written, "repeats are logged seldom");
     }
     desk.pass(1000);
+    assert_eq!(desk.offsets().offsets, Offsets::new());
+}
+
+#[test]
+fn the_idle_time_of_a_group_neither_grows_nor_shrinks_by_a_restart() {
+    let restart = |desk: &mut Desk| {
+        let decided = desk.coordinator.decided().clone();
+        desk.coordinator = Coordinator::new(desk.now_ms, decided, &Transactions::default());
+    };
+    let mut desk = Desk::new();
+    for pause_ms in [0, 5 * 86_400_000, 5 * 86_400_000, REPEAT_MS - 1] {
+        desk.pass(pause_ms);
+        desk.group::<()>(GroupCall::Commit(Who::NOBODY, at(5)))
+            .unwrap();
+    }
+    for _ in 0..7 {
+        restart(&mut desk);
+        desk.pass(86_400_000 - 1000);
+        assert_eq!(desk.offsets().offsets, at(5));
+    }
+    desk.pass(8000);
     assert_eq!(desk.offsets().offsets, Offsets::new());
 }
 

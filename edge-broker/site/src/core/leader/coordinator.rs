@@ -136,7 +136,10 @@ impl<T> Leader<T> {
         self.coordination.coordinator.get_or_insert_with(|| {
             let ran_ms = state.ages.ran_ms(moment).max(state.coordinated.at_ms);
             let decided = state.coordinated.clone();
-            let coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
+            let mut coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
+            if state.level < Level::AGES {
+                coordinator.handle_unlogged_commits();
+            }
             (coordinator, ran_ms, now.mono_ms)
         });
         if let Some((coordinator, now_ms)) = self.coordination.at(now) {

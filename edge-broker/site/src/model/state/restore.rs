@@ -121,7 +121,7 @@ impl State {
     /// Lets all next offsets jump ahead by a multiple of [`INCARNATION_JUMP`], and forgets the
     /// numbers that clients may have counted beyond.
     pub fn resume_after_backup(&mut self, jumps: u32) {
-        self.level = Level::NEWEST;
+        self.raise_level(Level::NEWEST);
         self.jump_offsets(i64::from(jumps) * INCARNATION_JUMP, &mut Applied::default());
         // A producer that is known would be refused for the batches that are missing in between.
         let coordinated = &self.coordinated;
