@@ -7,7 +7,8 @@
 //! always        expired by retention.ms / retention.bytes            loss: if not forwarded
 //! store full    1. everything that is delivered, but compacted state no loss
 //!               2. what compaction still frees, by the store itself  no loss
-//!               3. oldest first, topics that say drop-oldest         loss
+//!               3. overdue records, also of topics that say refuse   loss, by retention
+//!               4. oldest first, topics that say drop-oldest         loss
 //!               then topics that say refuse are refused
 //! filesystem    1. only; unforwarded data is never dropped for somebody else's files, neither when
 //!               it is full nor when it has less left than the store wants
@@ -20,11 +21,15 @@
 //! passed, and that counts as its loss. A planned batch goes whole: it expires with its last
 //! record, and a full store takes it with its first.
 //!
+//! The default `retention.ms` is nobody's choice, so it spares the records that a holding uplink
+//! lacks, and those that it has delivered within the last day. Such a record is *overdue*.
+//!
 //! This planner looks at closed slices only, and lets a slice expire with its newest frame. Single
 //! batches expire sooner, by `expiry`, but only those that no uplink holds. Ages are running time
 //! (`age`): neither a wall clock nor a client's stamp makes them.
 
 pub(crate) mod expiry;
+pub(crate) mod forecast;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -98,16 +103,31 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
     if lacking > 0 || usage.filesystem_full {
         planner.plan.urgent = true;
         planner.freed_bytes = planner.dead_bytes();
-        planner.take_forwarded(lacking);
+        planner.take(lacking, Reach::Delivered);
+        let own = match usage.filesystem_full {
+            true => 0,
+            false => lacks(usage.own_bytes_left + planner.compacted_soon_bytes()),
+        };
+        if own > 0 {
+            planner.take(own, Reach::Overdue);
+        }
         planner.plan.refuse = planner.freed_bytes < lacking;
-        let own = lacks(usage.own_bytes_left + planner.compacted_soon_bytes());
-        if own > 0 && !usage.filesystem_full {
-            planner.drop_oldest(own);
+        if own > 0 {
+            planner.take(own, Reach::Oldest);
         }
         planner.plan.harms = planner.harms();
         planner.plan.makes_room = planner.freed_bytes > 0;
     }
     planner.plan
+}
+
+/// Which records a full store takes. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Reach {
+    Delivered,
+    Overdue,
+    /// All of the topics that say drop-oldest.
+    Oldest,
 }
 
 struct Planner<'a> {
@@ -189,7 +209,8 @@ impl<'a> Planner<'a> {
     fn move_to(&mut self, tp: TopicPartition, start: i64, loss: Option<LossCause>) {
         let entry = self.plan.moves.entry(tp).or_insert((start, loss));
         entry.0 = entry.0.max(start);
-        entry.1 = entry.1.or(loss);
+        // A full store also takes records that retention would not have taken.
+        entry.1 = entry.1.max(loss);
     }
 
     /// Dead already, but still on disk: will be free without doing anything more.
@@ -251,7 +272,7 @@ impl<'a> Planner<'a> {
         };
         let misses = |(&tp, &(start, loss)): (&TopicPartition, &(i64, Option<LossCause>))| {
             let held_from = self.delivery(tp).held_from;
-            loss == Some(LossCause::StorageFull) && held_from.is_some_and(|mark| start > mark)
+            loss.is_some() && held_from.is_some_and(|mark| start > mark)
         };
         let is_refused = self.plan.refuse && state.topics.values().any(refuses);
         is_refused || self.plan.moves.iter().any(misses)
@@ -273,6 +294,7 @@ impl<'a> Planner<'a> {
 
     fn expire(&mut self, slice_bytes: u64) {
         let (state, forwarding) = (self.situation.state, self.situation.forwarding);
+        let ran_ms = state.ages.ran_ms(self.situation.now);
         let last_index = last_index_of_full(self.situation.usage, slice_bytes);
         let mut parts: BTreeMap<TopicPartition, Vec<Part<'_>>> = BTreeMap::new();
         for part in self.parts().filter(|it| it.slice.last_index <= last_index) {
@@ -285,7 +307,10 @@ impl<'a> Planner<'a> {
             if !topic.config.cleanup_policy.expires() {
                 continue;
             }
-            let by_time = self.expired_by_time(topic.config.retention_ms, &parts);
+            let expired = parts.iter().take_while(|part| self.is_too_old(topic, part));
+            let spared = state.first_spared(tp, forwarding, ran_ms);
+            let by_time = expired.last().map_or(0, |part| part.next_offset);
+            let by_time = by_time.min(spared.unwrap_or(i64::MAX));
             let by_bytes = expired_by_bytes(topic.config.retention_bytes, marks, &parts);
             let start = state.cursors().boundary_below(tp, by_time.max(by_bytes));
             if start > marks.start {
@@ -294,20 +319,12 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Offset below which everything is older than allowed.
-    fn expired_by_time(&self, retention_ms: i64, parts: &[Part<'_>]) -> i64 {
-        let Ok(retention_ms) = u64::try_from(retention_ms) else {
-            return 0;
-        };
+    /// Whether all records of a part are older than the `retention.ms` of their topic.
+    fn is_too_old(&self, topic: &TopicState, part: &Part<'_>) -> bool {
         let Situation { state, now, .. } = *self.situation;
-        let age_ms = |part: &&Part<'_>| state.ages.age_ms(part.slice.last_index, now);
-        let expired = parts.iter().take_while(|part| age_ms(part) > retention_ms);
-        expired.last().map_or(0, |part| part.next_offset)
-    }
-
-    /// Records that are delivered go before their time.
-    fn take_forwarded(&mut self, lacking: u64) {
-        self.take(lacking, false);
+        let age_ms = state.ages.age_ms(part.slice.last_index, now);
+        let retention_ms = topic.config.expires_after_ms();
+        retention_ms.is_some_and(|retention_ms| age_ms > retention_ms)
     }
 
     /// Appendable bytes that compaction will free soon: nothing is dropped in their place. Behind
@@ -335,15 +352,16 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn drop_oldest(&mut self, lacking: u64) {
-        self.take(lacking, true);
-    }
-
     /// None if a part has to stay. Otherwise the cause of a loss, if anybody lacks its records.
-    fn loss_of(&self, part: &Part<'_>, may_drop: bool) -> Option<Option<LossCause>> {
+    fn loss_of(&self, part: &Part<'_>, reach: Reach) -> Option<Option<LossCause>> {
+        let Situation { state, forwarding, .. } = *self.situation;
         let (topic, _) = self.lookup(part.span.partition)?;
         if !self.is_delivered(topic, part) {
-            return (may_drop && self.drops_oldest(topic)).then_some(Some(LossCause::StorageFull));
+            if reach >= Reach::Overdue && self.is_too_old(topic, part) {
+                return Some(loss_by_expiry(state, part.span.partition, forwarding));
+            }
+            let drops = reach == Reach::Oldest && self.drops_oldest(topic);
+            return drops.then_some(Some(LossCause::StorageFull));
         }
         let least = self.delivery(part.span.partition).least;
         let passes = least.is_some_and(|mark| mark < self.start_without(part));
@@ -352,13 +370,13 @@ impl<'a> Planner<'a> {
 
     /// Takes what may go, slice by slice, as far as the store frees room by it: with too little of
     /// a slice gone nothing would be gained.
-    fn take(&mut self, lacking: u64, may_drop: bool) {
+    fn take(&mut self, lacking: u64, reach: Reach) {
         let droppable: Vec<_> = self.parts().filter(|part| part.slice.droppable).collect();
         for parts in droppable.chunk_by(|a, b| a.slice.number == b.slice.number) {
             if self.freed_bytes >= lacking && lacking > 0 {
                 return;
             }
-            let loss = |part: &Part<'_>| self.loss_of(part, may_drop);
+            let loss = |part: &Part<'_>| self.loss_of(part, reach);
             let before = self.freed_of(parts, |_| false);
             let after = self.freed_of(parts, |part| loss(part).is_some());
             if after <= before {

@@ -356,4 +356,19 @@ pub struct CursorStatus {
     pub link: LinkMonth,
     /// The records that it never delivered. Those of [`CENTRAL`] are in the site's own ledger.
     pub ledger: Vec<LossEntry>,
+    /// When retention first deletes a record that waits for it, if it holds its records.
+    #[doc(hidden)]
+    pub expiry: Option<BacklogExpiry>,
+}
+
+/// The first record of a backlog that retention is going to delete.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BacklogExpiry {
+    /// The name of its topic.
+    pub topic: String,
+    /// The `retention.ms` of that topic.
+    pub retention_ms: u64,
+    /// The running time for which it stays at least.
+    pub left_ms: u64,
 }

@@ -20,6 +20,7 @@
 mod cursors;
 mod error;
 pub(crate) mod holes;
+mod late;
 mod losses;
 mod membership;
 mod partition;

@@ -108,10 +108,13 @@ pub struct TopicConfig {
     pub given: BTreeMap<String, String>,
 }
 
+/// Seven days, as in Kafka.
+pub(crate) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
+
 impl Default for TopicConfig {
     fn default() -> Self {
         TopicConfig {
-            retention_ms: 604_800_000,
+            retention_ms: RETENTION_MS_DEFAULT,
             retention_bytes: -1,
             max_message_bytes: 1_048_588,
             cleanup_policy: CleanupPolicy::Delete,

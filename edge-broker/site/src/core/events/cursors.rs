@@ -2,6 +2,7 @@
 
 use edge_log::TopicPartition;
 
+use crate::core::retention::forecast::first_expiry;
 use crate::core::{Leader, SiteCore};
 use crate::model::cursor::{
     CommittedPlans, CursorConfig, CursorPhase, CursorStatus, PlanError, PlanRequest,
@@ -143,7 +144,11 @@ impl<T> SiteCore<T> {
     fn status_of(&self, now: Now, config: &CursorConfig, phase: CursorPhase) -> CursorStatus {
         let state = &self.replica.state;
         let of_topic = |(&id, topic): (_, &TopicState)| partitions_of(id, topic.partitions.len());
-        let (waiting, since_ms) = self.backlog(config, state.topics.iter().flat_map(of_topic));
+        let partitions = || state.topics.iter().flat_map(of_topic);
+        let (waiting, since_ms) = self.backlog(config, partitions());
+        let marks = partitions().filter_map(|tp| Some((tp, self.mark_of(config, tp)?)));
+        let expiry = (config.hold && waiting > 0)
+            .then(|| first_expiry(state, self.usage(), self.replica.moment(now), marks));
         let stored = state.cursors().get(&config.name);
         CursorStatus {
             name: config.name.clone(),
@@ -157,6 +162,7 @@ impl<T> SiteCore<T> {
                 false => stored.map(|it| it.link).unwrap_or_default(),
             },
             ledger: stored.map_or_else(Vec::new, |it| it.ledger.entries().to_vec()),
+            expiry: expiry.flatten(),
         }
     }
 }

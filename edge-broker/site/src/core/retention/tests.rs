@@ -1,6 +1,7 @@
 //! Three slices of two topics, and what goes from them.
 
 mod cursors;
+mod overdue;
 mod quiet;
 
 use edge_log::TopicId;
@@ -28,7 +29,7 @@ fn tp(topic: u128) -> TopicPartition {
 }
 
 /// Topics 1 and 2 with 100 records of each in each of `days.len()` slices, closed that long ago.
-/// Stamps of records say nothing.
+/// Stamps of records say nothing. Somebody has chosen a retention of seven days.
 fn world(days: &[i64]) -> (State, Usage) {
     let mut state = State::default();
     for topic in [1, 2] {
@@ -36,7 +37,8 @@ fn world(days: &[i64]) -> (State, Usage) {
             end: 100 * days.len() as i64,
             ..Default::default()
         };
-        let config = TopicConfig::default();
+        let mut config = TopicConfig::default();
+        config.set("retention.ms", "604800000").unwrap();
         let topic_state = TopicState {
             name: format!("t{topic}"),
             config,

@@ -16,9 +16,10 @@ use bytes::Bytes;
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::late::{LATE_MS, LateDeliveries};
 use super::partition::{add_sample, sampled_ms};
 use super::{Applied, PartitionState, State, TopicState};
-use crate::model::control::Control;
+use crate::model::control::{Control, Level};
 use crate::model::cursor::{
     CENTRAL, CursorChange, CursorConfig, CursorKind, CursorMove, CursorStart, PartitionPlan,
 };
@@ -31,6 +32,9 @@ pub(crate) struct Cursors {
     by_name: BTreeMap<String, CursorState>,
     /// The configuration that was written last has no `central`.
     is_central_dropped: bool,
+    /// Kept from level 10 on.
+    #[serde(skip)]
+    pub(super) late: LateDeliveries,
 }
 
 /// One cursor.
@@ -195,6 +199,7 @@ impl Cursors {
     }
 
     pub(super) fn forget_topic(&mut self, id: TopicId, partitions: usize) {
+        self.late.forget_topic(id);
         for cursor in self.by_name.values_mut() {
             for tp in partitions_of(id, partitions) {
                 cursor.positions.remove(&tp);
@@ -256,12 +261,12 @@ impl State {
 
     /// About the site time of the record at a cursor's mark.
     pub(crate) fn site_time_at(&self, name: &str, tp: TopicPartition, mark: i64) -> Option<i64> {
-        let own = self
-            .cursors()
-            .get(name)
-            .and_then(|it| it.positions.get(&tp));
-        let samples = own.map_or(&self.partition(tp)?.samples, |own| &own.samples);
-        sampled_ms(samples, mark)
+        sampled_ms(self.samples_of(name, tp)?, mark)
+    }
+
+    fn samples_of(&self, name: &str, tp: TopicPartition) -> Option<&[(i64, i64)]> {
+        let own = self.cursors().get(name).and_then(|it| it.positions.get(&tp));
+        Some(own.map_or(&self.partition(tp)?.samples, |own| &own.samples))
     }
 
     /// The place of a local cursor in a log elsewhere; empty if it has none yet.
@@ -297,6 +302,21 @@ impl State {
     /// The same for the uplinks alone.
     pub(super) fn delivery_upstream(&self, tp: TopicPartition, has_central: bool) -> Delivery {
         self.delivery_of(tp, has_central, self.cursors().other_uplinks())
+    }
+
+    /// The first offset that the default retention spares when the site has run for `ran_ms`: a
+    /// holding uplink lacks it, or has delivered it within the last day.
+    pub(crate) fn first_spared(
+        &self,
+        tp: TopicPartition,
+        has_central: bool,
+        ran_ms: u64,
+    ) -> Option<i64> {
+        let topic = self.topics.get(&tp.topic);
+        topic.filter(|topic| topic.config.has_default_retention())?;
+        let held_from = self.delivery_upstream(tp, has_central).held_from?;
+        let delivered = self.cursors().late.first_kept(tp, ran_ms);
+        Some(held_from.min(delivered.unwrap_or(i64::MAX)))
     }
 
     /// Whether an uplink takes a partition.
@@ -456,6 +476,7 @@ impl State {
         applied: &mut Applied,
     ) {
         for (tp, offset) in marks {
+            self.note_if_late(name, tp, offset);
             let topic = self.topics.get_mut(&tp.topic);
             let partition = topic.and_then(|it| it.partitions.get_mut(tp.partition as usize));
             let Some(partition) = partition else {
@@ -471,6 +492,23 @@ impl State {
             let unsent = self.first_unsent(tp);
             applied.mends_changed |= self.clocks.passed(tp, unsent);
             applied.touched.push(tp);
+        }
+    }
+
+    /// The mark of a cursor is about to move to this offset.
+    fn note_if_late(&mut self, name: &str, tp: TopicPartition, offset: i64) {
+        let Some(mark) = self.cursor_mark(name, tp).filter(|mark| *mark < offset) else {
+            return;
+        };
+        let config = self.cursors().get(name).map(|cursor| &cursor.config);
+        let holds = config.is_none_or(|it| it.hold && !it.kind.is_local());
+        // A new uplink has no sample of the records that were there before it.
+        let samples = self.samples_of(name, tp).unwrap_or_default();
+        let sample = samples.iter().rfind(|(sampled, _)| *sampled <= mark);
+        let is_late = sample.is_none_or(|(_, at_ms)| self.site_time_ms - at_ms >= LATE_MS);
+        if holds && is_late && self.level >= Level::AGES {
+            let ran_ms = self.ages.ran_until_last_ms();
+            self.ledger.cursors.late.note(tp, mark, ran_ms);
         }
     }
 

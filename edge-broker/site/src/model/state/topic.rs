@@ -136,6 +136,8 @@ impl State {
             marks.forwarded = marks.start - unseen;
         }
         self.transactions.move_start(tp, to);
+        let ran_ms = self.ages.ran_until_last_ms();
+        self.ledger.cursors.late.tidy(tp, ran_ms);
         applied.mends_changed |= self.clocks.passed(tp, start);
         applied.touched.push(tp);
         applied.starts_changed = true;

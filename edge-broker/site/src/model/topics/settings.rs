@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::{CleanupPolicy, MESSAGE_BYTES, Priority, TopicConfig, TopicWhenFull};
+use super::{CleanupPolicy, MESSAGE_BYTES, Priority, RETENTION_MS_DEFAULT, TopicConfig, TopicWhenFull};
 use crate::model::error::TopicError;
 
 /// One setting of topics.
@@ -81,7 +81,7 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
     const MESSAGE: Values = Int(*MESSAGE_BYTES.start() as i32, *MESSAGE_BYTES.end() as i32);
     &[
         field("retention.ms", Long(-1),
-            "older records go; time without power does not count; -1 = no limit"),
+            "older records go, at the default only once sent; only running time counts; -1 = never"),
         field("retention.bytes", Long(-1), "most bytes of one partition; -1 = no limit"),
         field("max.message.bytes", MESSAGE, "largest batch, as it is compressed"),
         field("cleanup.policy", List,
@@ -311,6 +311,12 @@ impl TopicConfig {
     pub(crate) fn expires_after_ms(&self) -> Option<u64> {
         let retention_ms = u64::try_from(self.retention_ms).ok();
         retention_ms.filter(|_| self.cleanup_policy.expires())
+    }
+
+    /// Whether nobody has chosen the topic's `retention.ms`. It then takes no record that a holding
+    /// uplink lacks.
+    pub(crate) fn has_default_retention(&self) -> bool {
+        self.retention_ms == RETENTION_MS_DEFAULT && !self.is_given("retention.ms")
     }
 
     /// `min.insync.replicas`.
