@@ -115,7 +115,10 @@ impl Retained {
     /// Takes a committed frame into the index; called in log order, before it is delivered.
     /// It holds this parcel of this gateway, or none (0).
     pub(crate) fn follow(&self, frame: &CommittedFrame, parcel: u64) {
-        self.note_site_time(frame.site_time_ms, false);
+        let set_back = self.site.set_back();
+        if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
+            self.note_site_time(site_ms, false);
+        }
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
         let batches = batches.filter(|(partition, _)| Some(partition.topic) == log);

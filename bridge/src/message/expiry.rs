@@ -1,13 +1,13 @@
 //! Message expiry (MQTT 5 §3.3.2.3.3).
 //!
 //! The age of a message is the time since it was stored. Timestamps from a wrong clock are
-//! corrected by `Site::mends`. That correction is known only a moment after the clock jumps, so
+//! corrected by `Site::dates`. That correction is known only a moment after the clock jumps, so
 //! nothing expires right after a jump.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use door::wall_ms;
-use edge_site::{Site, mended_ms};
+use edge_site::Site;
 
 use crate::message::Delivery;
 use crate::metrics::Monitor;
@@ -55,11 +55,14 @@ impl Expiry {
         let Some(expiry_s) = properties.and_then(|properties| properties.expiry_s) else {
             return true;
         };
-        let now_ms = wall_ms();
-        let stored_ms = delivery.position.map_or(message.stored_ms, |at| {
-            mended_ms(&site.mends(at.partition), at.offset, message.stored_ms)
-        });
-        let age_s = (now_ms - stored_ms).max(0) / 1000;
+        let age_ms = match delivery.position {
+            Some(at) => {
+                let dates = site.dates(at.partition);
+                dates.now_ms - dates.stored_ms(at.frame, at.offset, message.stored_ms)
+            }
+            None => wall_ms() - message.stored_ms,
+        };
+        let age_s = age_ms.max(0) / 1000;
         let left_s = i64::from(expiry_s) - age_s;
         delivery.expiry_s = Some(left_s.clamp(1, i64::from(u32::MAX)) as u32);
         left_s > 0 || !self.is_steady(monitor)

@@ -13,10 +13,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::{lock, wall_ms};
+use door::lock;
 use edge_site::{
     AckLevel, AppendRequest, COMPACTED_PERCENT_MAX, ClockTrust, CompactedFill, LossCause, Refused,
-    Topic, mended_ms,
+    Topic,
 };
 
 use super::Retained;
@@ -149,15 +149,18 @@ impl Retained {
         let Some(log) = self.topic() else {
             return false;
         };
-        let (now_ms, mends) = (wall_ms(), self.site.mends(log.partition(0)));
+        let dates = self.site.dates(log.partition(0));
+        let now_ms = dates.now_ms;
         let mut index = self.index();
         if index.bytes > self.bytes_max().0 / 4 * 3 {
             index.forget_cleared(i64::MAX);
         }
         let mut topics = Vec::new();
         if self.expiry.is_steady(&self.monitor) {
-            let mended = |offset, ms| mended_ms(&mends, offset, ms);
+            let mended = |offset, ms| dates.stored_ms(0, offset, ms);
             topics = index.expire(now_ms, mended, EXPIRED_BYTES_MAX);
+        } else {
+            index.forget_next_expiry();
         }
         self.charge(&index);
         let knows_newest = index.missing.is_empty() && self.site.members().list.len() < 2;

@@ -321,6 +321,11 @@ impl RetainedIndex {
         topics
     }
 
+    /// The clock has leapt, so the next look at expiry is due at once.
+    pub(super) fn forget_next_expiry(&mut self) {
+        self.next_expiry_ms = self.next_expiry_ms.map(|_| i64::MIN);
+    }
+
     /// Each look goes over all entries, so the next one waits unless this one was cut short.
     fn plan_expiry(&mut self, now_ms: i64, next_ms: i64, was_cut: bool) {
         let pause_ms = if was_cut { 0 } else { EXPIRY_PAUSE_MS };

@@ -25,7 +25,8 @@ const SILENT_MAX: Duration = Duration::from_secs(2);
 const COPIES_BYTES_MAX: usize = 128 << 10;
 
 impl Retained {
-    /// A frame has this site time. `is_fresh`: it was committed a moment ago.
+    /// A frame has this site time, counted without its steps back.
+    /// `is_fresh`: it was committed a moment ago.
     pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
         let offset_ms = site_ms - self.monitor.now_ms() as i64;
         match is_fresh {
@@ -69,7 +70,7 @@ impl Retained {
         }
         let asked = self
             .site
-            .ask(|state| (state.site_time_ms, state.has_epochs()));
+            .ask(|state| (state.monotonic_time_ms(), state.has_epochs()));
         let (site_ms, has_stamps) = asked.await.unwrap_or_default();
         self.note_site_time(site_ms, false);
         self.has_stamps.store(has_stamps, Ordering::Relaxed);

@@ -49,7 +49,7 @@ impl SessionStore {
         let (client, own) = (string(client_id), self.site.store_id());
         let asked = self.site.ask(move |state| View {
             seen: state.applied_index,
-            site_ms: state.site_time_ms,
+            site_ms: state.monotonic_time_ms(),
             has_epochs: state.has_epochs(),
             logged: Logged::of(state, &client, own),
             ..View::default()

@@ -16,11 +16,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bridge::Bridge;
-use door::{lock, wall_ms};
+use door::lock;
 use edge_site::state::Session;
 use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
-    LossCause, Refused, Site, TopicPartition, Unpacked, mended_ms,
+    LossCause, Refused, Site, TopicPartition, Unpacked,
 };
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -297,11 +297,9 @@ impl Commands {
 
     fn has_expired(&self, command: &Command) -> bool {
         command.expiry.is_some_and(|(stored_ms, seconds)| {
-            let LogPosition {
-                partition, offset, ..
-            } = command.place;
-            let stored_ms = mended_ms(&self.site.mends(partition), offset, stored_ms);
-            wall_ms() - stored_ms >= i64::from(seconds) * 1000
+            let (at, dates) = (command.place, self.site.dates(command.place.partition));
+            let age_ms = dates.now_ms - dates.stored_ms(at.frame, at.offset, stored_ms);
+            age_ms >= i64::from(seconds) * 1000
         })
     }
 

@@ -135,8 +135,8 @@ impl<T> SiteCore<T> {
         Some(marks)
     }
 
-    /// A moment of the site's time, by the wall clock as it is now. Once a clock was ahead, the
-    /// site's time stays ahead, and what it dates would lie in the future.
+    /// A moment of the site's time, by the wall clock as it is now. The two differ while that
+    /// clock is behind and is not believed.
     pub fn wall_ms_of(&self, now: Now, site_time_ms: i64) -> i64 {
         now.wall_ms - (self.proposer.site_time_ms(now, &self.replica) - site_time_ms)
     }

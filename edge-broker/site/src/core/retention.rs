@@ -354,7 +354,9 @@ impl<'a> Planner<'a> {
 
     /// None if a part has to stay. Otherwise the cause of a loss, if anybody lacks its records.
     fn loss_of(&self, part: &Part<'_>, reach: Reach) -> Option<Option<LossCause>> {
-        let Situation { state, forwarding, .. } = *self.situation;
+        let Situation {
+            state, forwarding, ..
+        } = *self.situation;
         let (topic, _) = self.lookup(part.span.partition)?;
         if !self.is_delivered(topic, part) {
             if reach >= Reach::Overdue && self.is_too_old(topic, part) {

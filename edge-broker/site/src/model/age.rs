@@ -24,6 +24,8 @@
 use edge_log::FrameHeader;
 use serde::{Deserialize, Serialize};
 
+use crate::model::set_back::SetBack;
+
 /// Frames closer together than this share a rung.
 const SPACING_MS: u64 = 1000;
 
@@ -74,6 +76,9 @@ pub struct Ages {
     at: Moment,
     /// Older ones, the further apart the older they are.
     rungs: Vec<Rung>,
+    /// No age depends on it. It is here because the fields of `State` are released.
+    #[serde(skip)]
+    pub(crate) set_back: SetBack,
 }
 
 impl Ages {

@@ -258,6 +258,12 @@ pub enum Control {
     },
     /// A local cursor has delivered the records of this frame.
     Moved(CursorMove),
+    /// The site time was ahead, and goes back to that of this frame.
+    #[doc(hidden)]
+    SetBack {
+        /// How far.
+        by_ms: i64,
+    },
 }
 
 impl Control {
@@ -291,6 +297,7 @@ impl Control {
             }
             Control::Cursor { .. } | Control::Planned { .. } => Level::EIGHTH,
             Control::Moved(_) => Level::NINTH,
+            Control::SetBack { .. } => Level::AGES,
         }
     }
 

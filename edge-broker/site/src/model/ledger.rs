@@ -322,6 +322,18 @@ impl Ledger {
         }
     }
 
+    /// Passes each site time in the ledger to a correction.
+    pub(crate) fn correct_dates(&mut self, correct: &impl Fn(&mut i64)) {
+        for entry in &mut self.entries {
+            correct(&mut entry.first_ms);
+            correct(&mut entry.last_ms);
+            entry.first_ms = entry.first_ms.min(entry.last_ms);
+        }
+        for drops in self.recent.drops.values_mut() {
+            correct(&mut drops.first_ms);
+        }
+    }
+
     /// Joins the two oldest lines that are alike; with different topics the line names none.
     fn join_oldest(&mut self, alike: impl Fn(&LossEntry) -> bool) {
         let mut found = self

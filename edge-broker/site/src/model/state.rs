@@ -25,6 +25,7 @@ mod losses;
 mod membership;
 mod partition;
 mod restore;
+mod site_time;
 mod stored;
 mod topic;
 mod transactions;
@@ -368,6 +369,7 @@ impl State {
             Control::Delivered { to, places } => self.clients.looked(by, to, places),
             // See `proposed_at`.
             Control::HandedIn { .. } | Control::Resumed { .. } => {}
+            Control::SetBack { by_ms } => self.set_time_back(header.site_time_ms, by_ms, applied),
             Control::LeftOut { parts } => applied.left_out = parts,
             Control::Founded { site_id, name } => {
                 (self.members.site_id, self.members.site_name) = (site_id, name);

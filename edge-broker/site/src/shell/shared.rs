@@ -11,8 +11,10 @@ use crate::core::compacted_keys::CompactedFill;
 use crate::core::{Lack, PeerMessage};
 use crate::model::commits::CommitLag;
 use crate::model::cursor::{CursorConfig, CursorStatus};
+use crate::model::leaps::Leaps;
 use crate::model::memory::Memory;
 use crate::model::referee::Question;
+use crate::model::set_back::SetBack;
 use crate::model::{
     Aborted, Lead, LinkMonth, Marks, Members, Mends, OpenReport, Refused, SessionMove, SiteConfig,
     SiteStatus, SpoolEnd, TopicTable,
@@ -67,6 +69,8 @@ pub(crate) struct Shared {
     pub compacted_fill: Mutex<CompactedFill>,
     pub topics: RwLock<Arc<TopicTable>>,
     pub mends: RwLock<Arc<Mends>>,
+    pub set_back: RwLock<SetBack>,
+    pub leaps: Mutex<Leaps>,
     pub members: RwLock<Arc<Members>>,
     pub members_changed: Notify,
     pub lead: Mutex<Lead>,

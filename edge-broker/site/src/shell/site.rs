@@ -9,6 +9,7 @@ mod backfill;
 mod clients;
 mod contiguous_read;
 mod cursor;
+mod dates;
 mod peers;
 mod provisional;
 mod reload;
@@ -135,6 +136,8 @@ impl Site {
             compacted_fill: Mutex::default(),
             topics: RwLock::default(),
             mends: RwLock::default(),
+            set_back: RwLock::default(),
+            leaps: Mutex::default(),
             members: RwLock::default(),
             members_changed: Notify::default(),
             lead: Mutex::default(),

@@ -27,7 +27,16 @@ const STOP_MAX: Duration = Duration::from_secs(4);
 /// does: were it another, the wall clock would seem to be set back at the next start, by the time
 /// that was slept, and records would be dated anew.
 pub(crate) fn read_clocks() -> Now {
-    let since_boot = clock_gettime(ClockId::Monotonic);
+    read_clocks_by(ClockId::Monotonic)
+}
+
+/// The same with a time since the boot that goes on while the machine sleeps.
+pub(crate) fn read_clocks_with_sleep() -> Now {
+    read_clocks_by(ClockId::Boottime)
+}
+
+fn read_clocks_by(clock: ClockId) -> Now {
+    let since_boot = clock_gettime(clock);
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let machine_ms = since_1970.map_or(0, |since| since.as_millis() as i64);
     Now {
@@ -175,6 +184,9 @@ impl SiteThread {
             self.core.handle_confirmed_clock(now);
         }
         self.core.handle_clock(now, trust);
+        let mut leaps = self.shared.leaps.lock();
+        leaps.handle_time(read_clocks_with_sleep());
+        leaps.handle_trust(trust);
     }
 
     fn handle_event(&mut self, now: Now, event: Event) {
@@ -315,6 +327,7 @@ impl SiteThread {
         // Before the records that they are about can be read.
         if let Some(mends) = self.core.take_mends() {
             *self.shared.mends.write() = Arc::new(mends);
+            *self.shared.set_back.write() = self.core.state().ages.set_back;
         }
         while let Some(output) = self.core.poll_output() {
             match output {

@@ -147,7 +147,7 @@ impl Consensus {
     /// The time by which tombstones are judged. A gateway that copies what is left of the log must
     /// find them there: else it would show again what was deleted while it was away.
     pub fn tombstone_time_ms(&mut self, now: Now, replica: &Replica) -> i64 {
-        // Not the site's time: once a clock was ahead, that stays ahead, and no tombstone is young.
+        // Not the site's time, which can be ahead of the clock that has stamped the tombstones.
         let first = self.first_index();
         let gets_all = |id: &u64| {
             let heard = self.heard(*id);

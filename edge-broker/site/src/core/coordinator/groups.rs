@@ -187,7 +187,11 @@ impl Coordinator {
         let idle = groups.filter(|(id, group)| {
             let is_used = self.live.contains_key(*id) || self.has_consumers(id);
             // An earlier leader may have had commits that it did not log.
-            let unlogged_ms = if group.at_ms < self.begun_ms { REPEAT_MS } else { 0 };
+            let unlogged_ms = if group.at_ms < self.begun_ms {
+                REPEAT_MS
+            } else {
+                0
+            };
             self.now_ms >= group.at_ms + unlogged_ms + IDLE_MS_MAX && !is_used
         });
         let idle: Vec<String> = idle.map(|(id, _)| id.clone()).collect();

@@ -83,6 +83,7 @@ impl<T> SiteCore<T> {
     ///
     /// Without this call nothing is said, and no stamp is ever mended.
     pub fn handle_clock(&mut self, now: Now, trust: ClockTrust) {
+        self.proposer.note_trust(trust);
         let (replica, consensus) = (&self.replica, &self.consensus);
         if self.appender.note_trust(now, trust, replica, consensus) {
             self.advance(now);

@@ -13,7 +13,7 @@ use super::site_clock::{FrameTime, SiteClock};
 use crate::core::rpc::{Asker, TopicOutcome};
 use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
-use crate::model::{Applied, Control, Now, Proposal, TopicError, TopicTable};
+use crate::model::{Applied, ClockTrust, Control, Now, Proposal, TopicError, TopicTable};
 
 /// The frames in flight, and the few things that all leaderships of this process share.
 pub struct Proposer<T> {
@@ -66,6 +66,11 @@ impl<T> Proposer<T> {
         let bytes_max = replica.config.site.raft_memory_bytes_max / 2;
         let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
         fits && !consensus.is_transferring()
+    }
+
+    /// Takes how far the wall clock can be believed.
+    pub fn note_trust(&mut self, trust: ClockTrust) {
+        self.site_clock.note_trust(trust);
     }
 
     pub fn site_time_ms(&self, now: Now, replica: &Replica) -> i64 {

@@ -1,17 +1,21 @@
 //! The time of each frame that this gateway proposes: its site time, and what ages are counted by.
 //!
 //! Site time is the leader's wall clock, but it never stands still, and a gateway that boots in
-//! 1970 goes on from the log.
+//! 1970 goes on from the log. It goes back only to a date that is believed, and says so in the log.
 
 use crate::core::Replica;
 use crate::model::age::Moment;
-use crate::model::{Control, Level, Now, Proposal};
+use crate::model::{ClockTrust, Control, Level, Now, Proposal};
+
+/// Site time may be so far ahead of the wall clock. The clocks of two gateways differ a little.
+const AHEAD_MS_MAX: i64 = 2000;
 
 /// The clock of this gateway's frames.
 #[derive(Default)]
 pub(super) struct SiteClock {
     /// The last frame that Raft took from this gateway, if it knew all frames before it.
     last: Option<FrameTime>,
+    is_date_believed: bool,
 }
 
 /// When a frame is proposed.
@@ -22,12 +26,18 @@ pub(super) struct FrameTime {
     at: Moment,
     /// The running time since the frame before, if that is of another term.
     idle_ms: u64,
+    /// How far site time goes back with this frame.
+    set_back_ms: i64,
     /// The leader has applied all frames of earlier terms.
     is_ready: bool,
     level: Level,
 }
 
 impl SiteClock {
+    pub fn note_trust(&mut self, trust: ClockTrust) {
+        self.is_date_believed = trust == ClockTrust::Right;
+    }
+
     /// The site time now. A leader's own frames in flight are ahead of the state.
     pub fn site_ms(&self, now: Now, replica: &Replica) -> i64 {
         let (known_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
@@ -43,13 +53,19 @@ impl SiteClock {
         // the other one. It cannot tell yet what time these have, or how long ago they came.
         let is_ready = replica.state.applied_term == term;
         let resumes = is_ready && self.last_in(term).is_none();
+        let site_ms = if is_ready {
+            self.site_ms(now, replica)
+        } else {
+            0
+        };
+        let ahead_ms = site_ms.saturating_sub(now.wall_ms);
+        let may_go_back = self.is_date_believed && replica.state.level >= Level::AGES;
+        let goes_back = may_go_back && ahead_ms > AHEAD_MS_MAX;
+        let set_back_ms = if goes_back { ahead_ms } else { 0 };
         FrameTime {
             term,
-            site_ms: if is_ready {
-                self.site_ms(now, replica)
-            } else {
-                0
-            },
+            site_ms: site_ms - set_back_ms,
+            set_back_ms,
             at: replica.empty_proposal(0, now.mono_ms).cut_at(),
             idle_ms: if resumes { replica.idle_ms(now) } else { 0 },
             is_ready,
@@ -73,7 +89,9 @@ impl FrameTime {
         let FrameTime { at, idle_ms, .. } = *self;
         let handed_in = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
         let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
-        let entries = [handed_in, resumed].into_iter().flatten();
+        let by_ms = self.set_back_ms;
+        let set_back = (by_ms > 0).then_some(Control::SetBack { by_ms });
+        let entries = [handed_in, resumed, set_back].into_iter().flatten();
         entries.filter(|entry| entry.level() <= self.level)
     }
 }

@@ -198,6 +198,15 @@ impl Cursors {
         offset
     }
 
+    /// Passes each site time of the cursors to a correction.
+    pub(super) fn correct_dates(&mut self, correct: &impl Fn(&mut i64)) {
+        for cursor in self.by_name.values_mut() {
+            cursor.ledger.correct_dates(correct);
+            let samples = cursor.positions.values_mut().flat_map(|it| &mut it.samples);
+            samples.for_each(|(_, ms)| correct(ms));
+        }
+    }
+
     pub(super) fn forget_topic(&mut self, id: TopicId, partitions: usize) {
         self.late.forget_topic(id);
         for cursor in self.by_name.values_mut() {
@@ -265,7 +274,10 @@ impl State {
     }
 
     fn samples_of(&self, name: &str, tp: TopicPartition) -> Option<&[(i64, i64)]> {
-        let own = self.cursors().get(name).and_then(|it| it.positions.get(&tp));
+        let own = self
+            .cursors()
+            .get(name)
+            .and_then(|it| it.positions.get(&tp));
         Some(own.map_or(&self.partition(tp)?.samples, |own| &own.samples))
     }
 

@@ -74,7 +74,7 @@ impl Serialize for Parts<'_> {
             out.serialize_element(&(state.cursors(), &state.sessions.jumps))?;
         }
         if state.level >= Level::AGES {
-            out.serialize_element(&state.cursors().late)?;
+            out.serialize_element(&(&state.cursors().late, ages.set_back))?;
         }
         out.end()
     }
@@ -123,7 +123,7 @@ impl State {
         state.clients.epochs = take_later(&mut rest)?;
         state.ledger.cursors = take_later(&mut rest)?;
         state.sessions.jumps = take_later(&mut rest)?;
-        state.ledger.cursors.late = take_later(&mut rest)?;
+        (state.ledger.cursors.late, state.ages.set_back) = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::{CleanupPolicy, MESSAGE_BYTES, Priority, RETENTION_MS_DEFAULT, TopicConfig, TopicWhenFull};
+use super::{
+    CleanupPolicy, MESSAGE_BYTES, Priority, RETENTION_MS_DEFAULT, TopicConfig, TopicWhenFull,
+};
 use crate::model::error::TopicError;
 
 /// One setting of topics.
