@@ -61,7 +61,13 @@ interface Status {
   device_door: { connected: number; refused: number }
   serial_lines?: { path: string; up: boolean; problem?: string }[]
   log: { bytes_used: number; bytes_max: number; oldest_age_ms?: number }
-  disk: { free_bytes: number; room_s?: number; written_bytes_per_day?: number; written_bytes_per_day_max: number }
+  disk: {
+    free_bytes: number
+    room_s?: number
+    retention_s?: number
+    written_bytes_per_day?: number
+    written_bytes_per_day_max: number
+  }
   memory: { resident_bytes?: number; bytes_max: number }
   uplinks?: Uplink[]
   members?: Member[]

@@ -176,6 +176,9 @@ impl Page<'_> {
             .room_s
             .map_or(f64::INFINITY, |room_s| room_s as f64);
         self.float("room_seconds", help, Some(room_s));
+        let help = "Time until retention deletes an unsent message; infinite while none can expire";
+        let retention_s = report.disk.retention_s.map_or(f64::INFINITY, |s| s as f64);
+        self.float("retention_seconds", help, Some(retention_s));
         let help = "End of a listener's certificate, in seconds since 1970";
         let end = |one: &Certificate| (label("listener", &one.listener), one.end_ms as f64 / 1e3);
         let ends = report.certificates.iter().map(end);

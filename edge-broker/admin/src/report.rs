@@ -6,7 +6,7 @@
 pub use bridge::AckTimes;
 use cloud_sync::LinkStatus;
 use device_door::DeviceStats;
-use edge_site::LostOffsets;
+use edge_site::{LETTERS, LossCause, LostOffsets};
 use host::failure::Exit;
 use host::units::show_count;
 pub use membership::api::Joining;
@@ -435,6 +435,9 @@ pub struct Disk {
     /// How long there is room at the rate of the last hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub room_s: Option<u64>,
+    /// How long it is at least until retention deletes a message that a holding uplink lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_s: Option<u64>,
 }
 
 /// Memory of the process.
@@ -550,6 +553,9 @@ pub struct Ledger {
     pub lost: u64,
     /// By a limit or a setting.
     pub shed: u64,
+    /// Those of `shed` that retention deleted before an uplink had them.
+    #[serde(default)]
+    pub expired_unsent: u64,
     /// By cause and topic.
     pub entries: Vec<LedgerEntry>,
     /// Which records the disk lost; the oldest may be left out.
@@ -577,4 +583,27 @@ pub struct LedgerEntry {
     pub first_ms: i64,
     /// Site time of the last.
     pub last_ms: i64,
+}
+
+impl Ledger {
+    /// Adds a line, and its count to the sums.
+    pub fn push(&mut self, entry: LedgerEntry) {
+        let by_damage = [LossCause::DiskLoss, LossCause::Undecodable].map(LossCause::as_str);
+        match by_damage.contains(&&*entry.cause) {
+            true => self.lost += entry.count,
+            false => self.shed += entry.count,
+        }
+        if entry.is_expired_unsent() {
+            self.expired_unsent += entry.count;
+        }
+        self.entries.push(entry);
+    }
+}
+
+impl LedgerEntry {
+    /// Whether retention deleted these messages before an uplink had them.
+    pub fn is_expired_unsent(&self) -> bool {
+        let is_of_rule = rules::rule_name(&self.uplink) != self.uplink;
+        self.cause == LossCause::Retention.as_str() && self.topic != LETTERS && !is_of_rule
+    }
 }

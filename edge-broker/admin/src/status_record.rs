@@ -42,6 +42,9 @@ pub struct StatusRecord {
     /// Messages in the ledger that a disk lost, or that were dropped for a cause that nobody chose.
     #[serde(default)]
     pub lost: u64,
+    /// Messages in the ledger that retention deleted before an uplink had them.
+    #[serde(default)]
+    pub expired: u64,
     /// Messages that may have been forwarded twice since the start.
     #[serde(default)]
     pub perhaps_twice: u64,
@@ -76,6 +79,7 @@ impl StatusRecord {
             waiting: uplinks().map(|it| it.waiting).max().unwrap_or(0),
             oldest_s: ages_ms.max().unwrap_or(0) / 1000,
             lost: losses.map(|it| it.count).sum(),
+            expired: report.ledger.expired_unsent,
             perhaps_twice: forwards.map(|it| it.perhaps_twice).sum(),
             month_bytes: links.map(|it| it.month_bytes).sum(),
         }
@@ -118,9 +122,10 @@ mod tests {
             record.waiting,
             record.oldest_s,
             record.lost,
+            record.expired,
             record.perhaps_twice,
             record.month_bytes,
-        ] = [1 << 40; 5];
+        ] = [1 << 40; 6];
         let json = serde_json::to_string(&record).unwrap();
         assert!(json.len() < 500, "{json}");
     }

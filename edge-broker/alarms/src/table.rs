@@ -24,6 +24,11 @@ alarms! {
     UplinkMissing = "uplink.missing",
         "The log keeps messages for an uplink that is not in the configuration.", "None.",
         "Put its `[[uplink]]` back, or give it up with `edge-broker uplink forget NAME`.";
+    UplinkAtRisk = "uplink.at_risk",
+        "Within a day, retention or a full log will take messages that an uplink lacks.",
+        "None yet.",
+        "Let the uplink catch up, or raise the `retention.ms` or `storage.bytes_max` that the \
+         alarm names.";
     UplinkStopped = "uplink.stopped",
         "An uplink cannot start, because a gateway of the site is too old or the leader lacks it, \
          or because the log has 16 uplinks already.",

@@ -133,6 +133,7 @@ fn listed(rows: &[Row]) -> String {
         .right("WAITING", |row| show_count(row.record.waiting))
         .right("OLDEST", oldest)
         .right("LOST", |row| show_count(row.record.lost))
+        .right("EXPIRED", |row| show_count(row.record.expired))
         .right("MONTH", |row| show_bytes(row.record.month_bytes))
         .left("VERSION", |row| cell(&row.record.version))
         .left("ALARMS", |row| door::escape(&row.remarks()).into_owned());

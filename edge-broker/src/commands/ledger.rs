@@ -69,20 +69,16 @@ impl Selection<'_> {
         let mut chosen = Ledger::default();
         let is_of_topic = |name: &str| name.is_empty() || self.topic.is_none_or(|it| it == name);
         let is_recent = |entry: &LedgerEntry| self.since_ms.is_none_or(|ms| entry.last_ms >= ms);
-        let by_damage = [LossCause::DiskLoss, LossCause::Undecodable].map(LossCause::as_str);
         for entry in &ledger.entries {
             if is_of_topic(&entry.topic) && is_recent(entry) {
-                match by_damage.contains(&&*entry.cause) {
-                    true => chosen.lost += entry.count,
-                    false => chosen.shed += entry.count,
-                }
-                chosen.entries.push(entry.clone());
+                chosen.push(entry.clone());
             }
         }
         // Offsets have no time of their own.
         let is_shown = |name: &str| {
             let mut entries = chosen.entries.iter();
-            let is_its = |it: &LedgerEntry| it.cause == by_damage[0] && it.topic == name;
+            let is_its =
+                |it: &LedgerEntry| it.cause == LossCause::DiskLoss.as_str() && it.topic == name;
             self.since_ms.is_none() || entries.any(is_its)
         };
         let offsets = ledger.lost_offsets.iter();

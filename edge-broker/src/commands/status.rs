@@ -410,8 +410,12 @@ fn since(since_ms: i64, now_ms: i64) -> String {
 
 fn ledger(report: &Report) -> String {
     let ledger = &report.ledger;
+    let expired = match ledger.expired_unsent {
+        0 => String::new(),
+        count => format!(", of which {} expired unsent", show_count(count)),
+    };
     let mut text = format!(
-        "lost {}   dropped {}\n",
+        "lost {}   dropped {}{expired}\n",
         show_count(ledger.lost),
         show_count(ledger.shed)
     );

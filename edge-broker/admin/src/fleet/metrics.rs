@@ -19,6 +19,11 @@ const GAUGES: &[OfGateway] = &[
     ("fleet_lost_records", "Messages that it has lost", |one| {
         one.record.lost
     }),
+    (
+        "fleet_expired_records",
+        "Messages that expired unsent",
+        |one| one.record.expired,
+    ),
     ("fleet_perhaps_twice", "Messages perhaps repeated", |one| {
         one.record.perhaps_twice
     }),

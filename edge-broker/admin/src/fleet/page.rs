@@ -11,7 +11,7 @@ const REFRESH_S: u32 = 10;
 /// The heading, the class and the text of each column behind the first two.
 type Column = (&'static str, &'static str, fn(&Row) -> String);
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
     ("Alarms", "text", Row::remarks),
     ("Seen", "number", |row| {
         format!("{} ago", show_age(row.age_ms))
@@ -24,6 +24,9 @@ const COLUMNS: [Column; 7] = [
         seconds => show_age(seconds.saturating_mul(1000)),
     }),
     ("Lost", "number wide", |row| show_count(row.record.lost)),
+    ("Expired", "number wide", |row| {
+        show_count(row.record.expired)
+    }),
     ("This month", "number wide", |row| {
         show_bytes(row.record.month_bytes)
     }),

@@ -108,6 +108,7 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
         wear_budget: at.current.wear_budget.clone(),
         wear_left_bytes: site.wear.left_bytes,
         room_s: rates.room_s(room.min(free_room)),
+        retention_s: None,
     }
 }
 
@@ -147,11 +148,7 @@ fn ledger(site: &SiteStatus) -> Ledger {
 /// Adds entries of the site, or those that concern only one uplink.
 pub(super) fn add_losses(ledger: &mut Ledger, entries: &[LossEntry], uplink: &str) {
     for entry in entries {
-        match entry.cause.is_on_purpose() {
-            true => ledger.shed += entry.count,
-            false => ledger.lost += entry.count,
-        }
-        ledger.entries.push(LedgerEntry {
+        ledger.push(LedgerEntry {
             cause: entry.cause.to_string(),
             words: entry.cause.words().to_owned(),
             chosen: entry.cause.is_chosen(),

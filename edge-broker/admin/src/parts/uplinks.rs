@@ -10,7 +10,7 @@ use uplink::Credential;
 
 use super::{Part, Snapshot, site};
 use crate::report::{self, Forward, Report, Topic, UplinkTopic};
-use crate::status::{members, uplink_alarms};
+use crate::status::{forecast, members, uplink_alarms};
 use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
@@ -32,8 +32,12 @@ impl Part for Uplinks {
             }
             let alarm = uplink_alarms::of_cursor(cursor, report.time_ms);
             report.alarms.extend(alarm);
+            let at_risk = forecast::alarm(cursor, &report.disk, report.time_ms);
+            report.alarms.extend(at_risk);
             site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
         }
+        let expiries = cursors.iter().flat_map(|cursor| &cursor.expiry);
+        report.disk.retention_s = expiries.map(|expiry| expiry.left_ms / 1000).min();
         // The first uplink that takes a topic describes it.
         for uplink in report.uplinks.iter().rev() {
             describe_topics(&mut report.topics, &uplink.topics);

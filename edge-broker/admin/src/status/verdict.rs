@@ -4,6 +4,7 @@ use alarm_codes::AlarmCode;
 use host::table::counted;
 use host::units::show_age;
 
+use super::forecast;
 use crate::report::{Alarm, Degree, Forward, Report, Topic, Uplink, Verdict};
 
 const STARTING: &str = "Messages are not stored yet: the first write to the log is under way.";
@@ -57,8 +58,8 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
 
 /// Something is wrong that devices do not notice.
 fn served(report: &Report, worst: &Alarm) -> String {
-    let room = room(report)
-        .map(|room| format!(" {room}"))
+    let room = forecast::room(&report.disk)
+        .map(|room| format!(" {room}."))
         .unwrap_or_default();
     format!("{} {}.{room}", full_stop(&worst.text()), devices(report))
 }
@@ -82,6 +83,13 @@ fn all_well(report: &Report) -> String {
         true => devices_and_uplinks(report),
         false => devices_and_central(report),
     };
+    let well = match last_expired_age_ms(report) {
+        Some(age_ms) => format!(
+            "{well} But retention deleted unsent ones {} ago; edge-broker ledger counts them.",
+            show_age(age_ms)
+        ),
+        None => well,
+    };
     let log = &report.log;
     let is_full = log.bytes_max > 0 && log.bytes_used >= log.bytes_max / 5 * 4;
     match log.oldest_age_ms.filter(|_| is_full) {
@@ -91,6 +99,17 @@ fn all_well(report: &Report) -> String {
         ),
         None => well,
     }
+}
+
+/// How long ago retention deleted a message that an uplink lacked, if that was within a day.
+fn last_expired_age_ms(report: &Report) -> Option<u64> {
+    let entries = report.ledger.entries.iter();
+    let last_ms = entries
+        .filter(|it| it.is_expired_unsent())
+        .map(|it| it.last_ms)
+        .max()?;
+    let age_ms = (report.time_ms - last_ms).max(0) as u64;
+    (age_ms < 86_400_000).then_some(age_ms)
 }
 
 fn devices_and_uplinks(report: &Report) -> String {
@@ -156,7 +175,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
             waiting => format!("{} wait on disk", counted(waiting, "message")),
         });
     }
-    parts.extend(room(report).map(|room| room.trim_end_matches('.').to_owned()));
+    parts.extend(forecast::words(&report.disk));
     let next_try = forward.as_ref().and_then(|forward| forward.next_try_ms);
     parts.extend(next_try.map(|ms| format!("next try in {}", whole_seconds(ms))));
     full_stop(&parts.join("; "))
@@ -182,14 +201,6 @@ fn disturbed(report: &Report, alarm: &Alarm, age: &str) -> String {
         text += &format!(" and {} more", names.len() - TOPICS_NAMED);
     }
     text
-}
-
-fn room(report: &Report) -> Option<String> {
-    let room_s = report.disk.room_s?;
-    Some(format!(
-        "room for {} at this rate.",
-        show_age(room_s.saturating_mul(1000))
-    ))
 }
 
 fn whole_seconds(ms: u64) -> String {

@@ -153,6 +153,7 @@ fn in_trouble() -> Report {
         ledger: Ledger {
             lost: 5,
             shed: 3,
+            expired_unsent: 0,
             entries: vec![
                 loss("qos0_overload", "QoS 0, shed under load", 3),
                 loss("disk_loss", "lost by the disk", 5),
@@ -337,7 +338,8 @@ doors.mqtt[] doors.socket forward.dead_lettered forward.forwarded forward.guaran
 forward.next_try_ms forward.oldest_age_ms forward.out_per_s forward.perhaps_twice \
 forward.reachable forward.since_ms forward.waiting joining.bytes joining.bytes_total joining.site \
 ledger.entries[].cause ledger.entries[].chosen ledger.entries[].count ledger.entries[].first_ms \
-ledger.entries[].last_ms ledger.entries[].topic ledger.entries[].words ledger.lost \
+ledger.entries[].last_ms ledger.entries[].topic ledger.entries[].words \
+ledger.expired_unsent ledger.lost \
 ledger.lost_offsets[].first ledger.lost_offsets[].last ledger.lost_offsets[].partition \
 ledger.lost_offsets[].topic ledger.shed letters.newest letters.since_ms letters.unseen \
 link.month_bytes \

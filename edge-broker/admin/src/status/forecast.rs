@@ -1,0 +1,92 @@
+//! How long a backlog is safe: until the log is full or retention takes it, whichever comes first.
+
+use alarm_codes::AlarmCode;
+use edge_site::CursorStatus;
+use host::units::show_age;
+
+use crate::report::{Alarm, Disk};
+
+/// The alarm comes so long before the first loss.
+const NOTICE_MS: u64 = 86_400_000;
+
+/// A backlog that is younger is a burst, whose rate says nothing about tomorrow.
+const BACKLOG_MS_MIN: i64 = 600_000;
+
+/// The forecast in words, without a full stop.
+pub fn words(disk: &Disk) -> Option<String> {
+    let comes_first = |retention_s: &u64| disk.room_s.is_none_or(|room_s| *retention_s <= room_s);
+    match disk.retention_s.filter(comes_first) {
+        Some(retention_s) => Some(format!(
+            "retention deletes unsent messages {}",
+            when(retention_s.saturating_mul(1000))
+        )),
+        None => room(disk),
+    }
+}
+
+/// The forecast for the room alone.
+pub fn room(disk: &Disk) -> Option<String> {
+    let room = show_age(disk.room_s?.saturating_mul(1000));
+    Some(format!("room for {room} at this rate"))
+}
+
+/// The alarm of an uplink whose backlog is within a day of its first loss. With a retention of less
+/// than two days it comes after half of that, or else every message in flight would raise it.
+pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
+    let name = &*cursor.name;
+    let expiry = cursor.expiry.as_ref();
+    let expiry = expiry.filter(|it| it.left_ms <= NOTICE_MS.min(it.retention_ms / 2));
+    let is_backlog = cursor.hold && now_ms - cursor.waiting_since_ms? >= BACKLOG_MS_MIN;
+    let room_ms = disk.room_s.map(|room_s| room_s.saturating_mul(1000));
+    let room_ms = room_ms.filter(|room_ms| is_backlog && *room_ms <= NOTICE_MS);
+    let (message, fix) = match expiry.filter(|it| room_ms.is_none_or(|ms| it.left_ms <= ms)) {
+        Some(expiry) => (
+            format!(
+                "retention deletes messages of the topic {} {}, and {name} lacks them",
+                expiry.topic,
+                when(expiry.left_ms)
+            ),
+            format!(
+                "let the uplink catch up, or keep them: edge-broker topic set {} retention.ms=-1",
+                expiry.topic
+            ),
+        ),
+        None => (
+            format!(
+                "the log fills up with messages that {name} lacks, and is full {}",
+                when(room_ms?)
+            ),
+            "let the uplink catch up, or raise storage.bytes_max".to_owned(),
+        ),
+    };
+    Some(Alarm::new(AlarmCode::UplinkAtRisk, now_ms, message, fix).about(name))
+}
+
+fn when(left_ms: u64) -> String {
+    match left_ms {
+        ..1000 => "at any moment".to_owned(),
+        _ => format!("in {}", show_age(left_ms)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_forecast_names_what_comes_first() {
+        let told = |room_s, retention_s| {
+            words(&Disk {
+                room_s,
+                retention_s,
+                ..Disk::default()
+            })
+        };
+        let retention = "retention deletes unsent messages in 2 min";
+        assert_eq!(told(Some(180), Some(120)).unwrap(), retention);
+        assert_eq!(told(None, Some(120)).unwrap(), retention);
+        let room = told(Some(60), Some(120)).unwrap();
+        assert_eq!(room, "room for 1 min at this rate");
+        assert_eq!(told(None, None), None);
+    }
+}
