@@ -90,7 +90,8 @@ settings::settings! {
             "most topics there can be";
         retention_ms "retention.ms": i64 = TopicConfig::default().retention_ms,
             Int(-1, 36_500 * DAY_MS),
-            "messages older than this go; time without power does not count; -1 = no limit";
+            "messages older than this go; only running time counts; at this default, unsent ones \
+             stay while there is room; -1 = no limit";
         retention_bytes "retention.bytes": i64 = TopicConfig::default().retention_bytes,
             Int(-1, i64::MAX),
             "most bytes of one partition; -1 = only storage.bytes_max counts";
