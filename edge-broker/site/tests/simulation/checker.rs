@@ -11,6 +11,7 @@ use edge_site::core::SiteCore;
 use edge_site::{CommittedFrame, Marks};
 use kafka_wire::RecordBatch;
 
+use crate::ages::Idlers;
 use crate::node::RETENTION_MS;
 use crate::work::{End, Work, id_of, record};
 
@@ -36,12 +37,13 @@ pub struct Checker {
     trimmed: HashMap<TopicPartition, i64>,
     /// Of each partition the highest progress that was told.
     forwarded: HashMap<TopicPartition, i64>,
-    /// The only partition whose records expire within a run.
-    expiring: Option<TopicPartition>,
+    /// The partitions whose records expire within a run.
+    expiring: BTreeSet<TopicPartition>,
     /// Some disk had little room: what central has may go before its time.
     pub room_was_short: bool,
     /// Requests that were acked and of which records went by retention.
     pub expired: BTreeSet<u64>,
+    pub idlers: Idlers,
 }
 
 impl Checker {
@@ -115,7 +117,7 @@ impl Checker {
 
     /// This partition's records expire.
     pub fn expires(&mut self, tp: TopicPartition) {
-        self.expiring = Some(tp);
+        self.expiring.insert(tp);
     }
 
     /// Acked records are only gone if somebody asked for it, if they are older than their topic
@@ -132,7 +134,7 @@ impl Checker {
             // Another leader knows only when it saw the last frame, not when that was made.
             let is_old = age_ms >= RETENTION_MS * 4 / 5;
             assert!(
-                self.expiring == Some(tp) && is_old,
+                self.expiring.contains(&tp) && is_old,
                 "acked record {id} at {tp:?} {offset} went at the age of {age_ms} ms"
             );
             self.expired.insert(id);

@@ -36,6 +36,11 @@ impl Clocks {
         self.began_ms = world.mono_ms as i64;
     }
 
+    /// The machine has been up for so much longer.
+    pub fn add_uptime(&mut self, ms: i64) {
+        self.began_ms -= ms;
+    }
+
     /// The wall clock leaps, as often as not back to the right time.
     pub fn leap(&mut self, world: Now, rng: &mut fastrand::Rng) {
         self.ahead_ms = match rng.u8(..8) {

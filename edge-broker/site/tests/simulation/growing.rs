@@ -19,7 +19,7 @@ use edge_site::{Level, Member, Now, SiteConfig, TopicPartition};
 use crate::Seen;
 use crate::checker::Checker;
 use crate::network::Network;
-use crate::node::Node;
+use crate::node::{EXPIRING, Node};
 use crate::work::Work;
 
 /// The site and what is known of it.
@@ -34,6 +34,8 @@ pub struct Growing {
     pub seen: Seen,
     /// Copies that ended, by gateway.
     pub copied: Vec<u32>,
+    /// Now and then a publish is followed by one to this partition.
+    expiring: Option<TopicPartition>,
     seed: u64,
     config: SiteConfig,
     /// Gateways that nobody starts.
@@ -76,6 +78,7 @@ impl Growing {
             checker: Checker::default(),
             seen: Seen::default(),
             copied: Vec::new(),
+            expiring: None,
             seed,
             config,
             down: BTreeSet::new(),
@@ -92,6 +95,7 @@ impl Growing {
         };
         site.operate(0, found);
         site.run(100);
+        site.expiring = Some(site.topic(EXPIRING));
         site
     }
 
@@ -418,8 +422,13 @@ impl Growing {
             return;
         };
         let numbers = up.core.state().level >= Level::SECOND;
-        let (id, request) = self.work.ask(&mut self.rng, number, partitions, numbers);
-        up.core.handle_append(now, id, request);
+        let expiring = self.expiring.filter(|_| self.rng.u8(..8) == 0);
+        for partitions in [partitions, expiring.as_slice()] {
+            if !partitions.is_empty() {
+                let (id, request) = self.work.ask(&mut self.rng, number, partitions, numbers);
+                up.core.handle_append(now, id, request);
+            }
+        }
     }
 
     /// Everything that was acknowledged is at each gateway, at the same place, and they all have

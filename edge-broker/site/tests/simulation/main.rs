@@ -21,6 +21,7 @@
 //! ```
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
+mod ages;
 mod checker;
 mod clocks;
 mod copying;

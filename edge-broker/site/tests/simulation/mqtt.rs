@@ -24,7 +24,7 @@ use self::client::Client;
 use self::door::Door;
 use crate::node::Up;
 use crate::pair::disturb;
-use crate::site::Site;
+use crate::site::{Site, TOPICS};
 use crate::{Seen, run_seeds};
 
 const CLIENTS: usize = 3;
@@ -103,7 +103,7 @@ impl World {
         let mut site = Site::new(seed, gateways, gateways, must);
         let is_ready = |site: &Site, at| {
             let core = site.core(at);
-            core.topics().len() == 2 && core.state().has_epochs()
+            core.topics().len() == TOPICS.len() && core.state().has_epochs()
         };
         assert!(site.until(60_000, |site| (0..gateways).all(|at| is_ready(site, at))));
         let partition = |name| site.core(0).topics().get(name).unwrap().partition(0);

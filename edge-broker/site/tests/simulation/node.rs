@@ -93,6 +93,9 @@ pub const EXPIRING: &str = "expiring";
 /// How long they are kept.
 pub const RETENTION_MS: u64 = 3_000;
 
+/// The uptimes of two machines differ by this.
+const MONTHS_MS: i64 = 70 * 86_400_000;
+
 pub fn store_config() -> StoreConfig {
     StoreConfig {
         slice_bytes: 8 << 10,
@@ -136,7 +139,7 @@ impl Node {
             up: None,
             moves: Vec::new(),
             starts: 0,
-            clocks: Clocks::new(number, rng.i64(0..1_000_000)),
+            clocks: Clocks::new(number, rng.i64(0..1_000_000) + MONTHS_MS * number as i64),
             rng,
             boots: false,
             failed_starts: 0,
@@ -171,6 +174,10 @@ impl Node {
     pub fn start(&mut self, world: Now, checker: &mut Checker, seen: &mut Seen) -> bool {
         if std::mem::take(&mut self.boots) {
             self.clocks.boot(world);
+        }
+        // The machine has been up for days, and the program has not run.
+        if self.starts % 2 == 1 {
+            self.clocks.add_uptime(8 * 86_400_000);
         }
         let now = self.clocks.now(world);
         let opened = Store::open(self.disk.clone(), self.config.store.clone());
@@ -318,6 +325,11 @@ impl Node {
         self.disk_works(now, checker, seen);
         if let Some(up) = &mut self.up {
             up.core.handle_tick(now);
+            checker.idlers.add(world, now, &mut up.core);
+            checker.idlers.check(world, &up.core);
+            if let Some(topic) = up.core.topics().get(EXPIRING) {
+                checker.expires(topic.partition(0));
+            }
         }
         self.carry_out(now, work, checker, seen, send);
         if self.disk.is_crashed() {

@@ -151,9 +151,6 @@ impl World {
         };
         let topics = up.core.topics();
         let of_topic = |name: &&str| topics.get(name).map(|topic| topic.partition(0));
-        if let Some(tp) = of_topic(&EXPIRING) {
-            self.checker.expires(tp);
-        }
         TOPICS.iter().filter_map(of_topic).collect()
     }
 

@@ -186,6 +186,8 @@ fn a_person_lets_a_gateway_go_on_that_lacks_messages() {
     let up = site.nodes[1 - first].up.as_mut().unwrap();
     assert!(up.core.alarms().any(|alarm| alarm.fix.contains("promote")));
     up.core.promote_by_hand(now);
+    // It cannot know the terms in which the other one led alone.
+    site.checker.is_split = true;
     site.run(2000);
     assert_eq!(site.leader(), Some(1 - first));
     let named = site.nodes[1 - first].up.as_ref().unwrap().core.store_id();

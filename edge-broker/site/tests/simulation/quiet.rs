@@ -5,12 +5,13 @@ use edge_site::control::Control;
 use edge_site::core::SiteOp;
 use edge_site::{LossCause, TopicPartition};
 
+use crate::node::EXPIRING;
 use crate::site::Site;
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
-/// A site with some records in one slice. `mqtt` has these settings, and `alarms` keeps all.
+/// A site with some records in one slice. `mqtt` has these settings, and the others keep all.
 fn quiet(gateways: usize, settings: &[(&str, &str)]) -> (Site, TopicPartition) {
     let mut site = match gateways {
         1 => Site::unfounded(1),
@@ -22,7 +23,9 @@ fn quiet(gateways: usize, settings: &[(&str, &str)]) -> (Site, TopicPartition) {
         site.start(number);
     }
     assert!(site.until(MINUTE_MS, |site| site.leader().is_some()));
-    alter(&mut site, "alarms", &[("retention.ms", "-1")]);
+    for name in ["alarms", EXPIRING] {
+        alter(&mut site, name, &[("retention.ms", "-1")]);
+    }
     alter(&mut site, "mqtt", settings);
     site.load(3000);
     site.run(2000);
@@ -145,14 +148,15 @@ fn a_compacted_topic_is_compacted_within_its_lag_or_a_day() {
     for (key, lag_ms, passes_ms) in [
         ("max.compaction.lag.ms", "600000", 10 * MINUTE_MS),
         ("segment.ms", "1000", 10 * MINUTE_MS),
-        ("segment.ms", "604800000", 12 * HOUR_MS),
+        ("segment.ms", "604800000", 12 * HOUR_MS + MINUTE_MS),
     ] {
         let compact = ("cleanup.policy", "compact");
         let (mut site, tp) = quiet(1, &[compact, ("edge.forward", "false"), (key, lag_ms)]);
         assert!(on_disks(&site, tp)[0].len() > 12);
         pass(&mut site, passes_ms);
         // There are seven keys, and the last record stays in any case.
-        assert!(on_disks(&site, tp)[0].len() <= 8, "{key}");
+        let left = on_disks(&site, tp).remove(0);
+        assert!(left.len() <= 8, "{key} {lag_ms}: {left:?}");
         let before = syncs(&site);
         (0..2).for_each(|_| pass(&mut site, passes_ms));
         assert_eq!(syncs(&site), before, "{key}");

@@ -11,12 +11,15 @@ use edge_site::{Level, Member, Now, TopicPartition};
 
 use crate::checker::Checker;
 use crate::network::Network;
-use crate::node::{Node, site_config};
+use crate::node::{EXPIRING, Node, site_config};
 use crate::referee::Referee;
 use crate::work::{End, Work};
 use crate::{Must, Seen};
 
-const TOPICS: [&str; 2] = ["mqtt", "alarms"];
+pub const TOPICS: [&str; 3] = ["mqtt", "alarms", EXPIRING];
+
+/// A site is older than the default retention before its schedule begins.
+const AGE_MS: u64 = 8 * 86_400_000;
 
 /// Raft draws the patience of each gateway anew; so does the schedule.
 const DRAW_MS: u64 = 1000;
@@ -49,6 +52,13 @@ impl Site {
     pub fn new(seed: u64, gateways: usize, members: usize, must: Must) -> Site {
         let mut site = Site::prepare(seed, gateways, true, must);
         site.found(members);
+        // A gateway that joins an old site needs a copy of the log, which only `Growing` makes.
+        if members == gateways {
+            site.step(AGE_MS);
+            site.run(3000);
+            site.await_members(members);
+            site.leaderless_ms = 0;
+        }
         site
     }
 
@@ -62,6 +72,7 @@ impl Site {
     /// One gateway that has never founded a site.
     pub fn unfounded(seed: u64) -> Site {
         let mut site = Site::prepare(seed, 1, false, |_| Vec::new());
+        site.checker.idlers.are_unwanted = true;
         site.start(0);
         assert!(site.until(60_000, Site::has_topics));
         site
@@ -117,6 +128,10 @@ impl Site {
         };
         self.operate(0, op);
         (1..members).for_each(|number| self.join(number));
+        self.await_members(members);
+    }
+
+    fn await_members(&mut self, members: usize) {
         let formed = |site: &Site| site.voters() == members && site.has_topics();
         assert!(self.until(60_000, formed), "{} of {members}", self.voters());
     }

@@ -183,9 +183,6 @@ impl World {
         };
         let of_topic = |name: &&str| up.core.topics().get(name).map(|topic| topic.partition(0));
         let partitions: Vec<TopicPartition> = TOPICS.iter().filter_map(of_topic).collect();
-        if let Some(tp) = of_topic(&EXPIRING) {
-            self.checker.expires(tp);
-        }
         if !partitions.is_empty() {
             // Below level 2 the site knows no producers, and would store a repeat.
             let numbers = up.core.state().level >= Level::SECOND;
