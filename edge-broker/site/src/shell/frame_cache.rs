@@ -53,6 +53,14 @@ impl FrameCache {
         }
     }
 
+    /// Retention or compaction has reached the frames before this one. A quiet log would keep them
+    /// here for months, and readers would get records that are gone.
+    pub fn forget_before(&mut self, index: u64) {
+        while self.frames.front().is_some_and(|one| one.0.index < index) {
+            self.pop();
+        }
+    }
+
     fn pop(&mut self) {
         let Some((frame, _)) = self.frames.pop_front() else {
             return;

@@ -253,8 +253,9 @@ impl SiteThread {
     }
 
     fn handle_report(&mut self, now: Now, usage: Usage) {
+        self.shared.recent().forget_before(usage.first_index);
         self.core.handle_disk_report(now, usage);
-        if let Some(step) = self.core.poll_sweep() {
+        while let Some(step) = self.core.poll_sweep() {
             self.jobs.post(Job::Sweep(step));
         }
         let is_gone = |one: &Waiter| matches!(one, Waiter::Append(one) if one.is_abandoned());
