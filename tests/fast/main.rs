@@ -34,6 +34,7 @@ mod misrouted;
 mod mqtt_clients;
 mod old_data;
 mod private;
+mod quiet_topics;
 mod refusals;
 mod restarts;
 mod rights;

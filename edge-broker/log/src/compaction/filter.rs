@@ -8,6 +8,7 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 
 use crate::TopicPartition;
 use crate::compaction::CompactTo;
+use crate::compaction::ages::Ages;
 use crate::compaction::dead::DeadSet;
 use crate::compaction::markers::{Emptied, Markers};
 use crate::compaction::offset_map::{OffsetMap, Share};
@@ -16,6 +17,7 @@ use crate::compaction::offset_map::{OffsetMap, Share};
 #[derive(Clone, Debug)]
 pub struct Filter {
     pub to: Arc<BTreeMap<TopicPartition, CompactTo>>,
+    pub ages: Ages,
     pub map: OffsetMap,
     /// The findings of the rounds since the last rewriting.
     pub dead: DeadSet,
@@ -41,6 +43,7 @@ impl Filter {
     pub fn new(to: Arc<BTreeMap<TopicPartition, CompactTo>>, keys_max: usize, salt: u64) -> Filter {
         Filter {
             to,
+            ages: Ages::default(),
             map: OffsetMap::new(Share::default(), keys_max, salt),
             dead: DeadSet::new(keys_max),
             shares: Vec::new(),
@@ -176,7 +179,7 @@ impl Filter {
     }
 
     fn is_dead(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView<'_>) -> bool {
-        let may_go = view.offset < to.below && view.timestamp_ms <= to.young_after_ms;
+        let may_go = view.offset < to.below && self.ages.may_go(partition, to, view);
         let Some(key) = view.key.filter(|_| may_go) else {
             return false;
         };
@@ -185,7 +188,7 @@ impl Filter {
             return !stays && self.dead.contains(partition, view.offset);
         };
         let expired = view.value.is_none()
-            && view.timestamp_ms < to.delete_before_ms
+            && self.ages.is_over(partition, to, view)
             && !newest.has_older()
             && !self.tombstones_stay;
         newest.offset() > view.offset || newest.offset() == view.offset && expired

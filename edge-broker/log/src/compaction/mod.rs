@@ -20,8 +20,8 @@
 //!
 //! The newest record of a key never goes, unless it is a tombstone (a record without a value). That
 //! one goes when it is older than `delete.retention.ms` and nothing older of its key is there any
-//! more, not even a dead record. Its age counts from its timestamp. Kafka counts from an earlier
-//! cleaning, and has to note in the batch when that was.
+//! more, not even a dead record. Its age is that of its frame (`ages`). Kafka counts from an
+//! earlier cleaning, and has to note in the batch when that was.
 //!
 //! Records of an aborted transaction replace nothing, and go. Those of an open one replace nothing
 //! yet. `markers` says which markers of transactions stay.
@@ -29,6 +29,7 @@
 //! It all runs on the upkeep's thread, a slice at a time. How far partitions were looked at is in
 //! the plain file `compacted`; without it they are looked at once more.
 
+pub mod ages;
 pub mod dead;
 pub mod filter;
 pub mod markers;

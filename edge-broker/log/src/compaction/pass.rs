@@ -71,9 +71,12 @@ impl Pass {
         let phase = self.phase;
         let to = Arc::clone(&filter.to);
         let (mut dead_bytes, emptied) = (0, &mut Emptied::default());
-        let mut look = |partition, to: &CompactTo, batch: &RecordBatch| {
+        let mut look = |partition, to: &CompactTo, batch: &RecordBatch, index| {
             let dead = match phase {
-                Phase::Map => filter.note(partition, to, batch).map(|()| 0),
+                Phase::Map => {
+                    filter.ages.note(partition, batch, index);
+                    filter.note(partition, to, batch).map(|()| 0)
+                }
                 _ => filter.count_dead(partition, to, batch, emptied),
             };
             dead_bytes += share_of(batch, dead.as_ref().map_or(0, |dead| *dead));
@@ -94,7 +97,9 @@ fn share_of(batch: &RecordBatch, records: u64) -> u64 {
     batch.bytes().len() as u64 * records / u64::from(batch.record_count()).max(1)
 }
 
-type Look<'a> = dyn FnMut(TopicPartition, &CompactTo, &RecordBatch) -> Result<(), BatchError> + 'a;
+/// Looks at a batch, which is in the frame of this index.
+type Look<'a> =
+    dyn FnMut(TopicPartition, &CompactTo, &RecordBatch, u64) -> Result<(), BatchError> + 'a;
 
 fn each_batch<D: Disk>(
     shared: &Shared<D>,
@@ -122,11 +127,11 @@ fn each_batch<D: Disk>(
             Phase::Measure | Phase::Rewrite => to.below,
         };
         for place in batches.iter().take_while(|b| b.base_offset < end) {
-            let sequence = index.frames[place.frame as usize].sequence;
+            let frame = &index.frames[place.frame as usize];
             let (from, len) = (place.start as usize, place.len as usize);
-            let bytes = value::read_range(&slice, sequence, from, len)?;
+            let bytes = value::read_range(&slice, frame.sequence, from, len)?;
             let batch = RecordBatch::parse_stored(Bytes::from(bytes));
-            let looked = batch.and_then(|batch| look(*partition, to, &batch));
+            let looked = batch.and_then(|batch| look(*partition, to, &batch, frame.index));
             if let Err(error) = looked {
                 log::debug!(
                     "batch stays uncompacted, offset {}: {error}",

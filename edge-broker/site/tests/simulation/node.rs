@@ -559,7 +559,7 @@ const SETTLE_CALLS: usize = 400;
 impl Up {
     /// Carries out the sweep and the lookup that the core wants.
     fn expire(&mut self, now: Now) {
-        if let Some(step) = self.core.poll_sweep() {
+        while let Some(step) = self.core.poll_sweep() {
             self.store.sweep(step);
         }
         if let Some(mut expired) = self.core.poll_expired(now) {

@@ -10,10 +10,11 @@ use super::neighbours::{is_small, worth_joining};
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
+use crate::compaction::ages::{AgedFrames, Ages};
 use crate::compaction::filter::Filter;
 use crate::compaction::pass::{Pass, Phase};
 use crate::jobs::{Job, Kind};
-use crate::{Disk, Store, TopicPartition};
+use crate::{Disk, Store, TopicId, TopicPartition};
 
 /// A run begins when so much of what it would read was not looked at yet, in percent; Kafka's
 /// `min.cleanable.dirty.ratio`. A slice is rewritten when so much of its batches goes by it.
@@ -39,6 +40,8 @@ const FILE: &str = "compacted";
 #[derive(Default)]
 pub struct Compacting {
     to: Arc<BTreeMap<TopicPartition, CompactTo>>,
+    /// The topics whose ages the site has told.
+    pub(super) aged: BTreeMap<TopicId, AgedFrames>,
     /// The offset up to which each partition was looked at; `None` before the file was read.
     looked: Option<BTreeMap<TopicPartition, i64>>,
     run: Option<Run>,
@@ -116,6 +119,11 @@ impl<D: Disk> Store<D> {
         {
             // A topic is not compacted any more: at once, not after this run.
             compacting.give_up();
+            let before: BTreeSet<TopicId> = compacting.to.keys().map(|it| it.topic).collect();
+            let now: BTreeSet<TopicId> = to.keys().map(|it| it.topic).collect();
+            for topic in before.difference(&now) {
+                compacting.aged.remove(topic);
+            }
         }
         if *compacting.to != *to {
             compacting.to = Arc::new(to.clone());
@@ -272,6 +280,7 @@ impl<D: Disk> Store<D> {
         };
         // The round does not read held slices, which may have what a tombstone hides.
         filter.tombstones_stay |= !self.upkeep.held.is_empty();
+        filter.ages = Ages::new(self.upkeep.compacting.aged.clone());
         let pass = Pass::new(filter, starts, extent.slices);
         if let Some(run) = self.upkeep.compacting.run.as_mut() {
             run.pass = Some(Box::new(pass));

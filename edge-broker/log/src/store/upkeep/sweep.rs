@@ -14,9 +14,10 @@ use std::sync::Arc;
 use super::neighbours::{is_small, worth_joining};
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
+use crate::compaction::ages::AgedFrames;
 use crate::jobs::Job;
 use crate::room::FILE_BYTES_PER_BYTE;
-use crate::{Disk, Store, TopicPartition};
+use crate::{Disk, Store, TopicId, TopicPartition};
 
 /// So many small neighbours are joined, even if nothing in them is dead.
 const GROUP_SLICES: usize = 8;
@@ -35,6 +36,16 @@ pub enum Sweep {
         compaction_bytes: u64,
         /// About how much may be copied to remove the records below the starts.
         retention_bytes: u64,
+    },
+    /// Tells the ages of a compacted topic's records, which then count instead of their timestamps.
+    #[doc(hidden)]
+    Aged {
+        /// The topic.
+        topic: TopicId,
+        /// The newest frame that is older than its `min.compaction.lag.ms`.
+        record_index: u64,
+        /// The newest frame that is older than its `delete.retention.ms`.
+        tombstone_index: u64,
     },
 }
 
@@ -79,6 +90,17 @@ impl<D: Disk> Store<D> {
                 });
                 self.upkeep.compacting.sweep(compaction_bytes);
                 self.upkeep.look_again();
+            }
+            Sweep::Aged {
+                topic,
+                record_index,
+                tombstone_index,
+            } => {
+                let frames = AgedFrames {
+                    record_index,
+                    tombstone_index,
+                };
+                self.upkeep.compacting.aged.insert(topic, frames);
             }
         }
     }

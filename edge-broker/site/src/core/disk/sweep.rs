@@ -4,9 +4,12 @@
 //! a period begins ─▶ the newest slice is closed, if records may go from it ─▶ a frame follows
 //!                 ─▶ a checkpoint covers the closed slices ─▶ 30 s later the store frees them
 //! ```
-//! Periods are counted in the site's running time, so restarts do not put a sweep off.
+//! Periods are counted in the site's running time, so restarts do not put a sweep off. The ages
+//! that compaction goes by are counted in it, too.
 
-use edge_log::{PartitionSpan, SliceInfo, Sweep};
+use std::collections::{BTreeMap, VecDeque};
+
+use edge_log::{PartitionSpan, SliceInfo, Sweep, TopicId};
 
 use super::Disk;
 use crate::core::{Outbox, Replica};
@@ -31,7 +34,9 @@ pub(super) struct Sweeps {
     /// The running time at which the last one began.
     begun_ms: u64,
     closing: Option<Closing>,
-    step: Option<Sweep>,
+    steps: VecDeque<Sweep>,
+    /// The ages of each compacted topic, as the store was told last.
+    told: BTreeMap<TopicId, Sweep>,
 }
 
 /// A sweep that waits for its slices to be closed and covered.
@@ -43,10 +48,11 @@ struct Closing {
 }
 
 impl Sweeps {
-    /// The first one comes in the period after that of this state's last frame.
+    /// The first one comes in the period after that of this state's last frame. One that had only
+    /// just begun then is repeated.
     pub(super) fn after(state: &State) -> Sweeps {
         Sweeps {
-            begun_ms: state.ages.ran_until_last_ms(),
+            begun_ms: (state.ages.ran_until_last_ms()).saturating_sub(2 * CLOSING_MS),
             ..Sweeps::default()
         }
     }
@@ -77,7 +83,7 @@ impl Disk {
             .is_some_and(|newest| {
                 removes && has_dead_records(newest, state) || has_compacted_records(newest, state)
             });
-        sweeps.step = closes.then_some(Sweep::CloseSlice);
+        sweeps.steps.extend(closes.then_some(Sweep::CloseSlice));
         closes
     }
 
@@ -89,9 +95,10 @@ impl Disk {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
+        self.tell_ages(now, index, replica);
         let closing = &mut self.sweeps.closing;
         if let Some(closed) = closing.take_if(|it| now.mono_ms >= it.until_ms) {
-            self.sweeps.step = Some(Sweep::Run {
+            self.sweeps.steps.push_back(Sweep::Run {
                 index,
                 compaction_bytes: closed.compaction_bytes,
                 retention_bytes: closed.retention_bytes,
@@ -101,9 +108,35 @@ impl Disk {
         }
     }
 
-    /// The step that the store is to take.
+    /// Tells the store which records are old enough for compaction. A tombstone also stays until all
+    /// gateways have it, because one that copies the log would else show again what it has deleted.
+    fn tell_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
+        let (state, sweeps) = (&replica.state, &mut self.sweeps);
+        let older_than = |ms: i64| match ms {
+            0 => u64::MAX,
+            _ => (state
+                .ages
+                .newest_older_than(ms.unsigned_abs(), replica.moment(now)))
+            .unwrap_or(0),
+        };
+        let before = std::mem::take(&mut sweeps.told);
+        let topics = state.topics.iter().map(|(id, topic)| (*id, &topic.config));
+        for (topic, config) in topics.filter(|(_, config)| config.cleanup_policy.compacts()) {
+            let aged = Sweep::Aged {
+                topic,
+                record_index: older_than(config.min_compaction_lag_ms()),
+                tombstone_index: older_than(config.delete_retention_ms()).min(index_at_all),
+            };
+            if before.get(&topic) != Some(&aged) {
+                sweeps.steps.push_back(aged);
+            }
+            sweeps.told.insert(topic, aged);
+        }
+    }
+
+    /// The next step that the store is to take.
     pub fn poll_sweep(&mut self) -> Option<Sweep> {
-        self.sweeps.step.take()
+        self.sweeps.steps.pop_front()
     }
 }
 
