@@ -295,6 +295,9 @@ impl SessionStore {
                 .note_client(&string(&client_id), ClientChange::Ended);
         }
         session.park();
+        if std::mem::take(&mut session.has_new_expiry) {
+            self.note_expiry(&client_id, session.expiry_s);
+        }
         // The session charges its will from here on.
         mailbox.note_held(0);
         let unacknowledged = session.outbox.frames();
@@ -307,6 +310,18 @@ impl SessionStore {
         }
         self.site
             .note_client(&string(&client_id), ClientChange::Left);
+    }
+
+    /// The log learns for how long a session is kept, unless another gateway has it by now.
+    fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
+        let (client, seen) = (string(client_id), self.site.committed_index());
+        if self.claims.has_epochs() {
+            let unclaimed = ClientChange::Unclaimed { seen };
+            self.site.note_client(&client, unclaimed);
+        } else if self.are_shared() {
+            return;
+        }
+        self.site.note_client(&client, ClientChange::Kept(expiry_s));
     }
 
     /// One more than there may be: the session that waits for the longest time is over.

@@ -39,6 +39,7 @@ mod refusals;
 mod restarts;
 mod rights;
 mod rules;
+mod session_age;
 mod signals;
 mod transactions;
 mod uplinks;

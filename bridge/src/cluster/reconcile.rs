@@ -83,6 +83,11 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     match view.logged.filter(|_| is_here && view.is_confirmed()) {
         Some(logged) => {
             sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
+            if !logged.is_away && !hub.clients.is_connected(client_id) {
+                // Its connection ended with this gateway's last run, and its time counts from now.
+                let client = String::from_utf8_lossy(client_id);
+                hub.site.note_client(&client, ClientChange::Left);
+            }
             if view.claim.is_some() {
                 // The connection looks at the retained messages.
                 await_dispatcher(&hub).await;

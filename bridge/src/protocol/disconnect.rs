@@ -69,7 +69,9 @@ impl Protocol {
             return Step::Close(Violation::protocol(what).into());
         }
         if let Some(seconds) = session_expiry_s {
-            self.session.expiry_s = seconds.min(self.limits.session_expiry_s_max);
+            let expiry_s = seconds.min(self.limits.session_expiry_s_max);
+            self.session.has_new_expiry = expiry_s != self.session.expiry_s;
+            self.session.expiry_s = expiry_s;
         }
         let cause = if reason == Reason(0x00) {
             Cause::Client

@@ -75,12 +75,17 @@ pub(crate) enum Mark {
 /// QoS 2 nobody could say after a power cut.
 pub(crate) const GROUP_QOS: QoS = QoS::AtLeastOnce;
 
+/// Messages of one group that a client may have at once, so that the others get their share.
+pub(crate) const GROUP_WINDOW: usize = 16;
+
 /// Things of a client that outlive its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) client_id: Bytes,
     /// How long it is kept without a connection; 0 = it ends with it.
     pub(crate) expiry_s: u32,
+    /// A DISCONNECT has changed that time, and the log does not know yet.
+    pub(crate) has_new_expiry: bool,
     /// Rights of its client; none until one logged in since the start of the gateway.
     pub(crate) access: Option<Access>,
     /// Rights of the user whose session this was, if the client of another user has taken it.

@@ -82,7 +82,13 @@ impl SessionStore {
             expiry_s if expiry_s == 0 || shared::is_group(&client) => {
                 self.site.note_client(&client, ClientChange::Ended);
             }
-            _ => self.restore(client.into(), &fetched, basis, committed),
+            _ => {
+                // Its time would else begin anew with each start. In a site `reconcile` says this.
+                if own == 0 && session.away_since.is_none() {
+                    self.site.note_client(&client, ClientChange::Left);
+                }
+                self.restore(client.into(), &fetched, basis, committed);
+            }
         }
     }
 
