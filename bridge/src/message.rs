@@ -69,14 +69,17 @@ pub(crate) struct Delivery {
 /// A message that its group or the spool has lent to a client. Dropped before the client has the
 /// message, it goes back.
 pub(crate) struct Lease {
+    /// The message is of the spool, so those of the log wait until the lease is over.
+    pub(crate) is_of_spool: bool,
     is_done: AtomicBool,
     end: Option<Box<dyn FnOnce(bool) + Send + Sync>>,
 }
 
 impl Lease {
     /// `end` is told whether the client has the message.
-    pub(crate) fn new(end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
+    pub(crate) fn new(is_of_spool: bool, end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
         Lease {
+            is_of_spool,
             is_done: AtomicBool::new(false),
             end: Some(Box::new(end)),
         }

@@ -11,6 +11,7 @@
 //!
 //! Pure: no clock (`now_ms` is an argument), no socket, no log.
 
+mod ack_timeout;
 mod acks;
 mod connect;
 mod disconnect;
@@ -27,6 +28,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use edge_site::state::ClientChange;
 
+use self::ack_timeout::AckTimeout;
 pub(crate) use self::acks::Queued;
 use self::acks::{AckQueue, Answer};
 pub(crate) use self::connect::{CLIENT_ID_BYTES_MAX, Limits, Opened, admit};
@@ -38,7 +40,8 @@ pub(crate) use self::quota::MEMORY_BYTES_MAX;
 use self::quota::Quota;
 use self::refusals::Refusals;
 pub(crate) use self::session_state::{
-    GROUP_QOS, Mark, Progress, Receipt, Sending, Session, Subscription, text_bytes, will_bytes,
+    GROUP_QOS, GROUP_WINDOW, Mark, Progress, Receipt, Sending, Session, Subscription, text_bytes,
+    will_bytes,
 };
 use crate::codec::encode_for;
 use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will};
@@ -78,6 +81,7 @@ pub(crate) struct Protocol {
     window: usize,
     /// A message whose packet id another one has; nothing at QoS 1 or 2 goes before it.
     held_back: Option<Box<Delivery>>,
+    ack_timeout: AckTimeout,
     keep_alive_ms: u64,
     last_packet_ms: u64,
     held_since_ms: Option<u64>,
@@ -162,6 +166,9 @@ impl Protocol {
     /// Takes a packet.
     pub(crate) fn handle_packet(&mut self, now_ms: u64, packet: Packet) -> Step {
         self.last_packet_ms = now_ms;
+        if let Packet::PubAck(..) | Packet::PubRec(..) | Packet::PubComp(_) = packet {
+            self.ack_timeout.handle_answer();
+        }
         match packet {
             Packet::Publish(publish) => self.handle_publish(publish),
             Packet::PubAck(pkid, _) => self.handle_over(pkid),

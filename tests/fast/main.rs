@@ -41,6 +41,7 @@ mod rights;
 mod rules;
 mod session_age;
 mod signals;
+mod skipped_acks;
 mod transactions;
 mod uplinks;
 mod verify;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
+use super::ack_timeout::AckTimeout;
 use super::acks::AckQueue;
 use super::outbound::Aliases;
 use super::quota::Quota;
@@ -186,6 +187,7 @@ impl Protocol {
                 .map_or(usize::MAX, |b| b as usize),
             window: limits.window(properties.receive_maximum),
             held_back: None,
+            ack_timeout: AckTimeout::new(now_ms),
             keep_alive_ms: u64::from(keep_alive_s) * 1500,
             last_packet_ms: now_ms,
             held_since_ms: None,

@@ -112,6 +112,7 @@ impl Protocol {
             Sending::Now { pkid, again } => return Some((pkid, again)),
             Sending::Never => return None,
             Sending::Later => {}
+            Sending::NextConnection => self.ack_timeout.expire(),
             Sending::After(pkid) => self.reply(&Reply::PubRel(pkid, Reason::SUCCESS)),
         }
         self.held_back = Some(Box::new(delivery.clone()));

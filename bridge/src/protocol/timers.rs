@@ -31,10 +31,8 @@ impl Protocol {
         let held = self
             .held_since_ms
             .map(|since| since + self.limits.hold_ms_max);
-        match (silent, held) {
-            (Some(silent), Some(held)) => Some(silent.min(held)),
-            (one, other) => one.or(other),
-        }
+        let all = [silent, held, self.ack_deadline_ms()];
+        all.into_iter().flatten().min()
     }
 
     /// Time passed. `is_read` = the socket is being read, so silence is the client's.
@@ -54,6 +52,6 @@ impl Protocol {
             let what = "silent for 1.5 times its keep-alive";
             return Some(Close::gateway(Reason::KEEP_ALIVE_TIMEOUT, what));
         }
-        None
+        self.check_acks(now_ms, is_read)
     }
 }

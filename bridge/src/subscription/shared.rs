@@ -31,7 +31,7 @@ use edge_site::LogPosition;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Lease};
-use crate::protocol::Subscription;
+use crate::protocol::{GROUP_WINDOW, Subscription};
 use crate::subscription::mailbox::{Mailbox, Source};
 
 /// All groups by their `$share/NAME/FILTER`.
@@ -81,9 +81,6 @@ struct Member {
     given: usize,
 }
 
-/// Messages that one client may have at once, so that the others get their share.
-const GIVEN_MAX: usize = 16;
-
 impl Group {
     pub(crate) fn new(
         filter: &Bytes,
@@ -128,7 +125,7 @@ impl Group {
             mailbox: mailbox.clone(),
             subscription: subscription.clone(),
             access,
-            window: window.clamp(1, GIVEN_MAX),
+            window: window.clamp(1, GROUP_WINDOW),
             given: 0,
         });
         members.arrivals += 1;
@@ -340,7 +337,8 @@ impl Group {
 
     fn lease(self: &Arc<Self>, number: u64, delivery: Delivery) -> Arc<Lease> {
         let group: Weak<Group> = Arc::downgrade(self);
-        Arc::new(Lease::new(move |is_done| {
+        let is_of_spool = delivery.lease.is_some();
+        Arc::new(Lease::new(is_of_spool, move |is_done| {
             // A lease from the spool ends first, because the distributor looks at it.
             let from_spool = delivery.lease.iter().filter(|_| is_done);
             from_spool.for_each(|lease| lease.done());

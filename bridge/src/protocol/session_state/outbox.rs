@@ -11,6 +11,9 @@
 //!
 //! After a start the PUBREL goes again, unless the log knows of the PUBCOMP. Until it does no other
 //! message has the packet id: that PUBREL would release the wrong one, which then came twice.
+//!
+//! A client may skip an acknowledgement, and then its packet id is never free. A later message at
+//! QoS 1 takes another id. One at QoS 2 needs its own, so `ack_timeout` ends the connection.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -81,6 +84,8 @@ struct Sent {
     pkid: u16,
     qos: QoS,
     stage: Stage,
+    /// Later messages that the client has finished on this connection.
+    overtakes: u32,
     /// Its place, as long as it may have to be sent again; that of a retained one has no frame.
     position: Option<LogPosition>,
     /// It belongs to a group.
@@ -106,6 +111,11 @@ impl Stage {
     fn counts(self) -> bool {
         matches!(self, Stage::Sent | Stage::Received | Stage::Released)
     }
+
+    /// Whether the next step is the client's.
+    fn awaits_client(self) -> bool {
+        matches!(self, Stage::Sent | Stage::Released)
+    }
 }
 
 /// The way of a message that is about to leave at QoS 1 or 2.
@@ -115,10 +125,22 @@ pub(crate) enum Sending {
     Now { pkid: u16, again: bool },
     /// Another message has its packet id: when that is over.
     Later,
-    /// The same, and that message never comes again: a PUBREL for this packet id ends it.
+    /// The same, and a PUBREL for this packet id ends that message.
     After(u16),
+    /// The same, and the client has skipped that message: only a new connection ends it.
+    NextConnection,
     /// The client has it.
     Never,
+}
+
+/// A message that the client has not acknowledged, although it has acknowledged later ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Skipped {
+    pub(crate) pkid: u16,
+    /// The number of those later ones.
+    pub(crate) overtakes: u32,
+    /// It keeps the place of its session or its group in the log from moving on.
+    pub(crate) holds_place: bool,
 }
 
 /// The answer to a PUBREC.
@@ -144,6 +166,9 @@ const LOGGED_IDS: u64 = 57_344;
 /// In tests there are so few that messages meet.
 #[cfg(test)]
 const LOGGED_IDS: u64 = 97;
+
+/// A message that so many later ones have overtaken is not just late. No window is larger.
+const OVERTAKES_MAX: u32 = 4096;
 
 /// The packet id of a message in kept sessions: neighbours in a partition have different ones.
 pub(crate) fn packet_id(position: LogPosition) -> u16 {
@@ -194,6 +219,7 @@ impl Outbox {
             pkid,
             qos: QoS::ExactlyOnce,
             stage: Stage::Released,
+            overtakes: 0,
             position: None,
             lease: None,
         }));
@@ -228,6 +254,7 @@ impl Outbox {
             pkid: 0,
             qos,
             stage: Stage::Sent,
+            overtakes: 0,
             position,
             lease: lease.cloned(),
         };
@@ -270,8 +297,13 @@ impl Outbox {
             return Sending::Later;
         }
         if let Some(other) = other {
-            return self.wait_for(other, position);
+            let may_change = qos == QoS::AtLeastOnce && self.line[other].overtakes > 0;
+            match may_change.then(|| self.spare_pkid(pkid)).flatten() {
+                Some(spare) => self.line[at].pkid = spare,
+                None => return self.wait_for(other, position),
+            }
         }
+        let pkid = self.line[at].pkid;
         let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
         self.under_way += 1;
         let may_be_repeat = match position.frame {
@@ -282,10 +314,22 @@ impl Outbox {
         Sending::Now { pkid, again }
     }
 
+    /// A free packet id of the same kind, far from those of the messages that come next.
+    fn spare_pkid(&self, taken: u16) -> Option<u16> {
+        let (first, count) = match u64::from(taken) <= LOGGED_IDS {
+            true => (1, LOGGED_IDS),
+            false => (LOGGED_IDS + 1, PACKET_IDS - LOGGED_IDS),
+        };
+        let opposite = u64::from(taken) - first + count / 2;
+        let mut pkids = (0..count).map(|step| (first + (opposite + step) % count) as u16);
+        pkids.find(|pkid| self.line.iter().all(|sent| sent.pkid != *pkid))
+    }
+
     /// Another message has the packet id. What is sent again comes in its old order: if that one
     /// did not come before, it never does.
     fn wait_for(&mut self, other: usize, position: LogPosition) -> Sending {
         let Sent { stage, qos, .. } = self.line[other];
+        let is_skipped = self.line[other].overtakes >= OVERTAKES_MAX;
         match (stage, qos) {
             (Stage::Parked, QoS::ExactlyOnce) => {
                 let other = &mut self.line[other];
@@ -297,6 +341,12 @@ impl Outbox {
                 self.line.remove(other);
                 self.send(Some(position), qos, None)
             }
+            (Stage::Released, _) if is_skipped => {
+                let other = &mut self.line[other];
+                other.overtakes = 0;
+                Sending::After(other.pkid)
+            }
+            (Stage::Sent, _) if is_skipped => Sending::NextConnection,
             _ => Sending::Later,
         }
     }
@@ -343,11 +393,46 @@ impl Outbox {
     /// PUBACK, or an answer that refuses the message: it is over.
     pub(crate) fn acknowledge(&mut self, pkid: u16) {
         let is_open = |at: &usize| self.line[*at].stage < Stage::Released;
-        let at = self.place_of(pkid).filter(is_open);
-        if let Some(sent) = at.and_then(|at| self.line.remove(at)) {
+        let Some(at) = self.place_of(pkid).filter(is_open) else {
+            return;
+        };
+        self.overtake(at);
+        if let Some(sent) = self.line.remove(at) {
             self.under_way -= usize::from(sent.stage.counts());
             sent.lease.inspect(|lease| lease.done());
         }
+    }
+
+    /// The client has finished the message at this place of the line, but not those before it.
+    fn overtake(&mut self, at: usize) {
+        let earlier = self.line.range_mut(..at);
+        for sent in earlier.filter(|sent| sent.stage.awaits_client()) {
+            sent.overtakes = sent.overtakes.saturating_add(1);
+        }
+    }
+
+    /// The oldest message that the client has skipped.
+    pub(crate) fn skipped(&self) -> Option<Skipped> {
+        let sent = self.awaited().find(|sent| sent.overtakes > 0)?;
+        Some(Skipped {
+            pkid: sent.pkid,
+            overtakes: sent.overtakes,
+            holds_place: sent.lease.is_some() || self.is_kept && sent.position.is_some(),
+        })
+    }
+
+    /// Whether the client owes an answer.
+    pub(crate) fn awaits_client(&self) -> bool {
+        self.awaited().next().is_some()
+    }
+
+    /// The leases of the messages that the client has not acknowledged.
+    pub(crate) fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.awaited().filter_map(|sent| sent.lease.as_deref())
+    }
+
+    fn awaited(&self) -> impl Iterator<Item = &Sent> {
+        self.line.iter().filter(|sent| sent.stage.awaits_client())
     }
 
     /// PUBREC: the client has a message at QoS 2.
@@ -390,6 +475,7 @@ impl Outbox {
         let Some(at) = self.place_of(pkid).filter(is_released) else {
             return false;
         };
+        self.overtake(at);
         self.under_way -= 1;
         self.line[at].stage = Stage::Finished;
         if !self.is_kept {
@@ -446,6 +532,7 @@ impl Outbox {
         self.line.retain(is_ours);
         self.line.shrink_to_fit();
         for sent in &mut self.line {
+            sent.overtakes = 0;
             sent.stage = match sent.stage {
                 Stage::Sent | Stage::Received => Stage::Parked,
                 // The log did not take that.

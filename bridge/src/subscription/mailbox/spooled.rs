@@ -54,7 +54,7 @@ impl InFlight {
     pub(crate) fn lease(self: &Arc<Self>, parcel: u64) -> Lease {
         let in_flight = self.clone();
         self.count.fetch_add(1, Ordering::SeqCst);
-        Lease::new(move |is_done| {
+        Lease::new(true, move |is_done| {
             if !is_done {
                 in_flight.failed.fetch_min(parcel, Ordering::SeqCst);
             }

@@ -1,0 +1,89 @@
+//! Ends the connection of a client that would otherwise get nothing more, because it has left out
+//! acknowledgements.
+//!
+//! MQTT repeats a message only on a new connection, so that is the only remedy. A client that is
+//! merely slow acknowledges in order, and may take as long as it likes.
+
+use super::{Close, GROUP_WINDOW, Protocol};
+use crate::codec::packet::{Limit, Reason};
+
+/// The messages in flight are checked this often. Deliveries are stalled if two checks find them
+/// blocked, and no answer has come in between.
+const CHECK_MS: u64 = 30_000;
+
+/// After a restart, all that came behind a skipped message is sent again. So it may stay skipped
+/// only for this time, and for so many messages.
+const SKIPPED_MS_MAX: u64 = 24 * 3_600_000;
+const SKIPPED_BY_MAX: u32 = 1_000_000;
+
+/// The findings of the last check.
+pub(super) struct AckTimeout {
+    check_at_ms: u64,
+    was_blocked: bool,
+    /// The packet id of the oldest skipped message, and the time of the check that found it.
+    skipped: Option<(u16, u64)>,
+}
+
+impl AckTimeout {
+    pub(super) fn new(now_ms: u64) -> AckTimeout {
+        AckTimeout {
+            check_at_ms: now_ms + CHECK_MS,
+            was_blocked: false,
+            skipped: None,
+        }
+    }
+
+    /// The client has answered a message.
+    pub(super) fn handle_answer(&mut self) {
+        self.was_blocked = false;
+    }
+
+    /// Waiting any longer would be in vain.
+    pub(super) fn expire(&mut self) {
+        (self.check_at_ms, self.was_blocked) = (0, true);
+    }
+}
+
+impl Protocol {
+    /// The time of the next check, if anything is in flight.
+    pub(super) fn ack_deadline_ms(&self) -> Option<u64> {
+        (self.session.outbox.under_way() > 0).then_some(self.ack_timeout.check_at_ms)
+    }
+
+    /// Checks the messages in flight, if it is time to. `is_read` = answers could have been seen.
+    pub(super) fn check_acks(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
+        if now_ms < self.ack_deadline_ms()? {
+            return None;
+        }
+        let is_blocked = is_read && self.is_blocked();
+        let is_overdue = self.is_skipped_too_long(now_ms);
+        let timeout = &mut self.ack_timeout;
+        timeout.check_at_ms = now_ms + CHECK_MS;
+        let was_blocked = std::mem::replace(&mut timeout.was_blocked, is_blocked);
+        let what = "it has left messages unacknowledged, and only a new connection can repeat them";
+        let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+        (was_blocked && is_blocked || is_overdue).then(|| close.by(Limit::of("mqtt.in_flight_max")))
+    }
+
+    /// Whether deliveries wait for an answer that may never come.
+    fn is_blocked(&self) -> bool {
+        let outbox = &self.session.outbox;
+        let lacks_id = self.held_back.is_some() && !outbox.is_on_hold() && outbox.awaits_client();
+        let is_full =
+            outbox.under_way() >= self.window_in_room() || outbox.leases().count() >= GROUP_WINDOW;
+        lacks_id
+            || is_full && outbox.skipped().is_some()
+            || outbox.leases().any(|lease| lease.is_of_spool)
+    }
+
+    fn is_skipped_too_long(&mut self, now_ms: u64) -> bool {
+        let before = self.ack_timeout.skipped.take();
+        let Some(skipped) = self.session.outbox.skipped().filter(|one| one.holds_place) else {
+            return false;
+        };
+        let same = before.filter(|(pkid, _)| *pkid == skipped.pkid);
+        let since_ms = same.map_or(now_ms, |(_, since_ms)| since_ms);
+        self.ack_timeout.skipped = Some((skipped.pkid, since_ms));
+        now_ms - since_ms >= SKIPPED_MS_MAX || skipped.overtakes >= SKIPPED_BY_MAX
+    }
+}
