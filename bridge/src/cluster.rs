@@ -246,7 +246,7 @@ async fn take_care(hub: Arc<Hub>, gone: u64) {
     reconcile::check_now(&hub, &adopted).await;
     let wills = match gone {
         0 => Vec::new(),
-        _ => hub.wills.of_gateway(gone).await,
+        _ => hub.wills.of_gateway(gone, &hub.sessions).await,
     };
     if !adopted.is_empty() || !wills.is_empty() {
         let gateway = edge_site::node_id(gone);
@@ -258,6 +258,9 @@ async fn take_care(hub: Arc<Hub>, gone: u64) {
     }
     for (client_id, will) in wills {
         if is_elsewhere(&hub, &client_id).await || hub.clients.is_connected(&client_id) {
+            hub.wills.note_returned(&client_id);
+        }
+        if !hub.wills.is_awaited(&client_id) {
             continue;
         }
         hub.wills.expect(&client_id);

@@ -179,6 +179,8 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let (shared, retained) = (own(), hub.retained.clone());
     let release = async move { shared.sequencer.release_overdue().await };
     let maintain = async move { retained.maintain().await };
+    let shared = own();
+    let note_ends = async move { shared.wills.note_ends().await };
     vec![
         hub.spawn("bridge's housekeeping", keep_house(own())),
         hub.spawn("delivery of messages that waited", release),
@@ -186,6 +188,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         hub.spawn("counting of waiting messages", look_back(own(), committed)),
         hub.spawn("moves of sessions", cluster::follow(own())),
         hub.spawn("check of sessions", cluster::reconcile(own())),
+        hub.spawn("watch over wills", note_ends),
         hub.spawn("founding of a site", cluster::announce(own())),
     ]
 }
@@ -243,7 +246,8 @@ async fn keep_house(hub: Arc<Hub>) {
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
         cluster::look_for_absent(&hub, &mut absent);
-        let wills = hub.sessions.tick().into_iter().chain(hub.wills.take_due());
+        let mut wills = hub.wills.take_due(&hub.sessions).await;
+        wills.extend(hub.sessions.tick());
         for (client_id, will) in wills {
             door::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
@@ -306,6 +310,12 @@ impl Bridge {
     /// How often each setting refused something to a client since the start, by its key.
     pub fn limits_reached(&self) -> BTreeMap<&'static str, u64> {
         lock(&self.hub.monitor.counters.limits).clone()
+    }
+
+    /// The wills that clients have cancelled since the start, by returning under new ids.
+    #[doc(hidden)]
+    pub fn wills_cancelled(&self) -> u64 {
+        self.hub.monitor.counters.wills_cancelled.get()
     }
 
     /// The configuration's word about a setting of a topic; `None` = the topic decides.

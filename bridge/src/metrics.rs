@@ -91,6 +91,7 @@ pub(crate) struct Counters {
     pub(crate) taken_over: Counter,
     pub(crate) keep_alive_expired: Counter,
     pub(crate) id_conflicts: Counter,
+    pub(crate) wills_cancelled: Counter,
     /// Refusals by settings, by their keys.
     pub(crate) limits: Mutex<BTreeMap<&'static str, u64>>,
     /// The newest times from PUBLISH to PUBACK, one per append, and those of all publishes.

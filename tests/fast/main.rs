@@ -33,6 +33,7 @@ mod legal;
 mod misrouted;
 mod mqtt_clients;
 mod old_data;
+mod old_wills;
 mod private;
 mod quiet_topics;
 mod refusals;

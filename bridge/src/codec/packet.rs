@@ -319,7 +319,7 @@ impl Publish {
 }
 
 /// MQTT 5 properties of PUBLISH and of a will.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PublishProperties {
     /// 1 = the payload is UTF-8.
     pub payload_format: Option<u8>,

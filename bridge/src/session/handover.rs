@@ -227,7 +227,16 @@ impl SessionStore {
         found.await.unwrap_or_default()
     }
 
-    /// The will of a client whose gateway is gone, if it is due now. Else its session has it.
+    /// Drops the will that waits for its delay in the session of a client.
+    pub(super) fn drop_will(&self, client_id: &Bytes) {
+        let mut known = lock(&self.known);
+        if let Some(away) = known.get_mut(client_id).and_then(|one| one.away.as_mut()) {
+            away.session.take_will();
+            away.charge();
+        }
+    }
+
+    /// The will of a client whose gateway has failed, if it is due now. Else its session has it.
     pub(crate) fn keep_will(&self, client_id: &Bytes, will: Will) -> Option<Will> {
         let mut known = lock(&self.known);
         let away = known.get_mut(client_id).and_then(|one| one.away.as_mut());

@@ -6,7 +6,7 @@
 //! ```
 //! Otherwise a device that died in the power cut would be "online" for ever: its state is a
 //! retained message that only its will corrects. Clients come back one by one after a power cut, so
-//! they have some time.
+//! they have some time. One that comes back under a new client id cancels its old will (`returns`).
 //!
 //! In a site of several gateways each has the wills of its own clients: the record names it. If it
 //! is gone, `cluster` asks for them here.
@@ -14,24 +14,28 @@
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
 //! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
 
+mod cancel;
 mod deferred;
+mod returns;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use door::accounts::Identity;
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Held, ReadError, RecordBatch, Site, Topic, TopicError, Unpacked,
-    next_readable, read_up_to_damage,
+    AckLevel, AppendRequest, Held, ReadError, RecordBatch, RecordView, Site, Topic, TopicError,
+    TopicPartition, Unpacked, next_readable, read_up_to_damage,
 };
 
+use self::returns::Returns;
 use crate::codec::packet::{Publish, PublishProperties, Will};
 use crate::message::{AsRecord, MqttRecord};
 use crate::metrics::Monitor;
 use crate::protocol::{text_bytes, will_bytes};
-use crate::session::Claims;
+use crate::session::{Claims, DueWill, SessionStore};
 
 /// Name of the internal topic.
 pub(crate) const TOPIC: &str = "_wills";
@@ -45,6 +49,9 @@ const DELAY_S: &[u8] = b"edge.will_delay_s";
 /// …and behind it the store id of the gateway whose client it is.
 const GATEWAY: &[u8] = b"edge.gateway";
 
+/// A header of the record that deletes a cancelled will: the client id that has cancelled it.
+const CANCELLED_BY: &[u8] = b"edge.cancelled_by";
+
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Wills that the log has.
@@ -54,17 +61,36 @@ pub(crate) struct Wills {
     claims: Arc<Claims>,
     /// The wall clock at the start.
     begun_ms: i64,
+    /// The end of the topic at the start.
+    begun_offset: AtomicI64,
     /// By client; with the will itself if it is from before this start.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
     deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
+    returns: Mutex<Returns>,
+    progress: Mutex<cancel::Progress>,
 }
 
 /// A will from before this start, and the charge for its memory.
 type Loaded = (Will, Held);
 
-/// Wills as the log has them, each with the store id of its gateway (0 = not known) and the wall
-/// clock when it was stored.
-type Logged = HashMap<Bytes, ((Will, u64), i64)>;
+/// A will as the log has it.
+struct Logged {
+    will: Will,
+    /// The store id of its gateway; 0 = not known.
+    gateway: u64,
+    /// The wall clock when it was stored.
+    stored_ms: i64,
+    offset: i64,
+}
+
+/// The wills in the log, by client.
+struct Snapshot {
+    wills: HashMap<Bytes, Logged>,
+    /// The end of the topic when a gateway failed.
+    failed_at: i64,
+    /// The clients that had a will then.
+    known: HashSet<Bytes>,
+}
 
 impl Wills {
     pub(crate) fn new(site: Site, monitor: Arc<Monitor>, claims: Arc<Claims>) -> Wills {
@@ -73,13 +99,17 @@ impl Wills {
             monitor,
             claims,
             begun_ms: wall_ms(),
+            begun_offset: AtomicI64::new(0),
             stored: Mutex::default(),
             deferred: Mutex::default(),
+            returns: Mutex::default(),
+            progress: Mutex::default(),
         }
     }
 
     /// A client has this will from now on, or none. Waits for room in the queue, not for the disk.
     pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
+        lock(&self.returns).forget(client_id);
         let was_stored = match will {
             Some(_) => lock(&self.stored).insert(client_id.clone(), None).is_some(),
             None => lock(&self.stored).remove(client_id).is_some(),
@@ -118,6 +148,7 @@ impl Wills {
 
     /// The log has the will of a client that is connected, or is about to have it.
     pub(crate) fn note_added(&self, client_id: &Bytes) {
+        lock(&self.returns).forget(client_id);
         lock(&self.stored).insert(client_id.clone(), None);
     }
 
@@ -145,7 +176,9 @@ impl Wills {
 
     /// Another gateway has the client, and its will.
     pub(crate) fn forget(&self, client_id: &Bytes) {
-        lock(&self.stored).remove(client_id);
+        if lock(&self.stored).remove(client_id).is_some() {
+            lock(&self.returns).forget(client_id);
+        }
     }
 
     /// Finds the wills of clients that were connected when the gateway went. In a site this is done
@@ -160,42 +193,87 @@ impl Wills {
         });
         let others = others.await.unwrap_or_default();
         let is_alone = self.site.members().list.len() <= 1;
-        let mut ours = self.read().await;
-        ours.retain(|client_id, ((_, gateway), _)| {
-            (is_alone || *gateway == own) && !others.contains(&client_id[..])
+        if !again {
+            self.begun_offset.store(self.end(), Ordering::Relaxed);
+        }
+        let mut ours = self.read(self.begun_offset.load(Ordering::Relaxed)).await;
+        ours.wills.retain(|client_id, logged| {
+            (is_alone || logged.gateway == own) && !others.contains(&client_id[..])
         });
         let mut stored = lock(&self.stored);
-        stored.retain(|client_id, loaded| loaded.is_none() || ours.contains_key(client_id));
-        for (client_id, ((will, _), stored_ms)) in ours {
-            if !stored.contains_key(&client_id) && (!again || stored_ms < self.begun_ms) {
-                let mut held = Held::of(self.site.memory().kept());
-                held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
-                stored.insert(client_id, Some(Box::new((will, held))));
-            }
+        let is_gone =
+            |id: &Bytes, loaded: &mut Option<_>| loaded.is_some() && !ours.wills.contains_key(id);
+        for (client_id, _) in stored.extract_if(is_gone) {
+            lock(&self.returns).forget(&client_id);
+        }
+        ours.wills.retain(|client_id, logged| {
+            !stored.contains_key(client_id) && (!again || logged.stored_ms < self.begun_ms)
+        });
+        self.await_returns(&ours);
+        for (client_id, Logged { will, .. }) in ours.wills {
+            let mut held = Held::of(self.site.memory().kept());
+            let own_bytes = size_of::<Loaded>() + returns::ENTRY_BYTES;
+            held.set(own_bytes + text_bytes(&client_id) + will_bytes(&will));
+            stored.insert(client_id, Some(Box::new((will, held))));
         }
     }
 
-    /// The wills that another gateway keeps.
-    pub(crate) async fn of_gateway(&self, gateway: u64) -> Vec<(Bytes, Will)> {
-        let logged = self.read().await.into_iter();
-        let theirs = logged.filter(|(_, ((_, has), _))| *has == gateway);
-        let theirs = theirs.map(|(client_id, ((will, _), _))| (client_id, will));
-        theirs.collect()
+    /// The wills that a silent gateway keeps. Each is owed as long as [`Wills::is_awaited`] says so.
+    pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
+        let mut theirs = self.read(self.end_when_heard(gateway)).await;
+        theirs.wills.retain(|_, logged| logged.gateway == gateway);
+        self.await_returns(&theirs);
+        self.find_returns(theirs.failed_at, i64::MAX, sessions)
+            .await;
+        let wills = theirs.wills.into_iter();
+        wills.map(|(id, logged)| (id, logged.will)).collect()
     }
 
-    async fn read(&self) -> Logged {
-        let mut logged = Logged::new();
-        let Some(topic) = self.site.topics().get(TOPIC).cloned() else {
-            return logged;
+    fn partition(&self) -> Option<TopicPartition> {
+        Some(self.site.topics().get(TOPIC)?.partition(0))
+    }
+
+    fn end(&self) -> i64 {
+        let marks = self.partition().and_then(|it| self.site.marks(it));
+        marks.map_or(0, |marks| marks.committed_end)
+    }
+
+    async fn read(&self, failed_at: i64) -> Snapshot {
+        let (mut wills, mut known) = (HashMap::new(), HashSet::new());
+        let take = |client_id: Bytes, record: RecordView| {
+            let logged = logged(record);
+            match logged {
+                _ if record.offset >= failed_at => {}
+                Some(_) => drop(known.insert(client_id.clone())),
+                None => drop(known.remove(&client_id)),
+            }
+            match logged {
+                Some(logged) => wills.insert(client_id, logged),
+                None => wills.remove(&client_id),
+            };
         };
-        let partition = topic.partition(0);
+        self.each_record(0, take).await;
+        Snapshot {
+            wills,
+            failed_at,
+            known,
+        }
+    }
+
+    /// Shows the records of the topic from an offset on, each with its client id.
+    async fn each_record(&self, from: i64, mut show: impl FnMut(Bytes, RecordView)) {
+        let Some(partition) = self.partition() else {
+            return;
+        };
         let marks = self.site.marks(partition).unwrap_or_default();
         let read = |at, bytes_max| self.site.read(partition, at, bytes_max);
-        let (mut at, end) = (marks.start, marks.committed_end);
+        let (mut at, end) = (marks.start.max(from), marks.committed_end);
         while at < end {
             at = match read_up_to_damage(&read, at, READ_BYTES_MAX).await {
                 Ok(batches) => {
-                    batches.iter().for_each(|batch| take(batch, &mut logged));
+                    for batch in &batches {
+                        each_in(batch, at, &mut show);
+                    }
                     batches.last().map_or(end, RecordBatch::next_offset)
                 }
                 Err(ReadError::OffsetOutOfRange { start, .. }) if start > at => start,
@@ -205,7 +283,6 @@ impl Wills {
                 }
             };
         }
-        logged
     }
 
     /// The will of a client that was connected when this gateway went, if it has not come back.
@@ -213,31 +290,43 @@ impl Wills {
         Some(lock(&self.stored).get_mut(client_id)?.take()?.0)
     }
 
-    /// Wills of clients that did not come back since the start; each once.
-    pub(crate) fn take_due(&self) -> Vec<(Bytes, Will)> {
-        if self.monitor.now_ms() < GRACE_MS {
+    /// Wills of clients that did not come back since the start; each once. One whose delay may not
+    /// be over goes to its session instead.
+    pub(crate) async fn take_due(&self, sessions: &SessionStore) -> Vec<DueWill> {
+        let is_due = self.monitor.now_ms() >= GRACE_MS;
+        self.follow_site(is_due, sessions).await;
+        if !is_due {
             return Vec::new();
         }
         let mut stored = lock(&self.stored);
-        let due = stored.iter_mut();
-        let due = due.filter_map(|(client_id, will)| Some((client_id.clone(), will.take()?.0)));
+        let due = stored.iter_mut().filter_map(|(client_id, loaded)| {
+            let will = sessions.keep_will(client_id, loaded.take()?.0)?;
+            Some((client_id.clone(), will))
+        });
         due.collect()
     }
 }
 
-fn take(batch: &RecordBatch, logged: &mut Logged) {
-    for (_, record) in Unpacked::new(batch, 0).records() {
+fn each_in(batch: &RecordBatch, from: i64, show: &mut impl FnMut(Bytes, RecordView)) {
+    for (_, record) in Unpacked::new(batch, from).records() {
         let Ok(record) = record else { continue };
-        let client_id = Bytes::copy_from_slice(record.key.unwrap_or_default());
-        let message = MqttRecord::new(record).and_then(|record| record.message());
-        match message {
-            Some(message) => {
-                let will = from_publish(message.publish, owner(&message.client_id));
-                logged.insert(client_id, (will, message.stored_ms));
-            }
-            None => drop(logged.remove(&client_id)),
-        }
+        show(
+            Bytes::copy_from_slice(record.key.unwrap_or_default()),
+            record,
+        );
     }
+}
+
+/// The will in a record; none if the record deletes one.
+fn logged(record: RecordView) -> Option<Logged> {
+    let message = MqttRecord::new(record)?.message()?;
+    let (will, gateway) = from_publish(message.publish, owner(&message.client_id));
+    Some(Logged {
+        will,
+        gateway,
+        stored_ms: message.stored_ms,
+        offset: record.offset,
+    })
 }
 
 fn sender(client_id: &[u8], owner: Option<&Identity>) -> Vec<u8> {

@@ -279,6 +279,8 @@ impl Page<'_> {
         self.counter("records", "Messages written to the log", report.log.records);
         let help = "Connections closed because two devices have one client id";
         self.counter("mqtt_client_id_conflicts", help, mqtt.id_conflicts);
+        let help = "Wills cancelled because their clients came back under new client ids";
+        self.counter("mqtt_wills_cancelled", help, mqtt.wills_cancelled);
         let help = "Bytes written to the disk";
         self.counter("disk_written_bytes", help, disk.written_bytes);
         let help = "Bytes of payload in them";

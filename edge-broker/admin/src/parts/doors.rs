@@ -127,6 +127,7 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         refused: stats.publishes_refused,
         connections_refused: stats.connections_refused,
         id_conflicts: stats.id_conflicts,
+        wills_cancelled: bridge.wills_cancelled(),
         limits: limits.collect(),
         ack_us_p50: known(stats.puback_p50_us),
         ack_us_p99: known(stats.puback_p99_us),

@@ -68,6 +68,7 @@ fn in_trouble() -> Report {
             refused: 0,
             connections_refused: 0,
             id_conflicts: 12,
+            wills_cancelled: 0,
             limits: vec![limit("mqtt.packet_bytes_max", 1)],
             ack_us_p50: Some(6_000),
             ack_us_p99: Some(19_000),
@@ -331,7 +332,8 @@ before_left brings clock.synced clock.trusted
 devices.ack_us_p50 devices.ack_us_p99 devices.connected devices.connections_refused \
 devices.id_conflicts devices.in_per_s \
 devices.limits[].count devices.limits[].key devices.received \
-devices.refused devices.sessions devices.sessions_away disk.bytes disk.free_bytes \
+devices.refused devices.sessions devices.sessions_away devices.wills_cancelled \
+disk.bytes disk.free_bytes \
 disk.free_bytes_min disk.payload_bytes disk.room_s disk.wear_budget disk.wear_left_bytes \
 disk.written_bytes disk.written_bytes_per_day disk.written_bytes_per_day_max doors.http[] \
 doors.mqtt[] doors.socket forward.dead_lettered forward.forwarded forward.guarantee \

@@ -1,0 +1,190 @@
+//! Cancels the wills of clients that have returned under new ids, here or at another gateway.
+//!
+//! A connection here is seen at once, so the old will is deleted before the client's first message
+//! is stored. One at another gateway is found in the topic of wills. The record that deletes a will
+//! names the new id, so that no other gateway cancels a second will for it.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{lock, wall_ms};
+use edge_site::{AckLevel, AppendRequest, RecordParts, RecordView};
+
+use super::returns::Cancelled;
+use super::{CANCELLED_BY, Snapshot, Wills, logged};
+use crate::codec::packet::Will;
+use crate::message::name;
+use crate::session::SessionStore;
+
+/// The end of the topic is noted at most this often, and so many ends are remembered.
+const NOTE_PAUSE: Duration = Duration::from_millis(100);
+const ENDS_MAX: usize = 1024;
+
+/// How far the topic of wills has come, and how far it was searched for returns.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Its recent ends, each with the time since the start at which it was reached.
+    ends: VecDeque<(u64, i64)>,
+    searched_to: i64,
+    /// Its end at the last search.
+    seen_to: i64,
+}
+
+impl Wills {
+    /// Whether a client that was connected when its gateway failed has not returned under any id.
+    pub(crate) fn is_awaited(&self, client_id: &Bytes) -> bool {
+        lock(&self.returns).is_awaited(client_id)
+    }
+
+    /// Such a client has turned out to be connected.
+    pub(crate) fn note_returned(&self, client_id: &Bytes) {
+        lock(&self.returns).forget(client_id);
+    }
+
+    pub(super) fn await_returns(&self, snapshot: &Snapshot) {
+        let mut returns = lock(&self.returns);
+        for (client_id, logged) in &snapshot.wills {
+            let since = snapshot.failed_at.max(logged.offset + 1);
+            returns.expect(client_id, &logged.will, since);
+        }
+        snapshot.known.iter().for_each(|id| returns.note_known(id));
+        lock(&self.progress).searched_to = snapshot.failed_at;
+    }
+
+    /// A client connects here with a will. One that finds its session is not new.
+    pub(crate) async fn handle_connect(
+        &self,
+        client_id: &Bytes,
+        will: &Will,
+        has_session: bool,
+        sessions: &SessionStore,
+    ) {
+        let cancelled = {
+            let mut returns = lock(&self.returns);
+            if has_session {
+                returns.note_known(client_id);
+            }
+            returns.handle_will(client_id, Some(will), i64::MAX)
+        };
+        if let Some(cancelled) = cancelled {
+            self.cancel(cancelled, client_id, sessions).await;
+        }
+    }
+
+    /// Once a second: looks at the connections of other gateways. Unless wills are due, each of
+    /// these gateways first has a second to cancel a will of its own.
+    pub(super) async fn follow_site(&self, is_due: bool, sessions: &SessionStore) {
+        if lock(&self.returns).is_empty() || !sessions.are_shared() || !self.claims.is_in_sync() {
+            return;
+        }
+        let end = self.end();
+        let (from, to) = {
+            let mut progress = lock(&self.progress);
+            let seen_to = std::mem::replace(&mut progress.seen_to, end);
+            let to = if is_due { end } else { seen_to }.max(progress.searched_to);
+            (std::mem::replace(&mut progress.searched_to, to), to)
+        };
+        if from < to {
+            self.find_returns(from, to, sessions).await;
+        }
+    }
+
+    /// Cancels wills for the connections between two offsets.
+    pub(super) async fn find_returns(&self, from: i64, to: i64, sessions: &SessionStore) {
+        let note_used = |_, record: RecordView| {
+            if let Some(new_id) = record
+                .header(CANCELLED_BY)
+                .filter(|_| record.value.is_none())
+            {
+                lock(&self.returns).note_known(&Bytes::copy_from_slice(new_id));
+            }
+        };
+        self.each_record(from, note_used).await;
+        let mut found = Vec::new();
+        let find = |client_id: Bytes, record: RecordView| {
+            if record.offset < to {
+                let will = logged(record).map(|logged| logged.will);
+                let mut returns = lock(&self.returns);
+                let cancelled = returns.handle_will(&client_id, will.as_ref(), record.offset);
+                found.extend(cancelled.map(|cancelled| (cancelled, client_id)));
+            }
+        };
+        self.each_record(from, find).await;
+        for (cancelled, new_id) in found {
+            self.cancel(cancelled, &new_id, sessions).await;
+        }
+    }
+
+    async fn cancel(&self, cancelled: Cancelled, new_id: &Bytes, sessions: &SessionStore) {
+        let old_id = &cancelled.client_id;
+        lock(&self.stored).remove(old_id);
+        sessions.drop_will(old_id);
+        let count = u64::from(!cancelled.is_in_exchange);
+        self.monitor.counters.wills_cancelled.add(count);
+        if self.monitor.may_say(b"", "will cancelled") {
+            let (old, new) = (name(old_id), name(new_id));
+            log::info!(
+                "the will of client {old} is cancelled, because its user is back as client {new} \
+                 with the same will"
+            );
+        }
+        let Some(partition) = self.partition() else {
+            return;
+        };
+        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        let record = RecordParts {
+            key: Some(&old_id[..]),
+            value: None,
+            headers: std::iter::once((CANCELLED_BY, Some(&new_id[..]))),
+        };
+        request.items.push(partition, wall_ms(), record);
+        request.changes.extend(self.claims.fence(old_id, false));
+        if let Err(error) = self.site.append(request).await
+            && self.monitor.may_say(b"", "wills")
+        {
+            log::warn!("a cancelled will is back if the power is cut now: {error}");
+        }
+    }
+
+    /// Notes when wills arrive in a site, to tell later which ones came after a gateway fell silent.
+    /// Runs for good.
+    pub(crate) async fn note_ends(&self) {
+        let mut members = self.site.watch_members();
+        while self.site.members().list.len() < 2 {
+            members.changed().await;
+        }
+        let mut commits = self.site.watch();
+        let partition = loop {
+            match self.partition() {
+                Some(partition) => break partition,
+                None => commits.changed().await,
+            }
+        };
+        drop(commits);
+        let mut appends = self.site.watch_partitions(vec![partition]);
+        loop {
+            let noted = (self.monitor.now_ms(), self.end());
+            {
+                let ends = &mut lock(&self.progress).ends;
+                ends.push_back(noted);
+                ends.drain(..ends.len().saturating_sub(ENDS_MAX));
+            }
+            smol::Timer::after(NOTE_PAUSE).await;
+            if self.end() == noted.1 {
+                appends.changed().await;
+            }
+        }
+    }
+
+    /// The end of the topic when another gateway gave its last sign of life.
+    pub(super) fn end_when_heard(&self, gateway: u64) -> i64 {
+        let silent_ms = self.site.silent_for(gateway).as_millis() as u64;
+        let heard_ms = self.monitor.now_ms().saturating_sub(silent_ms);
+        let ends = &lock(&self.progress).ends;
+        let earlier = ends.partition_point(|(at_ms, _)| *at_ms <= heard_ms);
+        let noted = ends.get(earlier.saturating_sub(1));
+        noted.map_or(self.begun_offset.load(Ordering::Relaxed), |(_, end)| *end)
+    }
+}
