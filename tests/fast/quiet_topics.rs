@@ -1,5 +1,4 @@
-//! What readers get of a log that grows too slowly to fill a slice, or to push anything out of
-//! memory.
+//! Readers of a log that grows too slowly to fill a slice, or to push anything out of memory.
 
 use std::time::Duration;
 

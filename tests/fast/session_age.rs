@@ -55,11 +55,13 @@ fn a_session_that_a_power_cut_has_left_behind_expires_although_more_follow() {
 fn such_a_session_expires_at_a_follower_too() {
     let (network, dir) = (Network::new(), scratch());
     let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
-    let start = |at| network.setup(at, "").clock(&clocks).start();
+    // The leader is not to take the session when the follower's silence leaps with the clocks.
+    let patient = "[mqtt]\nwill_after_s = 3600";
+    let start = |at| network.setup(at, patient).clock(&clocks).start();
     let [first, mut second] = [1, 2].map(start);
     found([&first, &second]);
     both_vote(&first);
-    let _historian = second.subscriber(&kept_for(3 * HOUR), "data", 1);
+    let _historian = second.subscriber(&kept_for(HOUR * 3 / 4), "data", 1);
     for is_kept in [true, false] {
         second.kill9();
         second = start(2);
@@ -67,10 +69,8 @@ fn such_a_session_expires_at_a_follower_too() {
         work(&second);
         work(&second);
         assert_eq!(sessions(&second), 1);
-        for _ in 0..2 {
-            clocks.pass(HOUR);
-            work(&second);
-        }
+        clocks.pass(HOUR / 2);
+        work(&second);
         wait_until("the session's time", AGREED, || {
             sessions(&first) + sessions(&second) == u64::from(is_kept)
         });

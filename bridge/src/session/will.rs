@@ -218,7 +218,7 @@ impl Wills {
         }
     }
 
-    /// The wills that a silent gateway keeps. Each is owed as long as [`Wills::is_awaited`] says so.
+    /// The wills that a silent gateway keeps. Each is owed while [`Wills::is_awaited`] says so.
     pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
         let mut theirs = self.read(self.end_when_heard(gateway)).await;
         theirs.wills.retain(|_, logged| logged.gateway == gateway);

@@ -221,7 +221,7 @@ pub struct Devices {
     /// Connections closed since the start because two devices have one client id.
     #[serde(default)]
     pub id_conflicts: u64,
-    /// Wills that were not published since the start, because their clients came back under new ids.
+    /// Wills cancelled since the start, because their clients came back under new ids.
     #[serde(default)]
     pub wills_cancelled: u64,
     /// Settings that refused something to a client since the start; the log names the clients.

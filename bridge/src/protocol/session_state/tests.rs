@@ -179,6 +179,24 @@ fn a_pubrec_for_a_message_that_is_still_looked_up_has_to_wait() {
 }
 
 #[test]
+fn a_message_at_qos_1_takes_a_spare_id_from_a_skipped_one_and_keeps_it() {
+    let mut outbox = Outbox::new(true);
+    let offer =
+        |outbox: &mut Outbox, offset| outbox.send(Some(at(5, offset)), QoS::AtLeastOnce, None);
+    let sent = [10, 11].map(|offset| send(&mut outbox, Some(at(5, offset))));
+    assert_eq!(offer(&mut outbox, 10 + 97), Sending::Later);
+    outbox.acknowledge(sent[1]);
+    let Sending::Now { pkid, .. } = offer(&mut outbox, 10 + 97) else {
+        panic!("it still waits");
+    };
+    assert_ne!(pkid, sent[0]);
+    outbox.park();
+    let again = [10, 10 + 97].map(|offset| offer(&mut outbox, offset));
+    let now = |pkid| Sending::Now { pkid, again: true };
+    assert_eq!(again, [now(sent[0]), now(pkid)]);
+}
+
+#[test]
 fn a_retained_message_never_waits_for_one_of_the_log() {
     let retained = |offset| packet_id(at(0, offset));
     let logged: BTreeSet<u16> = (0..1000).map(|offset| packet_id(at(1, offset))).collect();

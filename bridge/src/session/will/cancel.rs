@@ -148,7 +148,7 @@ impl Wills {
         }
     }
 
-    /// Notes when wills arrive in a site, to tell later which ones came after a gateway fell silent.
+    /// Notes when wills arrive in a site, to tell which ones came after a gateway fell silent.
     /// Runs for good.
     pub(crate) async fn note_ends(&self) {
         let mut members = self.site.watch_members();

@@ -108,8 +108,8 @@ impl Disk {
         }
     }
 
-    /// Tells the store which records are old enough for compaction. A tombstone also stays until all
-    /// gateways have it, because one that copies the log would else show again what it has deleted.
+    /// Tells the store which records are old enough to go. A tombstone also stays until all
+    /// gateways have it, because one that copies the log would else show the deleted key again.
     fn tell_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
         let (state, sweeps) = (&replica.state, &mut self.sweeps);
         let older_than = |ms: i64| match ms {
