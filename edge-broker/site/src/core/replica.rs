@@ -120,6 +120,14 @@ impl Replica {
         self.state.ages.moment_after(self.idle_ms(now))
     }
 
+    /// The running time that a frame would get if this gateway proposed one now. It is ahead of
+    /// that at [`Replica::moment`] by the time that its own newest frame took to commit.
+    pub fn ran_ms_as_leader(&self, now: Now) -> u64 {
+        let own = self.empty_proposal(0, now.mono_ms).cut_at();
+        let ages = &self.state.ages;
+        ages.ran_ms(own).max(ages.ran_ms(self.moment(now)))
+    }
+
     /// The name of a gateway, for people.
     pub fn name_of(&self, id: u64) -> String {
         let member = self.state.members.list.get(&id);

@@ -132,9 +132,9 @@ impl<T> Leader<T> {
         if !self.is_ready || replica.state.level < Level::SIXTH {
             return;
         }
-        let (state, moment, is_broken) = (&replica.state, replica.moment(now), disk.is_broken());
+        let (state, is_broken) = (&replica.state, disk.is_broken());
         self.coordination.coordinator.get_or_insert_with(|| {
-            let ran_ms = state.ages.ran_ms(moment).max(state.coordinated.at_ms);
+            let ran_ms = replica.ran_ms_as_leader(now).max(state.coordinated.at_ms);
             let decided = state.coordinated.clone();
             let mut coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
             if state.level < Level::AGES {
