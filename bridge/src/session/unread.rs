@@ -425,7 +425,7 @@ impl SessionStore {
 
     async fn finish(&self, count: Count) {
         let mailbox = &count.mailbox;
-        let due = match count.purpose {
+        let mut due = match count.purpose {
             Purpose::Ended(cause, filters) => {
                 self.count_ended(mailbox, cause, count.found.messages());
                 self.subscriptions.leave(mailbox.id, filters.iter());
@@ -433,6 +433,10 @@ impl SessionStore {
             }
             Purpose::Recount(due) => due,
         };
+        // The count has also missed the records that went while it read the log.
+        self.look_for_removals();
+        let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
+        due.topics.extend(later.unwrap_or_default());
         if !mailbox.finish_recount(&count.head, count.found) {
             let mut pending = lock(&self.unread.pending);
             let again = pending.due(mailbox);
