@@ -17,6 +17,8 @@ use crate::cli::{Common, JoinArgs, SiteCommand};
 /// A gateway that has restarted follows the site within seconds; a slow card takes longer.
 const RESTART_MAX: Duration = Duration::from_secs(600);
 const LOOK: Duration = Duration::from_millis(250);
+/// A gateway that has all of the log gets its vote sooner, unless the referee is away.
+const VOTE_WAIT: Duration = Duration::from_secs(5);
 
 /// Columns of a line.
 const WIDTH: usize = 96;
@@ -176,10 +178,21 @@ fn told(step: &JoinStep) -> String {
 /// Waits until the gateway decides with the others.
 fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
     let until = Instant::now() + RESTART_MAX;
+    let (mut caught_up, mut is_told) = (None, false);
     loop {
         match gateway.get::<Report>(path::STATUS) {
             Ok(report) if report.members.iter().any(|one| one.is_self && one.votes) => {
                 return Ok(report);
+            }
+            Ok(report) if (report.members.iter()).any(|one| one.is_self && one.behind == 0) => {
+                let waited = caught_up.get_or_insert_with(Instant::now).elapsed();
+                if waited >= VOTE_WAIT && !std::mem::replace(&mut is_told, true) {
+                    tell(
+                        "the gateway has the log, and waits for its vote: the second and the third \
+                         gateway get it only while the site's referee answers, which is central \
+                         by default\n  it gets its vote by itself, so you may press Ctrl-C\n",
+                    );
+                }
             }
             Err(failure) if failure.code != Exit::NO_GATEWAY => return Err(failure),
             _ => {}
