@@ -14,6 +14,7 @@ fn needs_restart(key: &str) -> bool {
         "storage.bytes_max",
         "storage.when_full",
         "storage.wear_gb_per_day",
+        "storage.allow_volatile",
     ];
     let sections = ["site.", "storage.", "memory.", "admin.socket"];
     sections.iter().any(|it| key.starts_with(it)) && !follows.contains(&key)
@@ -262,7 +263,8 @@ fn try_row(
 
 #[test]
 fn every_row_of_the_settings_applies_now_or_says_that_it_needs_a_restart() {
-    let plant = Plant::new();
+    // For a folder in memory a variable sets `storage.allow_volatile`, and wins over the file.
+    let plant = Plant(test_support::scratch());
     make_certificates(&plant.path("data"), &[]);
     for (name, text) in [("secret", "s"), ("key", "a2V5"), ("empty", "")] {
         fs::write(plant.path(name), text).unwrap();
