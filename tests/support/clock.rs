@@ -78,6 +78,16 @@ impl Clocks {
         self.boot(BOOTING);
     }
 
+    /// Makes it another boot, which has lasted so long. Its gateway must have ended.
+    pub fn boot(&self, uptime: Duration) {
+        let real = Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("an uptime");
+        let ahead_ms = millis(uptime) - millis(real);
+        self.uptime_ahead_ms.store(ahead_ms, SeqCst);
+        self.write();
+        let boot_id = fastrand::u64(1..).to_ne_bytes();
+        self.page.write_all_at(&boot_id, 16).expect("the clocks");
+    }
+
     /// From now on the date is ahead of the true one by so much.
     pub fn leap(&self, ahead_ms: i64) {
         self.error_ms.store(ahead_ms, SeqCst);
@@ -103,15 +113,6 @@ impl Clocks {
             ("LD_PRELOAD".to_owned(), text(library)),
             ("EDGE_CLOCK".to_owned(), text(&self.path)),
         ]
-    }
-
-    fn boot(&self, uptime: Duration) {
-        let real = Duration::try_from(clock_gettime(ClockId::Monotonic)).expect("an uptime");
-        let ahead_ms = millis(uptime) - millis(real);
-        self.uptime_ahead_ms.store(ahead_ms, SeqCst);
-        self.write();
-        let boot_id = fastrand::u64(1..).to_ne_bytes();
-        self.page.write_all_at(&boot_id, 16).expect("the clocks");
     }
 
     fn write(&self) {

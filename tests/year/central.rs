@@ -1,0 +1,135 @@
+//! The far end of both uplinks: one more gateway, which has the true time and never fails.
+//!
+//! It plays the Kafka cluster and the MQTT broker, each behind a link that can be cut. What it has
+//! got is read from its topics, past those links.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use kafka_wire::Record;
+use test_support::clock::{Clocks, DAY, wall_ms};
+use test_support::commands::{command, status_of};
+use test_support::gateway::{Gateway, Setup};
+use test_support::raw_kafka::topics::fetching;
+use test_support::relay::{Link, Relay};
+use test_support::reserved_address;
+
+use crate::kafka::{Connection, records_from};
+use crate::oracle::{Due, Oracle, Time};
+use crate::streams::{Reader, Stream, number_in, payload};
+
+const COMMANDS: &str = "north.commands";
+
+/// The topic with all that the MQTT uplink has sent.
+const BRIDGED: &str = "bridged";
+
+/// The default of `central.commands.expiry_s`.
+const COMMAND_EXPIRY_S: u32 = 300;
+
+const FORWARDED: [Stream; 5] = [
+    Stream::Telemetry,
+    Stream::Pictures,
+    Stream::Notices,
+    Stream::Changes,
+    Stream::Receipts,
+];
+
+pub struct Central {
+    _gateway: Gateway,
+    pub clocks: Clocks,
+    pub kafka_link: Relay,
+    pub mqtt_link: Relay,
+    address: SocketAddr,
+    connection: Connection,
+    /// Each topic with the next offset to read.
+    places: Vec<(&'static str, i64)>,
+}
+
+impl Central {
+    pub fn start(folder: &Path) -> Central {
+        let clocks = Clocks::up_for(&folder.join("central.clocks"), 500 * DAY);
+        let advertised = reserved_address();
+        let config = format!(
+            "[topics]\n'retention.ms' = -1\n\
+             [[route]]\nfilter = 'north/#'\ntopic = '{BRIDGED}'\n\
+             [[kafka.listener]]\naddress = '127.0.0.1:0'\nadvertised = '{advertised}'\n"
+        );
+        let setup = Setup::on(&folder.join("central")).config(&config);
+        let gateway = setup.clock(&clocks).start();
+        gateway.ask(&["topic", "create", COMMANDS]);
+        let address = gateway.kafka_address();
+        let link = |from, to| Relay::start(from, to, Link::Far(Duration::ZERO));
+        let topics = FORWARDED.map(Stream::topic).into_iter().chain([BRIDGED]);
+        Central {
+            kafka_link: link(advertised, address),
+            mqtt_link: link(reserved_address(), gateway.mqtt()),
+            _gateway: gateway,
+            clocks,
+            address,
+            connection: Connection::to(address),
+            places: topics.map(|topic| (topic, 0)).collect(),
+        }
+    }
+
+    /// Writes a command, which has the default expiry unless it names one.
+    pub fn send_command(&mut self, expiry_s: Option<u32>, oracle: &mut Oracle, now: Time) {
+        let life_s = expiry_s.unwrap_or(COMMAND_EXPIRY_S);
+        let number = oracle.send(Stream::Commands, 0, Some(life_s), now);
+        let receipt = oracle.send(Stream::Receipts, 0, None, now);
+        let expiry_s = expiry_s.map(|seconds| seconds.to_string());
+        let header = expiry_s.as_deref().map(|text| ("mqtt.expiry_s", text));
+        let topic = Stream::Commands.mqtt_topic().unwrap();
+        let age_ms = wall_ms() - self.clocks.true_ms();
+        let batch = command(topic, &payload(number, 0), age_ms, header.as_slice());
+        let written = Connection::to(self.address).produce(COMMANDS, &batch);
+        written.expect("central takes a command");
+        oracle.acknowledged(receipt, Due::Yes, now);
+    }
+
+    /// Tells the oracle all that has arrived since the last call.
+    pub fn read(&mut self, oracle: &mut Oracle, now: Time) {
+        loop {
+            let arrived = self.fetch();
+            if arrived.is_empty() {
+                return;
+            }
+            for (topic, record) in arrived {
+                let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap());
+                if topic == Stream::Receipts.topic() {
+                    let status = status_of(str::from_utf8(&value).unwrap());
+                    oracle.receipt(number_in(&key).unwrap(), &status, now);
+                    continue;
+                }
+                let reader = match topic {
+                    BRIDGED => Reader::Cloud,
+                    _ => Reader::Central,
+                };
+                oracle.got(reader, number_in(&value).expect("a number"), now);
+            }
+        }
+    }
+
+    fn fetch(&mut self) -> Vec<(&'static str, Record)> {
+        let mut request = fetching("", 0);
+        let of_topic = |(topic, offset): &(&str, i64)| fetching(topic, *offset).topics;
+        request.topics = self.places.iter().flat_map(of_topic).collect();
+        // Central closes a connection that has been idle for days.
+        let answer = self.connection.ask(12, &request);
+        let answer = answer.or_else(|_| self.connection.ask(12, &request));
+        let mut arrived = Vec::new();
+        for of_topic in answer.expect("central answers").responses {
+            let is_it =
+                |(topic, _): &&mut (&str, i64)| topic.as_bytes() == of_topic.topic.as_bytes();
+            let (topic, next) = self.places.iter_mut().find(is_it).unwrap();
+            // The site may have yet to create the topic.
+            for fetched in of_topic.partitions.iter().filter(|it| it.error_code == 0) {
+                for (offset, record) in records_from(fetched, *next) {
+                    *next = offset + 1;
+                    arrived.push((*topic, record));
+                }
+            }
+        }
+        arrived
+    }
+}

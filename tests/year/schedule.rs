@@ -1,0 +1,152 @@
+//! The events of a year, drawn from a seed. Pure: the world carries them out.
+//!
+//! Every year has each incident twice: once while the uplinks work, and once in an outage.
+
+use fastrand::Rng;
+
+use self::Event::*;
+
+/// Something that happens to a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// So many hours pass.
+    Hours(u32),
+    /// The links of these uplinks fail.
+    Outage(Uplinks),
+    LinksReturn,
+    /// A camera sends enough to span several slices.
+    Burst,
+    /// A camera sends more than the log can hold.
+    Flood,
+    /// These machines lose their power.
+    PowerCut(Whom),
+    /// These gateways are stopped, and their machines stay on.
+    Stop(Whom),
+    /// All gateways that do not run are started, after a boot where the power was cut.
+    Start,
+    /// The gateway that does not run gets a new card, in a machine that has been up for so many
+    /// days. A single gateway is restored from a backup, and a member of a site is replaced.
+    NewCard(u32),
+    /// The keys of the uplinks and of the rule change, so that these start again.
+    Reload,
+    /// The same as a trial that is kept.
+    KeptTrial,
+    /// A trial of five minutes cuts both uplinks off.
+    BadTrial,
+    /// The file of that trial, which is over, is put right.
+    FileMended,
+    /// The date of these machines is ahead by so many hours, or behind.
+    WrongDate(Whom, i64),
+    /// The machines without power will boot in 1970.
+    DateLost,
+    RightDate,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whom {
+    Leader,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Uplinks {
+    Kafka,
+    Mqtt,
+    Both,
+}
+
+/// The events of an incident. The last one ends it, and an outage may end just before that.
+type Incident = fn(&mut Rng) -> Vec<Event>;
+
+const INCIDENTS: &[Incident] = &[
+    |rng| vec![PowerCut(Whom::All), hours_to_weeks(rng), Start],
+    |rng| vec![Stop(Whom::All), weeks(rng), Start],
+    |rng| vec![PowerCut(Whom::Leader), hours_to_days(rng), Start],
+    |rng| vec![Stop(Whom::Leader), hours_to_days(rng), Start],
+    |rng| {
+        let uptime_days = rng.u32(30..400);
+        vec![Stop(Whom::Leader), hours_to_days(rng), NewCard(uptime_days)]
+    },
+    |rng| vec![pick(rng, [Reload, KeptTrial])],
+    |rng| match rng.bool() {
+        true => vec![BadTrial, Hours(1), FileMended],
+        false => vec![BadTrial, PowerCut(Whom::All), Start, FileMended],
+    },
+    |rng| wrong_date(rng, [3, 30 * 24, 10 * 365 * 24]),
+    |rng| wrong_date(rng, [-1, -10 * 24, -30 * 24]),
+    |rng| {
+        let (off, on) = (hours_to_days(rng), hours_to_days(rng));
+        vec![PowerCut(Whom::All), off, DateLost, Start, on, RightDate]
+    },
+    |_| vec![Flood],
+];
+
+const YEAR_HOURS: u32 = 365 * 24;
+
+/// The events of one year, or of a little more.
+pub fn year(seed: u64) -> Vec<Event> {
+    let rng = &mut Rng::with_seed(seed);
+    let mut episodes = Vec::new();
+    for incident in INCIDENTS {
+        let (mut calm, troubled) = (incident(rng), incident(rng));
+        calm.push(hours_to_days(rng));
+        episodes.extend([calm, in_outage(rng, troubled)]);
+    }
+    // Whatever else is drawn, one backlog outlasts the retention while the site runs.
+    let (first, second) = (Hours(rng.u32(100..160)), Hours(rng.u32(100..160)));
+    let both = Outage(Uplinks::Both);
+    episodes.push(vec![both, Burst, first, second, LinksReturn, Hours(12)]);
+    while hours_of(&episodes.concat()) < YEAR_HOURS {
+        episodes.push(vec![weeks(rng)]);
+    }
+    rng.shuffle(&mut episodes);
+    episodes.concat()
+}
+
+fn in_outage(rng: &mut Rng, mut incident: Vec<Event>) -> Vec<Event> {
+    let uplinks = [Uplinks::Both, Uplinks::Both, Uplinks::Kafka, Uplinks::Mqtt];
+    let mut events = vec![Outage(pick(rng, uplinks)), Burst, hours_to_weeks(rng)];
+    let ends_first = incident.len() > 1 && rng.u8(..3) == 0;
+    incident.insert(incident.len() - usize::from(ends_first), LinksReturn);
+    if !ends_first {
+        incident.insert(incident.len() - 1, Hours(rng.u32(1..24)));
+    }
+    events.extend(incident);
+    events
+}
+
+fn wrong_date(rng: &mut Rng, errors_h: [i64; 3]) -> Vec<Event> {
+    let wrong = WrongDate(pick(rng, [Whom::Leader, Whom::All]), pick(rng, errors_h));
+    match rng.bool() {
+        true => vec![wrong, RightDate],
+        false => vec![wrong, hours_to_days(rng), RightDate],
+    }
+}
+
+/// Less than the seven days after which things expire.
+fn hours_to_days(rng: &mut Rng) -> Event {
+    Hours(rng.u32(1..160))
+}
+
+fn weeks(rng: &mut Rng) -> Event {
+    Hours(rng.u32(8 * 24..30 * 24))
+}
+
+fn hours_to_weeks(rng: &mut Rng) -> Event {
+    match rng.u8(..3) {
+        0 => weeks(rng),
+        _ => hours_to_days(rng),
+    }
+}
+
+fn pick<T: Copy, const N: usize>(rng: &mut Rng, among: [T; N]) -> T {
+    among[rng.usize(..N)]
+}
+
+fn hours_of(events: &[Event]) -> u32 {
+    let hours = |event: &Event| match event {
+        Hours(hours) => *hours,
+        _ => 0,
+    };
+    events.iter().map(hours).sum()
+}

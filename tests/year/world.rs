@@ -1,0 +1,495 @@
+//! A site, its central and its clients: carries out each event, and then a round of the clients.
+//!
+//! Time passes in leaps, and only when the site has done what it would have done in the first
+//! seconds of that time. A failure prints the seed, the events so far, and each gateway's log.
+
+use std::net::SocketAddr;
+use std::thread::{panicking, sleep};
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+use tempfile::TempDir;
+use test_support::clock::{DAY, HOUR};
+use test_support::raw_kafka::topics::{creating, new_topic};
+use test_support::{reserved_address, scratch_in_memory};
+
+use crate::central::Central;
+use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
+use crate::kafka::{Connection, accepted};
+use crate::oracle::{Dates, Line, Oracle, Time};
+use crate::schedule::{Event, Uplinks, Whom};
+use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
+use crate::streams::{Reader, Stream};
+
+/// How long the site may take for anything, in real time.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The manual allows a power cut to lose the counts of the last two seconds.
+const COUNTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// The time that uplinks get with a wrong date, for which they may rightly wait.
+const CHANCE: Duration = Duration::from_secs(3);
+
+/// An uplink tries again within this time.
+const BACKOFF: Duration = Duration::from_secs(60);
+
+/// The expiry intervals of notices and commands, besides the short ones of each round.
+const EXPIRIES_S: [u32; 3] = [6 * 3600, 3 * 86_400, 20 * 86_400];
+
+const BURST_BYTES: usize = 2_500_000;
+
+/// The laptop and the audit come in one of so many rounds.
+const ROUNDS_PER_VISIT: u8 = 7;
+
+pub struct World {
+    title: String,
+    rng: Rng,
+    site: Site,
+    central: Central,
+    oracle: Oracle,
+    sensor: Sensor,
+    /// The first one comes in every round, and the other one now and then.
+    sessions: [Session; 2],
+    /// The last one comes now and then.
+    groups: [Group; 3],
+    outage: Option<Uplinks>,
+    /// Whether a trial has cut both uplinks off.
+    is_on_trial: bool,
+    has_wrong_date: bool,
+    began: Instant,
+    skipped: Time,
+    ledger: Vec<Line>,
+    /// When the site last had a reason to drop messages.
+    dropped: Instant,
+    history: Vec<String>,
+    _folder: TempDir,
+}
+
+impl World {
+    pub fn new(shape: Shape, seed: u64) -> World {
+        let (folder, mut rng) = (scratch_in_memory(), Rng::with_seed(!seed));
+        let central = Central::start(folder.path());
+        let settings = Settings {
+            kafka: central.kafka_link.address,
+            mqtt: central.mqtt_link.address,
+            is_varied: false,
+        };
+        let mut world = World {
+            title: format!("{shape:?} with EDGE_SEED={seed}"),
+            site: Site::found(shape, folder.path(), settings, &mut rng),
+            rng,
+            central,
+            oracle: Oracle::new(LOG_BYTES_MAX),
+            sensor: Sensor::default(),
+            sessions: [
+                Session::new(Reader::Panel, 5),
+                Session::new(Reader::Laptop, 4),
+            ],
+            groups: [
+                Group::new(Reader::Billing, Stream::Telemetry.topic()),
+                Group::new(Reader::Job, QUIET_TOPIC),
+                Group::new(Reader::Audit, Stream::Orders.topic()),
+            ],
+            outage: None,
+            is_on_trial: false,
+            has_wrong_date: false,
+            began: Instant::now(),
+            skipped: Time::default(),
+            ledger: Vec::new(),
+            dropped: Instant::now(),
+            history: Vec::new(),
+            _folder: folder,
+        };
+        world.install_readers();
+        world.round(true);
+        world
+    }
+
+    pub fn live_through(&mut self, event: Event) {
+        let (now, real_s) = (self.now(), self.began.elapsed().as_secs_f64());
+        self.history
+            .push(format!("{real_s:5.1} s, {now}: {event:?}"));
+        self.apply(event);
+        if let Event::WrongDate(..) | Event::RightDate = event {
+            // A gateway looks at its clock once a second.
+            self.skip(Duration::from_secs(2));
+        }
+        let has_visitors = self.rng.u8(..ROUNDS_PER_VISIT) == 0;
+        if self.site.runs() {
+            self.round(has_visitors);
+        }
+    }
+
+    /// Lets every reader catch up for the last time, and sums the year up.
+    pub fn finish(mut self) -> String {
+        self.history.push("the year ends".to_owned());
+        // The second round brings the laptop the commands of the first.
+        for _ in 0..2 {
+            self.round(true);
+            self.settle();
+        }
+        self.wait_for_counts();
+        self.audit();
+        for machine in self.site.running() {
+            machine.gateway().assert_no_panic();
+        }
+        let (events, figures) = (self.history.len() - 1, self.oracle.summary());
+        format!(
+            "{}: {events} events until {}, {figures}",
+            self.title,
+            self.now()
+        )
+    }
+
+    pub fn apply(&mut self, event: Event) {
+        match event {
+            Event::Hours(hours) => self.pass(HOUR * hours),
+            Event::Outage(uplinks) => {
+                self.settle();
+                self.set_outage(Some(uplinks));
+            }
+            Event::LinksReturn => {
+                self.set_outage(None);
+                self.skip(BACKOFF);
+            }
+            Event::Burst => self.send_pictures(BURST_BYTES),
+            Event::Flood => self.send_pictures(LOG_BYTES_MAX),
+            Event::PowerCut(whom) => {
+                self.wait_for_counts();
+                self.each(whom, Machine::cut_power);
+            }
+            Event::Stop(whom) => self.each(whom, Machine::stop),
+            Event::Start => {
+                let resting = self.site.machines.iter_mut().filter(|it| !it.runs());
+                resting.for_each(Machine::start);
+            }
+            Event::NewCard(uptime_days) => self.site.change_card(DAY * uptime_days),
+            Event::Reload => self.vary_settings("reload"),
+            Event::KeptTrial => {
+                self.vary_settings("reload --try 5m");
+                self.site.command("reload --keep");
+            }
+            Event::BadTrial => self.try_dead_addresses(),
+            Event::FileMended => {
+                // The uplinks have to work again before the file is right.
+                self.is_on_trial = false;
+                self.settle();
+                self.site.configure(self.site.settings, "reload");
+            }
+            Event::WrongDate(whom, hours) => {
+                let differ = whom == Whom::Leader && self.site.machines.len() > 1;
+                self.set_dates(if differ {
+                    Dates::Different
+                } else {
+                    Dates::Wrong
+                });
+                self.each(whom, |it| it.clocks.leap(hours * 3_600_000));
+            }
+            Event::DateLost => {
+                self.set_dates(Dates::Wrong);
+                for machine in self.site.machines.iter().filter(|it| !it.has_power) {
+                    machine.clocks.leap(20_000 - machine.clocks.true_ms());
+                }
+            }
+            Event::RightDate => {
+                self.set_dates(Dates::Right);
+                self.sensor.note_wrong_date();
+                let machines = self.site.machines.iter();
+                machines.for_each(|it| it.clocks.set_right());
+            }
+        }
+    }
+
+    fn now(&self) -> Time {
+        let real_ms = self.began.elapsed().as_millis() as i64;
+        Time {
+            true_ms: self.skipped.true_ms + real_ms,
+            ran_ms: self.skipped.ran_ms + real_ms,
+        }
+    }
+
+    /// Makes attempts until one succeeds.
+    fn until<T>(&mut self, mut attempt: impl FnMut(&mut World, Time) -> Result<T, String>) -> T {
+        let began = Instant::now();
+        loop {
+            let now = self.now();
+            match attempt(self, now) {
+                Ok(value) => return value,
+                Err(why) => assert!(began.elapsed() < PATIENCE, "{now}: for {PATIENCE:?}, {why}"),
+            }
+            sleep(
+                (began.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(100)),
+            );
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.settle();
+        let now = self.now();
+        self.central.read(&mut self.oracle, now);
+        if self.is_linked(Reader::Central) {
+            // A command may be on its way to the panel.
+            self.oracle.may_be_receiving(Reader::Central, now);
+            self.oracle.may_be_receiving(Reader::Panel, now);
+        }
+        if self.is_linked(Reader::Cloud) {
+            self.oracle.may_be_receiving(Reader::Cloud, now);
+        }
+        self.skip(time);
+    }
+
+    fn skip(&mut self, time: Duration) {
+        self.site.pass(time);
+        self.central.clocks.pass(time);
+        let ms = time.as_millis() as i64;
+        self.skipped.true_ms += ms;
+        self.skipped.ran_ms += ms * i64::from(self.site.runs());
+        self.dropped = Instant::now();
+    }
+
+    fn set_dates(&mut self, dates: Dates) {
+        self.has_wrong_date = dates != Dates::Right;
+        self.oracle.set_dates(dates);
+    }
+
+    fn set_outage(&mut self, outage: Option<Uplinks>) {
+        self.outage = outage;
+        for (link, spared_by) in [
+            (&self.central.kafka_link, Uplinks::Mqtt),
+            (&self.central.mqtt_link, Uplinks::Kafka),
+        ] {
+            match outage.is_none_or(|it| it == spared_by) {
+                true => link.bring_up(),
+                false => link.take_down(),
+            }
+        }
+    }
+
+    fn is_linked(&self, uplink: Reader) -> bool {
+        let spared_by = match uplink {
+            Reader::Central => Uplinks::Mqtt,
+            _ => Uplinks::Kafka,
+        };
+        !self.is_on_trial && self.outage.is_none_or(|it| it == spared_by)
+    }
+
+    /// Does something to machines of a site that is whole.
+    fn each(&mut self, whom: Whom, act: impl Fn(&mut Machine)) {
+        let leader = self.until(|world, _| world.site.is_whole().and(world.site.leader()));
+        match whom {
+            Whom::Leader => act(&mut self.site.machines[leader]),
+            Whom::All => self.site.machines.iter_mut().for_each(act),
+        }
+    }
+
+    fn vary_settings(&mut self, command: &str) {
+        self.site.settings.is_varied ^= true;
+        self.site.configure(self.site.settings, command);
+    }
+
+    fn try_dead_addresses(&mut self) {
+        // A gateway needs a last good file, which is one that has run for a minute.
+        self.pass(HOUR);
+        self.round(false);
+        self.settle();
+        self.is_on_trial = true;
+        let dead = Settings {
+            kafka: reserved_address(),
+            mqtt: reserved_address(),
+            ..self.site.settings
+        };
+        self.site.configure(dead, "reload --try 5m");
+    }
+
+    /// Creates the topics that readers need, and lets each reader begin.
+    fn install_readers(&mut self) {
+        self.until(|world, _| world.site.is_whole());
+        let first = &self.site.machines[0];
+        let topics = [Stream::Orders.topic(), QUIET_TOPIC].map(|it| new_topic(it, 1, &[]));
+        let created = Connection::to(first.kafka()).ask(7, &creating(topics.to_vec()));
+        for topic in created.unwrap().topics {
+            accepted(topic.error_code).unwrap();
+        }
+        self.read_on_site(true);
+    }
+
+    /// The work of the clients after each event. It does not wait for the uplinks.
+    fn round(&mut self, has_visitors: bool) {
+        self.oracle.weigh_log(self.now());
+        // This one may come before the site has a leader again.
+        self.publish(Stream::Telemetry, None);
+        let mut kafka = Connection::to(self.any_machine().kafka());
+        self.until(|world, now| {
+            let date_ms = world.central.clocks.true_ms();
+            clients::order(&mut kafka, date_ms, &mut world.oracle, now)
+        });
+        self.until(|world, _| world.site.leader());
+        for at in 0..=usize::from(has_visitors) {
+            let address = self.any_machine().mqtt();
+            self.until(|world, now| world.sessions[at].read(address, &mut world.oracle, now));
+        }
+        self.send_everything();
+        self.read_on_site(has_visitors);
+        self.audit();
+    }
+
+    /// Sends messages of each kind. The last one of each has no reason to get lost.
+    fn send_everything(&mut self) {
+        let (address, now) = (self.sensor_address(), self.now());
+        let expiry_s = Some(EXPIRIES_S[self.rng.usize(..EXPIRIES_S.len())]);
+        self.central.send_command(None, &mut self.oracle, now);
+        self.central.send_command(expiry_s, &mut self.oracle, now);
+        if self.has_wrong_date {
+            self.sensor.note_wrong_date();
+        }
+        self.until(|world, now| world.sensor.repeat(address, &mut world.oracle, now));
+        self.until(|world, now| world.sensor.change(address, &mut world.oracle, now));
+        self.publish(Stream::Notices, Some(60));
+        self.publish(Stream::Notices, expiry_s);
+        self.publish(Stream::Telemetry, None);
+        self.sensor.disconnect();
+    }
+
+    fn send_pictures(&mut self, bytes: usize) {
+        for _ in 0..bytes / PICTURE_BYTES {
+            self.publish(Stream::Pictures, None);
+        }
+        self.dropped = Instant::now();
+    }
+
+    fn publish(&mut self, stream: Stream, expiry_s: Option<u32>) {
+        let address = self.sensor_address();
+        self.until(|world, now| {
+            (world.sensor).publish(address, stream, expiry_s, &mut world.oracle, now)
+        });
+    }
+
+    /// Messages keep their order only through one gateway, so the sensor moves only if it must.
+    fn sensor_address(&self) -> SocketAddr {
+        self.site.running().next().unwrap().mqtt()
+    }
+
+    fn any_machine(&mut self) -> &Machine {
+        let running: Vec<_> = self.site.running().collect();
+        running[self.rng.usize(..running.len())]
+    }
+
+    fn read_on_site(&mut self, has_visitors: bool) {
+        let mut kafka = Connection::to(self.any_machine().kafka());
+        for at in 0..self.groups.len() - usize::from(!has_visitors) {
+            self.catch_up(self.groups[at].reader, |world, now| {
+                world.groups[at].read(&mut kafka, &mut world.oracle, now)
+            });
+        }
+        self.read_session(0);
+        if has_visitors {
+            self.read_session(1);
+            let now = self.now();
+            self.sessions[1].leave(&mut self.oracle, now);
+            self.dropped = Instant::now();
+        }
+    }
+
+    fn read_session(&mut self, at: usize) {
+        let address = self.sensor_address();
+        self.catch_up(self.sessions[at].reader, |world, now| {
+            world.sessions[at].read(address, &mut world.oracle, now)
+        });
+    }
+
+    /// Lets a reader read until it lacks nothing.
+    fn catch_up(
+        &mut self,
+        reader: Reader,
+        mut read: impl FnMut(&mut World, Time) -> Result<(), String>,
+    ) {
+        let mut judged = Instant::now();
+        self.until(|world, now| {
+            read(world, now)?;
+            // A false line in the ledger explains a failure better than the end of the patience.
+            if judged.elapsed() > Duration::from_secs(2) {
+                judged = Instant::now();
+                world.read_ledger()?;
+            }
+            world.oracle.lacks(reader, now)
+        });
+        self.oracle.caught_up(reader, self.now());
+    }
+
+    /// Waits until the rule, the uplinks that have a link, and the commands have caught up.
+    fn settle(&mut self) {
+        if !self.site.runs() {
+            return;
+        }
+        self.until(|world, _| {
+            let status = world.site.machines[world.site.leader()?].status()?;
+            let rule = &status["rules"][0];
+            (rule["waiting"] == 0)
+                .then_some(())
+                .ok_or(format!("the rule is behind: {rule}"))
+        });
+        let began = Instant::now();
+        for uplink in [Reader::Central, Reader::Cloud] {
+            let read = |world: &mut World, now| {
+                world.central.read(&mut world.oracle, now);
+                Ok(())
+            };
+            match (self.is_linked(uplink), self.has_wrong_date) {
+                (false, _) => {}
+                (true, false) => self.catch_up(uplink, read),
+                (true, true) => self.until(|world, now| {
+                    read(world, now)?;
+                    let lacks = world.oracle.lacks(uplink, now);
+                    lacks.or_else(|why| (began.elapsed() > CHANCE).then_some(()).ok_or(why))
+                }),
+            }
+        }
+        self.read_session(0);
+        self.audit();
+    }
+
+    /// Lets the oracle judge the ledger, and what the topics still have.
+    fn audit(&mut self) {
+        self.until(|world, now| {
+            world.read_ledger()?;
+            world.oracle.ledger_is_whole(&world.ledger, now)
+        });
+        let mut kafka = Connection::to(self.site.running().next().unwrap().kafka());
+        for stream in [Stream::Telemetry, Stream::Pictures, Stream::Orders] {
+            let oldest = self.until(|_, _| clients::oldest_of(&mut kafka, stream));
+            let now = self.now();
+            self.central.read(&mut self.oracle, now);
+            (self.oracle).topic_begins(stream, oldest.unwrap_or(usize::MAX), self.now());
+        }
+    }
+
+    fn read_ledger(&mut self) -> Result<(), String> {
+        let ledger = Line::all_in(&self.site.running().next().unwrap().status()?);
+        if ledger != self.ledger {
+            (self.ledger, self.dropped) = (ledger, Instant::now());
+        }
+        self.oracle.ledger_is_true(&self.ledger, self.now());
+        Ok(())
+    }
+
+    fn wait_for_counts(&mut self) {
+        self.until(|world, _| {
+            sleep(COUNTED_WITHIN.saturating_sub(world.dropped.elapsed()));
+            world.read_ledger()?;
+            let is_quiet = world.dropped.elapsed() >= COUNTED_WITHIN;
+            is_quiet.then_some(()).ok_or("the ledger grows".to_owned())
+        });
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if panicking() {
+            let machines = self.site.machines.iter();
+            let last_words: Vec<_> = machines.map(Machine::last_words).collect();
+            let (last_words, history) = (last_words.join("\n\n"), self.history.join("\n"));
+            let title = &self.title;
+            println!("{last_words}\n\nThe year of {title} failed after these events:\n{history}");
+        }
+    }
+}
