@@ -13,6 +13,7 @@ use crate::verifiable::{Copier, Traffic};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, all_may_fail, found, site_status};
 use test_support::lan::{CLIENTS, Lan};
+use test_support::machines::{AGE, Machines};
 use test_support::process::{Process, run};
 use test_support::{assert_contains, proved, scratch, tools, wait_until};
 
@@ -24,10 +25,11 @@ const LOCAL: &str = "[[kafka.listener]]\naddress = \"localhost:9092\"";
 /// A client has gone on when it has read this many records more.
 const MORE: usize = 20;
 
-/// A site of three gateways.
+/// A site of three gateways, eight days old.
 struct Site<'a> {
     lan: &'a Lan,
     gateways: Vec<Option<Gateway>>,
+    machines: Machines,
     folder: tempfile::TempDir,
 }
 
@@ -38,12 +40,15 @@ fn at_a_site(listeners: [&str; 3], test: impl FnOnce(&mut Site) + Send) {
         let mut site = Site {
             lan: &lan,
             gateways: vec![None, None, None],
+            machines: Machines::new(),
             folder: scratch(),
         };
+        site.machines.begin_earlier();
         for (place, listener) in PLACES.into_iter().zip(listeners) {
             site.start(place, listener);
         }
         found(PLACES.map(|place| site.gateway(place)));
+        site.machines.run_for(AGE, site.gateways.iter().flatten());
         for place in PLACES {
             all_may_fail(site.gateway(place), 3);
         }
@@ -64,6 +69,7 @@ impl Site<'_> {
         let wrapper = self.lan.at(place);
         let setup = Setup::on(&self.folder.path().join(format!("gw{place}")));
         let setup = setup.config("[site]\nname = \"plant\"").config(listener);
+        let setup = setup.clock(self.machines.clocks(place));
         self.gateways[usize::from(place) - 1] = Some(setup.under(&wrapper).start());
     }
 

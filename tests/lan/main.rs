@@ -21,4 +21,5 @@ mod referees;
 mod relay;
 mod sessions;
 mod soak;
+mod update;
 mod watcher;

@@ -15,12 +15,13 @@ use rustix::process::Signal;
 
 use crate::ledger::Ledger;
 use crate::watcher::Alone;
-use test_support::clock::{Clocks, wall_ms};
+use test_support::clock::Clocks;
 use test_support::gateway::{Gateway, Setup, program_under};
 use test_support::gateways::{AGREED, Referee, found, leads, members};
 use test_support::image::{Disk, PAIRS};
 use test_support::lan::{CLIENTS, Lan, REFEREE};
 use test_support::load::{Load, Plan};
+use test_support::machines::{AGE, Machines};
 use test_support::recording::{Folder, Recording};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::{eventually, scratch, wait_until};
@@ -47,6 +48,7 @@ pub struct Plant {
     ledger: Ledger,
     settings: String,
     pub lan: Lan,
+    machines: Machines,
     folder: tempfile::TempDir,
 }
 
@@ -56,11 +58,10 @@ struct Running {
     /// Its disk before it started.
     before: Folder,
     syncs: SyncFaults,
-    clock: Clocks,
 }
 
 impl Plant {
-    /// A site of so many gateways; two have a referee. `settings` are lines for all of them.
+    /// A site of so many gateways, eight days old; two have a referee. All get the `settings`.
     pub fn new(count: u8, settings: &str) -> Plant {
         Plant::on(Lan::new(count), count, settings)
     }
@@ -86,13 +87,18 @@ impl Plant {
             ledger: Ledger::default(),
             settings: settings.to_owned(),
             lan,
+            machines: Machines::new(),
             folder: scratch(),
         };
         if count == 2 {
             plant.start_referee();
         }
+        plant.machines.begin_earlier();
         (1..=count).for_each(|place| plant.start(place));
         found(plant.running().map(|(_, gateway)| gateway));
+        plant.wait_until_whole();
+        let gateways = plant.running().map(|(_, gateway)| gateway);
+        plant.machines.run_for(AGE, gateways);
         plant.wait_until_whole();
         plant
     }
@@ -116,7 +122,6 @@ impl Plant {
         fs::create_dir_all(&disk).unwrap();
         let _ = fs::remove_file(disk.with_extension("trace"));
         let syncs = SyncFaults::new(&disk.with_extension("control"));
-        let clock = Clocks::showing(&disk.with_extension("clock"), wall_ms());
         let shim = Shim::watching(&disk)
             .recording_to(&disk.with_extension("trace"))
             .steered_by(&syncs);
@@ -127,14 +132,13 @@ impl Plant {
             .config(&self.config().replace("{place}", &place.to_string()))
             .listeners("[[mqtt.listener]]\naddress = \":1883\"\nallow_anonymous = \"yes\"")
             .shim(&shim)
-            .clock(&clock)
+            .clock(self.clock(place))
             .under(&self.lan.at(place))
             .start();
         let running = Running {
             gateway,
             before,
             syncs,
-            clock,
         };
         self.gateways.insert(place, running);
     }
@@ -159,6 +163,7 @@ impl Plant {
     /// sync covered are lost, kept or torn.
     pub fn cut_power(&mut self, place: u8) {
         let running = self.end(place, Signal::KILL);
+        self.machines.reboot(place);
         let disk = self.disk(place);
         let recording = Recording::read(running.before, &disk.with_extension("trace"));
         let mut state = Disk::before(&recording, self.rng.u64(..));
@@ -227,9 +232,9 @@ impl Plant {
         &self.gateways[&place].syncs
     }
 
-    /// Its wall clock.
+    /// The clocks of its machine.
     pub fn clock(&self, place: u8) -> &Clocks {
-        &self.gateways[&place].clock
+        self.machines.clocks(place)
     }
 
     /// All that run.

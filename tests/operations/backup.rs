@@ -6,6 +6,7 @@ mod fixture;
 mod folders;
 mod load;
 
+use std::convert::identity;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,10 @@ use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
 use serde_json::Value;
+use test_support::clock::HOUR;
 use test_support::gateway::{Gateway, Setup, ask_on, command_on, make_certificates, program};
 use test_support::gateways::Network;
+use test_support::machines::Machines;
 use test_support::mqtt::Hello;
 use test_support::process::{Process, run};
 use test_support::raw_kafka::groups::initing;
@@ -31,6 +34,7 @@ struct Places {
     old: PathBuf,
     file: String,
     new: PathBuf,
+    machines: Machines,
 }
 
 impl Places {
@@ -43,7 +47,20 @@ impl Places {
             old,
             file,
             new,
+            machines: Machines::new(),
         }
+    }
+
+    /// Starts the gateway of the old card, and lets it run for eight days.
+    fn start_old(&self, more: impl FnOnce(Setup) -> Setup) -> Gateway {
+        let setup = more(Setup::on(&self.old)).clock(self.machines.clocks(1));
+        let [gateway] = self.machines.aged(|| [setup.start()]);
+        gateway
+    }
+
+    /// The gateway of the new card, on a machine that has been up for months longer.
+    fn on_new_card(&self) -> Setup {
+        Setup::on(&self.new).clock(self.machines.clocks(2))
     }
 
     /// Backs the old card up, and returns what the command says as JSON.
@@ -59,7 +76,7 @@ impl Places {
     /// A backup of a stopped gateway that has the messages `one` and `two`.
     fn with_small_backup() -> Places {
         let places = Places::new();
-        let gateway = Gateway::start(&places.old);
+        let gateway = places.start_old(identity);
         gateway.command("publish --mqtt a one");
         gateway.command("publish --mqtt a two");
         gateway.stop();
@@ -123,7 +140,7 @@ fn consume(gateway: &Gateway, without_offset: &str) -> Vec<String> {
 /// Backs up a gateway with a user, a session, a retained message and a group, which then goes on.
 fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
     let places = Places::new();
-    let gateway = Gateway::start(&places.old);
+    let gateway = places.start_old(identity);
     gateway.command("topic create orders --partitions 1");
     gateway
         .kafka()
@@ -147,7 +164,7 @@ fn move_clients(flags: &[&str]) -> (Places, Gateway, String) {
     gateway.kill9();
 
     assert_contains(&places.restore(), "its old card must stay off");
-    let gateway = Gateway::start(&places.new);
+    let gateway = places.on_new_card().start();
     let status = healthy_status(&gateway);
     assert_eq!((&status["node"], &status["site"]), (&node, &node));
     let offset = gateway.kafka().produce("orders", &batch(&["new"])).unwrap();
@@ -178,6 +195,42 @@ fn real_clients_go_on_after_a_restore_of_the_state_alone() {
     gateway.expect_counted("removed_unread", 1);
 }
 
+/// The default retention keeps what central lacks at any age, so the topic has one of its own.
+#[test]
+fn a_backlog_of_several_slices_outlives_a_restore_on_a_machine_that_is_up_for_months() {
+    const PICTURES: u32 = 40;
+    let (places, address) = (Places::new(), reserved_address().to_string());
+    let forwarding = |setup: Setup| {
+        let setup = setup.config("[storage]\nslice_bytes = '1MiB'");
+        setup.config(central::QUICK).central(&address)
+    };
+    let gateway = places.start_old(forwarding);
+    gateway.command("topic set mqtt retention.ms=600000000");
+    let picture = |number| test_support::load::value(0, number, 200_000);
+    let pictures = Vec::from_iter((0..PICTURES).map(picture));
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    for picture in &pictures {
+        camera.publish_acked("pictures", picture.as_bytes());
+    }
+    places.back_up(&[]);
+    gateway.kill9();
+    let config = places.top.path().join("small.toml");
+    fs::write(&config, "[storage]\nslice_bytes = '1MiB'").unwrap();
+    let config = config.to_str().unwrap();
+    ask_on(&places.new, &["restore", &places.file, "--config", config]);
+    assert!(names(&places.new.join("slices")).len() > 3);
+
+    let gateway = forwarding(places.on_new_card()).start();
+    // Retention looks at the log twice a second.
+    places.machines.run_for(HOUR, [&gateway]);
+    std::thread::sleep(Duration::from_secs(2));
+    let central = Setup::fresh().args(&["--kafka", &address]);
+    let central = central.clock(places.machines.clocks(3)).start();
+    central::wait_until_sent(&gateway);
+    let arrived = central.values("mqtt");
+    assert!(arrived == pictures, "{} arrived", arrived.len());
+}
+
 #[test]
 fn a_backup_has_the_configuration_and_the_keys_and_names_what_it_lacks() {
     let places = Places::new();
@@ -186,7 +239,7 @@ fn a_backup_has_the_configuration_and_the_keys_and_names_what_it_lacks() {
     fs::write(&inside, "topic readwrite #\n").unwrap();
     fs::write(&outside, "").unwrap();
     let config = format!("[mqtt]\nacl_file = {inside:?}\npassword_file = {outside:?}\n");
-    let gateway = Setup::on(&places.old).config(&config).start();
+    let gateway = places.start_old(|setup| setup.config(&config));
     gateway.command("publish --mqtt a one");
     let out = gateway.run(&["backup", &places.file]);
     assert_contains_all(&ended(&out, 0), &["backing up: ", "keep it secret"]);
@@ -217,7 +270,7 @@ fn a_backup_has_the_configuration_and_the_keys_and_names_what_it_lacks() {
 #[test]
 fn a_backup_goes_through_a_pipe_and_its_age_survives_a_restart() {
     let places = Places::new();
-    let gateway = Gateway::start(&places.old);
+    let gateway = places.start_old(identity);
     gateway.command("publish --mqtt a one");
     let age = |gateway: &Gateway| {
         gateway
@@ -247,10 +300,11 @@ fn a_backup_goes_through_a_pipe_and_its_age_survives_a_restart() {
     assert!(backup.wait().unwrap().success());
     assert_contains(&ended(&out, 0), "restoring: ");
     let restored: Value = serde_json::from_slice(&out.stdout).unwrap();
-    assert_eq!(Gateway::start(&places.new).values("mqtt"), ["one"]);
+    assert_eq!(places.on_new_card().start().values("mqtt"), ["one"]);
 
     gateway.kill9();
-    let gateway = Gateway::start(&places.old);
+    let gateway = Setup::on(&places.old);
+    let gateway = gateway.clock(places.machines.clocks(1)).start();
     assert_eq!(
         gateway.status()["backup"]["time_ms"],
         restored["backup"]["time_ms"]
@@ -274,8 +328,8 @@ fn commands_until(sensor: &mut Sensor, gateway: &Gateway, last: &str) -> Vec<Str
 #[test]
 fn a_device_and_a_producer_that_have_counted_on_go_on() {
     let places = Places::new();
-    let start = |dir| Setup::on(dir).args(&["--device", "127.0.0.1:0"]).start();
-    let gateway = start(&places.old);
+    let with_devices = |setup: Setup| setup.args(&["--device", "127.0.0.1:0"]);
+    let gateway = places.start_old(with_devices);
     gateway.ask(&["device", "add", "valve", "--key", KEY_HEX]);
     let mut sensor = Sensor::new("valve");
     sensor.client.subscribe("dev/valve/set").unwrap();
@@ -300,7 +354,7 @@ fn a_device_and_a_producer_that_have_counted_on_go_on() {
     gateway.kill9();
 
     places.restore();
-    let gateway = start(&places.new);
+    let gateway = with_devices(places.on_new_card()).start();
     gateway.command("publish dev/valve/set first");
     gateway.command("publish dev/valve/set second");
     assert_eq!(
@@ -316,7 +370,7 @@ fn a_device_and_a_producer_that_have_counted_on_go_on() {
 fn as_new_makes_gateways_of_their_own_that_leave_the_backlog_alone() {
     let (places, central) = (Places::new(), Gateway::fresh());
     let away = reserved_address().to_string();
-    let gateway = Setup::on(&places.old).central(&away).start();
+    let gateway = places.start_old(|setup| setup.central(&away));
     gateway.command("publish --mqtt lamp on --retain");
     let password = gateway.add_user("panel", "--publish #");
     let mut nodes = vec![places.back_up(&[])["node"].clone()];
@@ -341,7 +395,7 @@ fn as_new_makes_gateways_of_their_own_that_leave_the_backlog_alone() {
 #[test]
 fn a_member_of_a_site_is_not_restored_but_the_only_one_is() {
     let (places, network) = (Places::new(), Network::new());
-    let alone = network.start(1, "");
+    let [alone] = network.singles("");
     test_support::gateways::invite(&alone, "gw1");
     alone.command("publish --mqtt a one");
     alone.ask(&["backup", &places.file]);
@@ -349,7 +403,8 @@ fn a_member_of_a_site_is_not_restored_but_the_only_one_is() {
     fs::remove_dir_all(network.data(1)).unwrap();
     ask_on(&network.data(1), &["restore", &places.file]);
 
-    let (first, second) = network.pair("");
+    let [first, second] = [1, 2].map(|number| network.start(number, ""));
+    test_support::gateways::found([&first, &second]);
     test_support::gateways::has(&second, &["one"]);
     assert_contains(
         &first.ask(&["backup", &places.file]),

@@ -2,9 +2,7 @@
 
 use crate::exactly_once::{assert_each_once, final_log};
 use crate::forwarding::{read_until, versions};
-use test_support::gateways::{
-    AGREED, Network, PICTURES, SMALL, all_may_fail, invite, join, leads, sees_lead,
-};
+use test_support::gateways::{AGREED, Network, PICTURES, SMALL, all_may_fail, leads, sees_lead};
 use test_support::kafka::Kafka;
 use test_support::load::{Load, Plan};
 use test_support::mqtt::{Hello, Packet};
@@ -23,8 +21,7 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
             .central(&kafka.address())
             .start()
     };
-    let mut gateways = vec![start(1), start(2)];
-    join(&gateways[1], &invite(&gateways[0], "gw1"), "gw2", &[]);
+    let mut gateways = Vec::from(network.site::<2>(start));
     let plan = Plan {
         rate: 500,
         ..Plan::default()

@@ -39,7 +39,7 @@ fn a_gateway_with_a_referee_is_promoted_as_its_alarm_advises() {
 #[test]
 fn a_removed_gateway_is_told_and_cannot_be_promoted() {
     let network = Network::new();
-    let [first, second, third] = [1, 2, 3].map(|number| network.start(number, ""));
+    let [first, second, third] = network.singles("");
     join(&second, &invite(&first, "gw1"), "gw2", &[]);
     join(&third, &invite(&first, "gw1"), "gw3", &[]);
     publish(&third, "inside");

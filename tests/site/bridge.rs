@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use test_support::bridged::{IN, OUT, Subscriber, Upstream, numbered, publish_numbers};
 use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, all_may_fail, found, leads};
+use test_support::gateways::{AGREED, Network, all_may_fail, leads};
 use test_support::wait_until;
 
 /// Sends messages in, and then out through a gateway that does not lead. Each gateway delivers
@@ -36,8 +36,7 @@ fn three_gateways_take_each_message_in_once_also_after_a_takeover() {
     // Until they are one site, each gateway would run a bridge of its own.
     relay.take_down();
     let start = |number| network.start(number, &format!("{uplink}{OUT}{IN}"));
-    let mut site = Vec::from([1, 2, 3].map(start));
-    found(&site);
+    let mut site = Vec::from(network.site::<3>(start));
     all_may_fail(&site[0], 3);
     let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/hello"]);
     relay.bring_up();

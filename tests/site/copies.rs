@@ -84,7 +84,7 @@ fn a_copy_of_the_leader_replaces_the_other_gateway_and_brings_only_its_own_messa
 #[test]
 fn images_of_the_first_gateway_bring_only_their_own_messages() {
     let network = Network::new();
-    let first = network.start(1, "");
+    let [first] = network.singles("");
     publish(&first, "1");
     publish(&first, "2");
     first.stop();

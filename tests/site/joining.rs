@@ -13,7 +13,7 @@ use test_support::{eventually, proved, wait_until};
 #[test]
 fn two_gateways_share_one_log() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     publish(&first, "1");
     publish(&second, "2");
     let mut reader = first.subscriber(&Hello::v3("reader"), "#", 1);
@@ -37,7 +37,7 @@ fn two_gateways_share_one_log() {
 #[test]
 fn messages_of_before_can_be_dropped() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     publish(&first, "1");
     publish(&second, "2");
     join(&second, &invite(&first, "gw1"), "gw2", &["--forget"]);
@@ -74,7 +74,7 @@ fn retain(gateway: &Gateway, topic: &str, payload: &str) {
 #[test]
 fn of_two_states_of_one_thing_that_of_the_site_stays() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     retain(&first, "lamp/1", "on");
     retain(&second, "lamp/1", "off");
     retain(&second, "lamp/2", "off");
@@ -92,7 +92,7 @@ fn of_two_states_of_one_thing_that_of_the_site_stays() {
 #[test]
 fn of_the_states_that_a_gateway_brings_the_newest_stays() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     retain(&second, "lamp/gone", "on");
     retain(&second, "lamp/gone", "");
     // More than one read of the old log takes.
@@ -114,7 +114,7 @@ fn of_the_states_that_a_gateway_brings_the_newest_stays() {
 #[test]
 fn a_gateway_that_was_taken_out_comes_back_with_what_it_took_meanwhile() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     publish(&first, "before");
     join(&second, &invite(&first, "gw1"), "gw2", &[]);
     assert!(!first.run(&["site", "remove", "gw1"]).status.success());
@@ -167,7 +167,7 @@ fn join_and_go_on(joins: &Gateway, member: &Gateway, numbers: Range<u32>) {
 #[test]
 fn a_join_keeps_the_order_of_each_key() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     let mut device = second.connect(&Hello::v3("meter"));
     for number in 0..3000 {
         let payload = value(0, number, 1000);
@@ -198,7 +198,7 @@ fn a_gateway_that_is_invited_again_hands_in_its_spool_first() {
 #[test]
 fn messages_of_before_that_cannot_be_added_raise_an_alarm_and_hold_nobody_up_for_long() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ""), network.start(2, ""));
+    let [first, second] = network.singles("");
     publish(&first, "1");
     join(&second, &invite(&first, "gw1"), "gw2", &[]);
     let former = network.start(3, "[[route]]\nfilter = \"#\"\ntopic = \"old\"\n");

@@ -27,7 +27,7 @@ fn has_one_copy(gateway: &Gateway) -> bool {
 #[test]
 fn a_route_at_the_level_site_waits_for_the_second_disk() {
     let network = Network::new();
-    let (first, second) = (network.start(1, ROUTE), network.start(2, ROUTE));
+    let [first, second] = network.singles(ROUTE);
     assert!(has_one_copy(&first), "it lacks a second gateway");
     join(&second, &invite(&first, "gw1"), "gw2", &[]);
     both_vote(&first);

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod advice;
+mod backlog;
 mod bridge;
 mod commands;
 mod copies;

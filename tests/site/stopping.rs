@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{Network, all_may_fail, both_vote, has, publish};
-use test_support::gateways::{found, leads, sees_lead};
+use test_support::gateways::{leads, sees_lead};
 use test_support::mqtt::Hello;
 use test_support::proved;
 
@@ -18,10 +18,9 @@ const NO_REFEREE: &str = "referee = \"none\"\n";
 /// pause to 300 ms; a busy machine needs some slack.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
 
-/// Gateways of a new site, which the first one leads.
+/// Gateways of an old site, which the first one leads.
 fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
-    let all: [Gateway; N] = std::array::from_fn(|at| network.start(at as u8 + 1, settings));
-    found(&all);
+    let all: [Gateway; N] = network.site(|number| network.start(number, settings));
     match settings {
         NO_REFEREE => all.iter().for_each(both_vote),
         _ => all.iter().for_each(|gateway| all_may_fail(gateway, N)),

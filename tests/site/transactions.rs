@@ -6,7 +6,7 @@ use kafka_wire::protocol::ErrorCode;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{
-    AGREED, Network, PICTURES, SMALL, all_may_fail, found, has_all_pictures, invite, join, leads,
+    AGREED, Network, PICTURES, SMALL, all_may_fail, has_all_pictures, invite, join, leads,
 };
 use test_support::load::value;
 use test_support::mqtt::Hello;
@@ -16,11 +16,18 @@ use test_support::raw_kafka::topics::{aborted, batch, fetching};
 use test_support::transaction::Job;
 use test_support::{eventually, reserved_address, wait_until};
 
-/// A gateway, and its Kafka door, which is at the same address after it joined.
-fn start(network: &Network, number: u8) -> (Gateway, SocketAddr) {
-    let door = reserved_address();
-    let setup = network.setup(number, SMALL);
-    (setup.args(&["--kafka", &door.to_string()]).start(), door)
+/// Two old gateways with their Kafka doors, which are at the same addresses after a join.
+fn singles(network: &Network) -> [(Gateway, SocketAddr); 2] {
+    let doors = [reserved_address(), reserved_address()];
+    let start = |number: u8| {
+        let door = doors[usize::from(number) - 1].to_string();
+        network
+            .setup(number, SMALL)
+            .args(&["--kafka", &door])
+            .start()
+    };
+    let [first, second] = network.machines.aged(|| [1, 2].map(start));
+    [(first, doors[0]), (second, doors[1])]
 }
 
 /// Writes one record to `t` in each of three transactions; gives the one that stays open.
@@ -54,7 +61,7 @@ fn values_up_to(gateway: &Gateway, last: &str) -> Vec<String> {
 #[test]
 fn a_gateway_that_joins_brings_only_what_was_committed() {
     let network = Network::new();
-    let ((first, _), (second, door)) = (start(&network, 1), start(&network, 2));
+    let [(first, _), (second, door)] = singles(&network);
     let mut client = Client::connect(door);
     abort_commit_and_leave_open(&mut client);
     client.produce("t", &batch(&["plain"])).unwrap();
@@ -66,7 +73,7 @@ fn a_gateway_that_joins_brings_only_what_was_committed() {
 #[test]
 fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
     let network = Network::new();
-    let ((first, old), (second, new)) = (start(&network, 1), start(&network, 2));
+    let [(first, old), (second, new)] = singles(&network);
     let mut client = Client::connect(old);
     let producer = abort_commit_and_leave_open(&mut client);
     let commit = Member::outside("readers").committing("t", 3, "");
@@ -97,8 +104,7 @@ fn a_gateway_that_copies_the_log_knows_its_transactions_and_offsets() {
 #[test]
 fn subscribers_at_other_gateways_get_a_transaction_that_outlives_the_leader() {
     let network = Network::new();
-    let mut site = Vec::from([1, 2, 3].map(|number| start(&network, number).0));
-    found(&site);
+    let mut site = Vec::from(network.site::<3>(|number| network.start(number, SMALL)));
     all_may_fail(&site[0], 3);
     let leader = site.remove(site.iter().position(leads).unwrap());
     let away = Hello::v3("away").persistent();

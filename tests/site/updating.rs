@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
-    AGREED, Network, all_may_fail, both_vote, found, has, invite, join, publish, raises, sees_lead,
+    AGREED, Network, all_may_fail, both_vote, has, publish, raises, sees_lead,
 };
 use test_support::load::{Insist, Load, Plan};
 use test_support::{assert_contains, eventually, proved};
@@ -42,8 +42,7 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
     let referee = network.referee();
     let settings = format!("referee = \"{}\"\n", referee.address);
     let start = |number, version| start(network.setup(number, &settings), version);
-    let mut gateways = vec![start(1, Version::Other), start(2, Version::Other)];
-    join(&gateways[1], &invite(&gateways[0], "gw1"), "gw2", &[]);
+    let mut gateways = Vec::from(network.site::<2>(|number| start(number, Version::Other)));
     let doors: Vec<SocketAddr> = gateways.iter().map(Gateway::mqtt).collect();
     let plan = Plan {
         rate: 500,
@@ -102,9 +101,7 @@ fn a_second_uplink_and_a_rule_start_when_the_last_gateway_is_updated() {
     // The older program founds the site, so that its log stays at the older level.
     // Level 7 is the last one without cursors.
     let older = |number| setup(number, "").env(ONE_LEVEL_LESS, "2").start();
-    let (founder, old) = (older(1), older(2));
-    found([&founder, &old]);
-    both_vote(&old);
+    let [founder, old] = network.site(older);
     founder.stop();
     let new = setup(1, &uplink).start();
     publish(&new, "before");

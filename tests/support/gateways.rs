@@ -1,7 +1,8 @@
 //! Sites of real processes: gateways that can find each other, and a referee.
 //!
 //! Every test has a network of its own: three random numbers behind 127 are one, so the usual ports
-//! are free there.
+//! are free there. Each gateway has a machine of its own, and a site that [`Network`] founds is
+//! eight days old when the test gets it.
 
 use std::fs;
 use std::ops::Range;
@@ -13,6 +14,7 @@ use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup, program};
 use crate::load::value;
+use crate::machines::Machines;
 use crate::mqtt::{Client, Hello};
 use crate::process::Process;
 use crate::{eventually, scratch, scratch_in_memory, wait_until};
@@ -24,8 +26,9 @@ pub const AGREED: Duration = Duration::from_secs(60);
 pub const SMALL: &str = "[storage]\nslice_bytes = \"1MiB\"\nraft_window_bytes = \"16MiB\"\n";
 pub const PICTURES: usize = 48;
 
-/// Addresses and folders of one site.
+/// Addresses, folders and machines of one site.
 pub struct Network {
+    pub machines: Machines,
     addresses: String,
     folder: tempfile::TempDir,
 }
@@ -50,6 +53,7 @@ impl Network {
     fn on(folder: tempfile::TempDir) -> Network {
         let (second, third) = (fastrand::u8(1..), fastrand::u8(..));
         Network {
+            machines: Machines::new(),
             addresses: format!("127.{second}.{third}"),
             folder,
         }
@@ -60,11 +64,28 @@ impl Network {
         self.setup(number, more).start()
     }
 
-    /// Starts the gateways 1 and 2, and lets the second one join the first.
+    /// The gateways from 1 on, each of which has run alone for eight days.
+    pub fn singles<const N: usize>(&self, settings: &str) -> [Gateway; N] {
+        let start = |at| self.start(at as u8 + 1, settings);
+        self.machines.aged(|| std::array::from_fn(start))
+    }
+
+    /// A site of the gateways that `start` gives for the numbers from 1 on. The first one has led
+    /// it for eight days.
+    pub fn site<const N: usize>(&self, start: impl Fn(u8) -> Gateway) -> [Gateway; N] {
+        let all = self.machines.aged(|| {
+            let all = std::array::from_fn(|at| start(at as u8 + 1));
+            found(&all);
+            all.iter().for_each(|it| all_have(it, N, "votes"));
+            all
+        });
+        all.iter().for_each(|it| all_have(it, N, "votes"));
+        all
+    }
+
+    /// Such a site of two.
     pub fn pair(&self, settings: &str) -> (Gateway, Gateway) {
-        let (first, second) = (self.start(1, settings), self.start(2, settings));
-        found([&first, &second]);
-        (first, second)
+        self.site(|number| self.start(number, settings)).into()
     }
 
     /// Everything that gateway `number` needs.
@@ -73,7 +94,8 @@ impl Network {
         let site = format!("[site]\nname = \"plant-north\"\nlisten = \"{address}:4883\"\n{more}");
         let door = format!("[[mqtt.listener]]\naddress = \"{address}:1883\"\n");
         let dir = self.data(number);
-        Setup::on(&dir).config(&site).listeners(&door)
+        let setup = Setup::on(&dir).config(&site).listeners(&door);
+        setup.clock(self.machines.clocks(number))
     }
 
     /// The data folder of a gateway.
@@ -98,8 +120,7 @@ impl Network {
 
     /// Gateways of a site with [`PICTURES`] messages: more than raft keeps with [`SMALL`].
     pub fn filled<const N: usize>(&self, settings: &str) -> [Gateway; N] {
-        let all: [Gateway; N] = std::array::from_fn(|at| self.start(at as u8 + 1, settings));
-        found(&all);
+        let all: [Gateway; N] = self.site(|number| self.start(number, settings));
         let mut camera = Client::connect(all[0].mqtt(), &Hello::v3("camera"));
         let picture = value(0, 0, 500_000);
         for _ in 0..PICTURES {
@@ -110,9 +131,14 @@ impl Network {
     }
 
     pub fn referee(&self) -> Referee {
+        self.referee_of(program())
+    }
+
+    /// The same with another program, such as that of a release.
+    pub fn referee_of(&self, program: Command) -> Referee {
         let address = format!("{}.9:4883", self.addresses);
         let data = self.folder.path().join("referee");
-        Referee::start(program(), &address, &data)
+        Referee::start(program, &address, &data)
     }
 }
 

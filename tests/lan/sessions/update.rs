@@ -1,44 +1,18 @@
-//! A site of the last release is updated one gateway at a time, while its clients work.
-//!
-//! `EDGE_BROKER_OTHER_PROGRAM` names the released program. Without it, the test builds that commit
-//! once, and keeps the program in the build folder.
+//! A site of each release is updated one gateway at a time, while its MQTT clients work.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use super::device::Conduct;
 use super::fleet::Fleet;
 use super::site::{settings, wait_until_ready};
 use super::tally::Kind;
 use crate::plant::Plant;
+use crate::update::RELEASED_PROGRAMS;
 use test_support::lan::Lan;
-use test_support::{proved, scratch_root};
+use test_support::proved;
 
-/// The commit of version 0.2.0.
-const RELEASED: &str = "03b1873";
 /// Each publisher has this many messages acknowledged between two steps.
 const BETWEEN: usize = 20;
-
-fn released_program() -> PathBuf {
-    if let Some(program) = std::env::var_os("EDGE_BROKER_OTHER_PROGRAM") {
-        return program.into();
-    }
-    let source = scratch_root().join(format!("release-{RELEASED}"));
-    let program = source.join("target/debug/edge-broker");
-    if !program.exists() {
-        let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let script = r#"mkdir -p "$1" && git archive "$0" | tar -x -C "$1" && cd "$1" &&
-            cargo build --locked --bin edge-broker --target-dir target"#;
-        let mut build = Command::new("sh");
-        build.args(["-c", script, RELEASED]).arg(&source);
-        let status = build.current_dir(repository).status().unwrap();
-        assert!(
-            status.success(),
-            "{RELEASED} could not be built; name its program in EDGE_BROKER_OTHER_PROGRAM"
-        );
-    }
-    program
-}
 
 /// Restarts a gateway with this checkout's program, and waits as the manual says.
 fn restart(fleet: &mut Fleet, place: u8) {
@@ -51,8 +25,8 @@ fn restart(fleet: &mut Fleet, place: u8) {
     fleet.wait_for_each(BETWEEN);
 }
 
-fn update(count: u8, is_leader_first: bool) {
-    let released = Some(released_program());
+fn update(release: &Path, count: u8, is_leader_first: bool) {
+    let released = Some(release.to_owned());
     let plant = Plant::of_program(released, Lan::new(count), count, &settings(30));
     let mut fleet = Fleet::start(plant, Conduct::FailsOver);
     let (leader, mut places) = (fleet.plant.leader(), fleet.plant.places.clone());
@@ -72,8 +46,9 @@ fn update(count: u8, is_leader_first: bool) {
     fleet.insist(&findings);
     let first = if is_leader_first { "first" } else { "last" };
     proved!(
-        "{count} gateways of {RELEASED} are updated, the leader {first}: {}, 0 lost, 0 sessions \
+        "{count} gateways of {} are updated, the leader {first}: {}, 0 lost, 0 sessions \
          gone, {} repeats at QoS 2 while the release ran",
+        release.display(),
         fleet.so_far(),
         repeats.len()
     );
@@ -81,7 +56,9 @@ fn update(count: u8, is_leader_first: bool) {
 
 #[test]
 fn long_a_site_of_the_last_release_is_updated_under_load() {
-    update(2, false);
-    update(2, true);
-    update(3, true);
+    for release in RELEASED_PROGRAMS.iter() {
+        update(release, 2, false);
+        update(release, 2, true);
+        update(release, 3, true);
+    }
 }

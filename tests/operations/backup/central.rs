@@ -5,7 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use test_support::clock::Clocks;
 use test_support::gateway::{Gateway, Setup, ask_on, program};
+use test_support::machines::Machines;
 use test_support::{assert_contains, scratch, tools, wait_until};
 
 pub const QUICK: &str = "[topics]\npartitions = 1\n[central]\nlinger_ms = 0\ndrain_jitter_s = 0";
@@ -42,9 +44,9 @@ pub fn wait_until_sent(gateway: &Gateway) {
     });
 }
 
-fn start(data: &Path, topic: &str, central: &impl Central) -> Gateway {
+fn start(data: &Path, clocks: &Clocks, topic: &str, central: &impl Central) -> Gateway {
     let route = format!("[[route]]\nfilter = '#'\ntopic = '{topic}'");
-    let setup = Setup::on(data).config(&route).config(QUICK);
+    let setup = Setup::on(data).config(&route).config(QUICK).clock(clocks);
     setup.central(&central.address()).start()
 }
 
@@ -70,7 +72,8 @@ fn adopt(printed: &str) -> String {
 fn move_to_a_new_card(central: &impl Central, topic: &str, adopts: bool) -> Vec<u32> {
     let top = scratch();
     let [old, file, new] = ["old", "gw7.ebk", "new"].map(|name| top.path().join(name));
-    let (gateway, file) = (start(&old, topic, central), file.to_str().unwrap());
+    let (machines, file) = (Machines::new(), file.to_str().unwrap());
+    let [gateway] = machines.aged(|| [start(&old, machines.clocks(1), topic, central)]);
     send(&gateway, 0..2);
     central.set_paused(true);
     for number in 2..10 {
@@ -90,7 +93,7 @@ fn move_to_a_new_card(central: &impl Central, topic: &str, adopts: bool) -> Vec<
         assert_contains(&adopt(&printed), "missing 0, twice 0");
     }
     central.set_paused(true);
-    let gateway = start(&new, topic, central);
+    let gateway = start(&new, machines.clocks(2), topic, central);
     let waiting = gateway.status()["forward"]["waiting"].as_u64().unwrap();
     assert!(
         waiting <= 10,

@@ -40,7 +40,7 @@ fn a_backup_that_is_cut_or_damaged_is_refused_and_leaves_nothing() {
 #[test]
 fn a_backup_that_fails_does_not_replace_a_good_one() {
     let places = Places::new();
-    let gateway = Gateway::start(&places.old);
+    let gateway = places.start_old(identity);
     places.back_up(&[]);
     let (good, noted) = (
         fs::read(&places.file).unwrap(),
@@ -83,7 +83,7 @@ fn a_damaged_card_fails_the_backup_unless_its_damage_is_to_be_skipped() {
     );
     assert!(!places.old.join("last-backup.json").exists());
     assert_contains(&places.restore(), "what the disk could not read");
-    let gateway = Gateway::start(&places.new);
+    let gateway = places.on_new_card().start();
     assert_eq!(gateway.log("history").len() as u64, kept);
     gateway.expect_counted("disk_loss", lost);
 }

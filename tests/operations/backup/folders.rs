@@ -25,7 +25,7 @@ const READ_ONLY: &str = "mount --bind $0 $0 && mount -o remount,bind,ro $0";
 #[test]
 fn a_read_only_card_is_backed_up_with_its_last_message() {
     let places = Places::new();
-    let gateway = Gateway::start(&places.old);
+    let gateway = places.start_old(identity);
     let mut device = gateway.connect(&Hello::v5("device"));
     for number in 0..20 {
         device.publish_acked("a", number.to_string().as_bytes());
@@ -44,7 +44,7 @@ fn a_read_only_card_is_backed_up_with_its_last_message() {
     assert_eq!(back_up(), 20, "running");
     gateway.stop();
     places.restore();
-    assert_eq!(Gateway::start(&places.new).values("mqtt").len(), 20);
+    assert_eq!(places.on_new_card().start().values("mqtt").len(), 20);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_volume_below_a_read_only_root_is_filled() {
         .args(["restore", &places.file, "--data"])
         .arg(&places.new);
     ended(&restore.output().unwrap(), 0);
-    assert_eq!(Gateway::start(&places.new).values("mqtt"), ["one", "two"]);
+    assert_eq!(places.on_new_card().start().values("mqtt"), ["one", "two"]);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn the_folder_of_a_first_start_is_replaced_and_keeps_its_link_and_owner() {
             "{name}"
         );
     }
-    assert_eq!(Gateway::start(&places.new).values("mqtt"), ["one", "two"]);
+    assert_eq!(places.on_new_card().start().values("mqtt"), ["one", "two"]);
 }
 
 #[test]

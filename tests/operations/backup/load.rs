@@ -48,7 +48,7 @@ fn log_bytes(gateway: &Gateway) -> u64 {
 #[test]
 fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
     let places = Places::new();
-    let gateway = Setup::on(&places.old).config(SMALL).start();
+    let gateway = places.start_old(|setup| setup.config(SMALL));
     gateway.command("topic create states --partitions 1 cleanup.policy=compact");
     let written = fill(&gateway, "history", 5);
     (0..10).for_each(|round| write_states(&gateway, round));
@@ -81,7 +81,7 @@ fn a_backup_has_its_moment_although_compaction_and_retention_pass_it() {
     });
 
     places.restore();
-    let restored = Gateway::start(&places.new);
+    let restored = places.on_new_card().start();
     assert_eq!(restored.log("history").len() as u64, written);
     let states = restored
         .log("states")
@@ -159,7 +159,7 @@ fn most_memory_during(processes: [&Process; 2], work: impl FnOnce()) -> [u64; 2]
 fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
     let (places, megabytes) = (Places::new(), setting("EDGE_BACKUP_MB", 2000));
     let config = "[topics]\npartitions = 1\n[storage]\nbytes_max = '8GiB'\nwear_gb_per_day = 0";
-    let gateway = Setup::on(&places.old).config(config).start();
+    let gateway = places.start_old(|setup| setup.config(config));
     let written = fill(&gateway, "history", megabytes).cast_signed();
     let load = Load::start(
         gateway.mqtt(),
@@ -184,7 +184,7 @@ fn long_a_backup_under_load_takes_little_memory_and_restores_equal() {
     let begun = Instant::now();
     places.restore();
     let restored_in = begun.elapsed();
-    let restored = Setup::on(&places.new).config(config).start();
+    let restored = places.on_new_card().config(config).start();
     let saved = restored.kafka().listed(&offset_at("mqtt", -1)).0 % JUMP;
     assert!(saved >= acked.cast_signed());
     for (topic, end) in [("history", written), ("mqtt", saved)] {
