@@ -83,7 +83,7 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
     const MESSAGE: Values = Int(*MESSAGE_BYTES.start() as i32, *MESSAGE_BYTES.end() as i32);
     &[
         field("retention.ms", Long(-1),
-            "older records go, at the default only once sent; only running time counts; -1 = never"),
+            "older records go, by default only once sent; only running time counts; -1 = never"),
         field("retention.bytes", Long(-1), "most bytes of one partition; -1 = no limit"),
         field("max.message.bytes", MESSAGE, "largest batch, as it is compressed"),
         field("cleanup.policy", List,
