@@ -327,13 +327,13 @@ fn site_time_recovers_from_a_date_that_was_ahead() {
     expires_in_time(&machine, &gateway);
 }
 
-/// Version 0.3 wrote the level before this one, in which site time cannot go back.
+/// Version 0.3 wrote level 9, in which site time cannot go back.
 #[test]
 fn site_time_recovers_in_a_folder_where_it_is_already_ahead() {
     let folder = scratch();
     let machine = machine(folder.path(), "clocks", DAY);
     let setup = || Setup::on(&folder.path().join("data")).clock(&machine);
-    let mut older = setup().env("EDGE_BROKER_ONE_LEVEL_LESS", "1");
+    let mut older = setup().at_level(edge_site::Level::NINTH);
     if let Some(release) = std::env::var_os("EDGE_BROKER_OTHER_PROGRAM") {
         older = setup();
         older.program = Some(release.into());

@@ -77,7 +77,7 @@ fn a_gateway_that_is_killed_repeats_nothing_at_another_gateway() {
 fn a_log_of_an_older_level_is_forwarded_and_its_records_are_counted() {
     let (central, _relay, setup) = far_central();
     // Level 7 is the last one without plans.
-    let gateway = setup.env("EDGE_BROKER_ONE_LEVEL_LESS", "2").start();
+    let gateway = setup.at_level(edge_site::Level::SEVENTH).start();
     for value in ["1", "2", "3"] {
         gateway.ask(&["publish", "plant/temp", value]);
     }

@@ -243,7 +243,7 @@ fn commands_that_a_device_never_gets_are_counted() {
 #[test]
 fn a_site_with_an_older_gateway_keeps_the_count_under_a_cause_that_it_reads() {
     // Level 6 is the last one without these causes.
-    let older = Setup::fresh().env("EDGE_BROKER_ONE_LEVEL_LESS", "3");
+    let older = Setup::fresh().at_level(edge_site::Level::SIXTH);
     let gateway = older.start();
     absent_subscriber(&gateway, "hmi", "plant/#");
     publish(&gateway, "plant/temp", 3);

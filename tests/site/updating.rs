@@ -100,7 +100,11 @@ fn a_second_uplink_and_a_rule_start_when_the_last_gateway_is_updated() {
     let setup = |number, more| network.setup(number, more).central(&address);
     // The older program founds the site, so that its log stays at the older level.
     // Level 7 is the last one without cursors.
-    let older = |number| setup(number, "").env(ONE_LEVEL_LESS, "2").start();
+    let older = |number| {
+        setup(number, "")
+            .at_level(edge_site::Level::SEVENTH)
+            .start()
+    };
     let [founder, old] = network.site(older);
     founder.stop();
     let new = setup(1, &uplink).start();

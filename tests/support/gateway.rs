@@ -124,6 +124,12 @@ impl Setup {
         self
     }
 
+    /// Lets it act as the version whose newest format level is this one.
+    pub fn at_level(self, level: edge_site::Level) -> Setup {
+        let less = edge_site::Level::NEWEST.0 - level.0;
+        self.env("EDGE_BROKER_ONE_LEVEL_LESS", &less.to_string())
+    }
+
     /// Loads the shim into it.
     pub fn shim(self, shim: &Shim) -> Setup {
         self.preload(shim.environment(), |others, this| {
