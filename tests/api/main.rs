@@ -2,7 +2,9 @@
 //!
 //! The comparison is that for a minor release, whatever the version says. Two changes are allowed,
 //! and listed: a new field in a struct of settings, and a variant at the end of an enum that is
-//! stored or sent. Run by `tests/run api`; `EDGE_API_BASELINE` names another commit.
+//! stored or sent. A new public item has to be hidden, or in [`ADDITIONS`].
+//!
+//! Run by `tests/run api`; `EDGE_API_BASELINE` names another commit.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -18,8 +20,11 @@ use rustdoc::Libraries;
 /// since, or a stored enum, may grow against the last release but not against an earlier one.
 const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
 
+/// The public items that users need and that the last release lacks. Each has to stay for good.
+const ADDITIONS: &[&str] = &[];
+
 #[test]
-fn no_library_breaks_its_users() {
+fn no_library_breaks_its_users_or_grows_unnoticed() {
     let named = std::env::var("EDGE_API_BASELINE");
     let baselines = named.as_deref().map_or(RELEASED.to_vec(), |it| vec![it]);
     let new = Libraries::of_checkout();
@@ -29,6 +34,12 @@ fn no_library_breaks_its_users() {
         breaks.is_empty(),
         "keep what these commits have beside anything new:\n  {}",
         breaks.join("\n  ")
+    );
+    let last = Libraries::of_commit(RELEASED[RELEASED.len() - 1]);
+    assert_eq!(
+        signatures::additions(&last, &new),
+        ADDITIONS,
+        "make a new item private or #[doc(hidden)], or list it in ADDITIONS if users need it"
     );
 }
 

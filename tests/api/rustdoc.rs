@@ -137,6 +137,10 @@ impl<'l> Item<'l> {
         self.json["visibility"] == "public"
     }
 
+    pub fn is_hidden(self) -> bool {
+        self.json["attrs"].to_string().contains("doc(hidden)")
+    }
+
     /// The items whose ids are listed at this place of [`Item::inner`].
     pub fn items(self, pointer: &str) -> Vec<Item<'l>> {
         let ids = self.inner().pointer(pointer).and_then(Value::as_array);

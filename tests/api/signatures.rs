@@ -1,6 +1,6 @@
-//! Types of public fields, functions and constants, and items that other crates lend.
+//! Public paths with the types of their fields, functions and constants, whichever crate has them.
 //!
-//! cargo-semver-checks compares neither: to it, a parameter may change from `u32` to `&str`.
+//! cargo-semver-checks compares no types: to it, a parameter may change from `u32` to `&str`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ type Signatures = BTreeMap<String, Value>;
 
 /// A line for each path that is gone or has another signature. Its members are not listed again.
 pub fn changes(old: &Libraries, new: &Libraries) -> Vec<String> {
-    let (old, new) = (signatures(old), signatures(new));
+    let (old, new) = (signatures(old, |_| true), signatures(new, |_| true));
     println!(
         "proved api: {} public paths compared by their types",
         old.len()
@@ -26,30 +26,48 @@ pub fn changes(old: &Libraries, new: &Libraries) -> Vec<String> {
     old.iter().filter_map(change).collect()
 }
 
-fn signatures(libraries: &Libraries) -> Signatures {
+/// The paths that are new and not hidden. The members of a new item are not listed again.
+pub fn additions(old: &Libraries, new: &Libraries) -> Vec<String> {
+    let old = signatures(old, |_| true);
+    let is_new = |path: &String| {
+        let owner = path.rsplit_once("::").map(|(owner, _)| owner);
+        !old.contains_key(path) && owner.is_none_or(|owner| old.contains_key(owner))
+    };
+    let shown = signatures(new, |item| !item.is_hidden());
+    shown.into_keys().filter(is_new).collect()
+}
+
+/// Decides whether an item counts, and its members with it.
+type Filter = fn(Item) -> bool;
+
+fn signatures(libraries: &Libraries, counts: Filter) -> Signatures {
     let mut all = Signatures::new();
     for name in libraries.public_names() {
-        add(&mut all, libraries, name, libraries.root(name).unwrap());
+        let root = libraries.root(name).unwrap();
+        add(&mut all, libraries, counts, name, root);
     }
     all
 }
 
-fn add(all: &mut Signatures, libraries: &Libraries, path: &str, item: Item) {
+fn add(all: &mut Signatures, libraries: &Libraries, counts: Filter, path: &str, item: Item) {
+    if !counts(item) {
+        return;
+    }
     // A function may have the name of a field or of a module.
     let mark = if item.kind() == "function" { "()" } else { "" };
     all.insert(format!("{path}{mark}"), signature(item));
-    for member in members(item) {
+    for member in members(item).into_iter().filter(|member| counts(*member)) {
         let own_path = format!("{path}::{}", member.name());
         if member.kind() != "use" {
-            add(all, libraries, &own_path, member);
+            add(all, libraries, counts, &own_path, member);
             continue;
         }
         match (
             libraries.target_of(member),
             member.inner()["is_glob"] == true,
         ) {
-            (Some(target), true) => add(all, libraries, path, target),
-            (Some(target), false) => add(all, libraries, &own_path, target),
+            (Some(target), true) => add(all, libraries, counts, path, target),
+            (Some(target), false) => add(all, libraries, counts, &own_path, target),
             (None, _) => drop(all.insert(own_path, "of another project".into())),
         }
     }
