@@ -191,7 +191,7 @@ const NOT_IN_SHIPPED: [(&str, &str); 4] = [
 
 const COLUMNS_MAX: usize = 100;
 /// The longest function. Only downwards.
-const FUNCTION_LINES_MAX: usize = 90;
+const FUNCTION_LINES_MAX: usize = 70;
 /// Past this somebody asks whether a file is one thing.
 const FILE_LINES_MAX: usize = 1000;
 

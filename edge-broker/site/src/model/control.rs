@@ -395,11 +395,7 @@ impl Control {
                 },
             ) => {
                 *to = *further;
-                // The last word about each client counts.
-                places.extend(more.iter().cloned());
-                places.reverse();
-                places.sort_by(|(one, _), (other, _)| one.cmp(other));
-                places.dedup_by(|(one, _), (other, _)| one == other);
+                join_places(places, more);
             }
             (
                 Control::Reached { id, reached },
@@ -506,6 +502,14 @@ impl Control {
 pub struct UnknownControl {
     /// The level that its reader needs.
     pub level: u8,
+}
+
+/// The last word about each client counts.
+fn join_places(places: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
+    places.extend_from_slice(more);
+    places.reverse();
+    places.sort_by(|(one, _), (other, _)| one.cmp(other));
+    places.dedup_by(|(one, _), (other, _)| one == other);
 }
 
 #[cfg(test)]

@@ -335,19 +335,7 @@ impl State {
                 self.apply_to_cursors(control, applied);
             }
             Control::Moved(step) => self.move_cursor(step, applied),
-            Control::Shed {
-                cause,
-                topic,
-                count,
-            } => {
-                let (name, now_ms) = (self.topic_name(topic), self.site_time_ms);
-                self.ledger.add(cause, topic, &name, count, now_ms);
-            }
-            Control::Dropped {
-                cause,
-                topic,
-                count,
-            } => self.count_dropped(cause, topic, &self.topic_name(topic), count),
+            Control::Shed { .. } | Control::Dropped { .. } => self.apply_to_ledger(&control),
             Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),
             Control::Link { used } => self.link.add(used),
             Control::Lost { lost } => self.lose(&lost, applied),
@@ -371,6 +359,39 @@ impl State {
             Control::HandedIn { .. } | Control::Resumed { .. } => {}
             Control::SetBack { by_ms } => self.set_time_back(header.site_time_ms, by_ms, applied),
             Control::LeftOut { parts } => applied.left_out = parts,
+            Control::Founded { .. }
+            | Control::Member { .. }
+            | Control::Line { .. }
+            | Control::Reached { .. } => self.apply_to_members(control, applied),
+            Control::Clock {
+                boot_ms,
+                offset_ms,
+                trust,
+            } => applied.mends_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
+        }
+    }
+
+    fn apply_to_ledger(&mut self, control: &Control) {
+        match *control {
+            Control::Shed {
+                cause,
+                topic,
+                count,
+            } => {
+                let name = self.topic_name(topic);
+                (self.ledger).add(cause, topic, &name, count, self.site_time_ms);
+            }
+            Control::Dropped {
+                cause,
+                topic,
+                count,
+            } => self.count_dropped(cause, topic, &self.topic_name(topic), count),
+            _ => {}
+        }
+    }
+
+    fn apply_to_members(&mut self, control: Control, applied: &mut Applied) {
+        match control {
             Control::Founded { site_id, name } => {
                 (self.members.site_id, self.members.site_name) = (site_id, name);
             }
@@ -379,16 +400,10 @@ impl State {
                 None => self.remove_member(id, applied),
             },
             Control::Line { line, held } => self.set_line(line, held, applied),
-            Control::Reached { id, reached } => {
-                if self.members.list.contains_key(&id) {
-                    self.members.reached.insert(id, reached);
-                }
+            Control::Reached { id, reached } if self.members.list.contains_key(&id) => {
+                self.members.reached.insert(id, reached);
             }
-            Control::Clock {
-                boot_ms,
-                offset_ms,
-                trust,
-            } => applied.mends_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
+            _ => {}
         }
     }
 

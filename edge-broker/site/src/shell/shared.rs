@@ -109,6 +109,59 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// The state of a site whose log is committed up to this index, before its threads start.
+    pub fn new(
+        config: SiteConfig,
+        memory: Memory,
+        reader: Arc<dyn LogReader>,
+        open: OpenReport,
+        committed: u64,
+        listens_since: Instant,
+    ) -> Shared {
+        Shared {
+            inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
+            committed: Notify::default(),
+            recent: Mutex::new(FrameCache::new(memory.recent.bytes_max(), committed)),
+            memory,
+            marks: RwLock::default(),
+            aborted: RwLock::default(),
+            commit_lags: Mutex::default(),
+            watchers: Default::default(),
+            own_cursors: RwLock::new(config.cursors()),
+            current_config: RwLock::new(Arc::new(config.clone())),
+            cursor_marks: Default::default(),
+            compacted_fill: Mutex::default(),
+            topics: RwLock::default(),
+            mends: RwLock::default(),
+            set_back: RwLock::default(),
+            leaps: Mutex::default(),
+            members: RwLock::default(),
+            members_changed: Notify::default(),
+            lead: Mutex::default(),
+            lead_changed: Notify::default(),
+            spool_end: Mutex::default(),
+            spool_changed: Notify::default(),
+            moves: Mutex::default(),
+            moves_changed: Notify::default(),
+            heard: Mutex::default(),
+            listens_since,
+            speak: RwLock::default(),
+            jobs: Arc::default(),
+            lack_changed: Notify::default(),
+            copied: smol::lock::Mutex::default(),
+            ask_referee: RwLock::default(),
+            reader: RwLock::new(Some(reader)),
+            life: Mutex::new(Life::default()),
+            life_changed: Notify::default(),
+            status_changed: Notify::default(),
+            further: Notify::default(),
+            copied_index: 0.into(),
+            turned: Notify::default(),
+            open,
+            config,
+        }
+    }
+
     pub fn life(&self) -> MutexGuard<'_, Life> {
         self.life.lock()
     }

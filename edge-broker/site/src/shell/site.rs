@@ -41,13 +41,12 @@ use crate::model::{
     OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic, TopicError, TopicTable,
     Writer, Written,
 };
-use crate::shell::frame_cache::FrameCache;
 use crate::shell::frame_reader::FrameReader;
-use crate::shell::inbox::{Event, Inbox};
-use crate::shell::lock::{Mutex, RwLock};
+use crate::shell::inbox::Event;
+use crate::shell::lock::Mutex;
 use crate::shell::log_reader::LogReader;
-use crate::shell::notify::{Listener, Notify};
-use crate::shell::shared::{Life, Shared};
+use crate::shell::notify::Listener;
+use crate::shell::shared::Shared;
 use crate::shell::site_thread::read_clocks;
 use crate::shell::spool::Spool;
 use crate::shell::storage_thread;
@@ -121,48 +120,8 @@ impl Site {
         report.opened_in_ms = begun.elapsed().as_millis() as u64;
 
         let (_, committed, _) = core.indexes();
-        let shared = Arc::new(Shared {
-            inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
-            committed: Notify::default(),
-            recent: Mutex::new(FrameCache::new(memory.recent.bytes_max(), committed)),
-            memory,
-            marks: RwLock::default(),
-            aborted: RwLock::default(),
-            commit_lags: Mutex::default(),
-            watchers: Default::default(),
-            own_cursors: RwLock::new(config.cursors()),
-            current_config: RwLock::new(Arc::new(config.clone())),
-            cursor_marks: Default::default(),
-            compacted_fill: Mutex::default(),
-            topics: RwLock::default(),
-            mends: RwLock::default(),
-            set_back: RwLock::default(),
-            leaps: Mutex::default(),
-            members: RwLock::default(),
-            members_changed: Notify::default(),
-            lead: Mutex::default(),
-            lead_changed: Notify::default(),
-            spool_end: Mutex::default(),
-            spool_changed: Notify::default(),
-            moves: Mutex::default(),
-            moves_changed: Notify::default(),
-            heard: Mutex::default(),
-            listens_since: begun,
-            speak: RwLock::default(),
-            jobs: Arc::default(),
-            lack_changed: Notify::default(),
-            copied: smol::lock::Mutex::default(),
-            ask_referee: RwLock::default(),
-            reader: RwLock::new(Some(reader)),
-            life: Mutex::new(Life::default()),
-            life_changed: Notify::default(),
-            status_changed: Notify::default(),
-            further: Notify::default(),
-            copied_index: 0.into(),
-            turned: Notify::default(),
-            open: report.clone(),
-            config,
-        });
+        let shared = Shared::new(config, memory, reader, report.clone(), committed, begun);
+        let shared = Arc::new(shared);
         let threads = spawn(core, (store, spool), &shared)?;
         let inner = Inner {
             shared,

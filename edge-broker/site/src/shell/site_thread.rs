@@ -325,11 +325,7 @@ impl SiteThread {
         let mut committed = false;
         let mut changed = false;
         let mut readable = Vec::new();
-        // Before the records that they are about can be read.
-        if let Some(mends) = self.core.take_mends() {
-            *self.shared.mends.write() = Arc::new(mends);
-            *self.shared.set_back.write() = self.core.state().ages.set_back;
-        }
+        self.publish_mends();
         while let Some(output) = self.core.poll_output() {
             match output {
                 Output::Persist(job) => {
@@ -382,16 +378,9 @@ impl SiteThread {
                 }
             }
         }
-        self.shared.show_lead(self.core.lead());
-        self.shared.show_spool_end(self.core.spool_end());
+        self.publish_state(committed);
         let mut wakers: Vec<Waker> = spent.into_iter().filter_map(spend).collect();
         wakers.extend(self.shared.watchers.ring(&readable));
-        let memory = &self.shared.memory;
-        memory.window.set(self.core.window_bytes());
-        memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
-        if committed {
-            memory.recent.set(self.shared.recent().bytes());
-        }
         if committed || changed {
             wakers.extend(self.shared.committed.ring());
         }
@@ -399,6 +388,26 @@ impl SiteThread {
             wakers.extend(self.shared.inbox.release(released.0, released.1));
         }
         wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Corrections of dates are published before the records that they are about can be read.
+    fn publish_mends(&mut self) {
+        if let Some(mends) = self.core.take_mends() {
+            *self.shared.mends.write() = Arc::new(mends);
+            *self.shared.set_back.write() = self.core.state().ages.set_back;
+        }
+    }
+
+    /// Publishes the parts of the core's state for which it has no outputs.
+    fn publish_state(&mut self, has_committed: bool) {
+        self.shared.show_lead(self.core.lead());
+        self.shared.show_spool_end(self.core.spool_end());
+        let memory = &self.shared.memory;
+        memory.window.set(self.core.window_bytes());
+        memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
+        if has_committed {
+            memory.recent.set(self.shared.recent().bytes());
+        }
         let link = self.core.state().link;
         if link != self.link_told {
             self.link_told = link;
