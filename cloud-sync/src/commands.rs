@@ -23,7 +23,8 @@ use kafka_wire::protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
 use smol::future::FutureExt;
 use smol::{Task, Timer};
-use uplink::{Guard, clock::ServerClock, leadership};
+use uplink::clock::{Dates, ServerClock};
+use uplink::{Guard, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
@@ -187,9 +188,8 @@ impl Shared {
             for batch in &polled.batches {
                 self.clock.handle_stamp(batch.max_timestamp_ms());
             }
-            self.check_clock().await?;
             let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
-            while let Some(step) = judge.next_step(self.clock.dates(), &polled, &mut next) {
+            while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut next) {
                 if let Some(ahead_ms) = step.future_ms {
                     self.clock.handle_future_command(ahead_ms);
                 }
@@ -198,6 +198,18 @@ impl Shared {
                     .await?;
             }
             (*lock(&self.failure), wait) = (None, FETCH_WAIT);
+        }
+    }
+
+    /// The dates by which to judge commands. The clock may leap at any moment, and one that is
+    /// ahead would take a fresh command for an expired one.
+    async fn dates(&self) -> Result<Dates, TopicFailure> {
+        loop {
+            self.check_clock().await?;
+            let dates = self.clock.dates();
+            if self.clock.is_compared() {
+                return Ok(dates);
+            }
         }
     }
 

@@ -197,7 +197,8 @@ impl ServerClock {
     /// Ends the wait, because the server has answered the request, with a time or without.
     pub fn handle_answer(&self) {
         let mut state = lock(&self.state);
-        if let Some(asked_at) = state.asked_at {
+        // After a leap on its way, the answer was compared with another clock.
+        if let Some(asked_at) = state.asked_at.filter(|at| Now::read().continues(Some(*at))) {
             state.settle(asked_at);
         }
     }
@@ -221,6 +222,11 @@ impl ServerClock {
                 false => drop(smol::Timer::after(LOOK_EVERY).await),
             }
         }
+    }
+
+    /// Whether the machine's clock has not leapt since [`ServerClock::compared`] has returned.
+    pub fn is_compared(&self) -> bool {
+        !self.is_asked || Now::read().continues(lock(&self.state).settled_at)
     }
 
     /// The dates now.
