@@ -207,6 +207,7 @@ impl Session {
     pub fn leave(&mut self, oracle: &mut Oracle, now: Time) {
         let closed = self.ask(&[0xe0, 0], |_| false, oracle, now);
         closed.expect_err("no answer to DISCONNECT");
+        oracle.left(self.reader, now);
     }
 
     fn ask(

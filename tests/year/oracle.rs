@@ -73,6 +73,8 @@ struct Delivery {
     state: State,
     /// It may have been on the wire while time was skipped, so its arrival has no known time.
     was_in_flight: bool,
+    /// The session got it after its DISCONNECT, so the site still counts it as waiting.
+    is_unacknowledged: bool,
     /// The reader's session or offsets expired while it waited.
     outlived_reader: bool,
     /// The ledger has to count it if the reader misses it.
@@ -99,6 +101,8 @@ pub struct Line {
 pub struct Oracle {
     /// The log cannot be full with fewer bytes of messages than these.
     full_bytes_min: usize,
+    /// The manual allows a takeover to count a message a second time.
+    counts_max: usize,
     dates: Dates,
     messages: Vec<Message>,
     deliveries: Vec<Delivery>,
@@ -108,14 +112,17 @@ pub struct Oracle {
     full_below: usize,
     /// The messages below this number may have been the oldest ones of a full log.
     oldest_below: usize,
+    /// The gaps in the ledger, and the first message that was sent after the last one.
+    gaps: (usize, usize),
 }
 
 impl Oracle {
     /// The judge of a site with this `storage.bytes_max`. A file may take two bytes for each byte
     /// of a message, and a part of the limit is a reserve.
-    pub fn new(log_bytes_max: usize) -> Oracle {
+    pub fn new(log_bytes_max: usize, gateways: usize) -> Oracle {
         Oracle {
             full_bytes_min: log_bytes_max / 3,
+            counts_max: gateways.min(2),
             ..Oracle::default()
         }
     }
@@ -143,6 +150,7 @@ impl Oracle {
             reader: *reader,
             state: State::Waiting,
             was_in_flight: false,
+            is_unacknowledged: false,
             outlived_reader: false,
             // The MQTT uplink passes receipts by, since they have no MQTT topic.
             is_awaited: (stream, *reader) != (Stream::Receipts, Reader::Cloud),
@@ -206,6 +214,14 @@ impl Oracle {
         self.present.insert(reader, now);
     }
 
+    /// A session has disconnected at this time.
+    pub fn left(&mut self, reader: Reader, now: Time) {
+        for delivery in self.deliveries.iter_mut().filter(|it| it.reader == reader) {
+            delivery.is_unacknowledged |=
+                matches!(delivery.state, State::Got(at) if at.true_ms >= now.true_ms);
+        }
+    }
+
     /// A reader came back, and its session or its committed offset was gone.
     pub fn forgotten(&mut self, reader: Reader, now: Time) {
         let Some(left) = self.present.get(&reader).copied() else {
@@ -215,7 +231,8 @@ impl Oracle {
             self.may_be_forgotten(reader, now),
             "{now}: the site has forgotten {reader:?}, which was there on {left}"
         );
-        let is_waiting = |it: &&mut Delivery| matches!(it.state, State::Waiting);
+        let is_waiting =
+            |it: &&mut Delivery| matches!(it.state, State::Waiting) || it.is_unacknowledged;
         let waiting = self.deliveries.iter_mut().filter(is_waiting);
         for delivery in waiting.filter(|it| it.reader == reader) {
             let stored = self.messages[delivery.number].stored;
@@ -317,7 +334,12 @@ impl Oracle {
     }
 
     /// Fails if the ledger counts more messages under a cause than that cause is true for.
-    pub fn ledger_is_true(&self, ledger: &[Line], now: Time) {
+    pub fn ledger_is_true(&mut self, ledger: &[Line], now: Time) {
+        let gaps = ledger.iter().filter(|it| it.is_gap());
+        let gaps = gaps.map(|it| it.count).sum();
+        if gaps != self.gaps.0 {
+            self.gaps = (gaps, self.messages.len());
+        }
         for line in ledger {
             // A line without a topic shares its messages with those that have one.
             let is_within = |other: &&Line| {
@@ -328,7 +350,7 @@ impl Oracle {
             let fitting = self.deliveries.iter().filter(|it| self.fits(line, it, now));
             let true_for = fitting.count();
             assert!(
-                counted <= true_for,
+                counted <= true_for * self.counts_max,
                 "{now}: the ledger has {line:?}, but that cause is true for only {true_for} \
                  messages that their readers have not got; it counts {counted}"
             );
@@ -339,7 +361,10 @@ impl Oracle {
     pub fn ledger_is_whole(&self, ledger: &[Line], now: Time) -> Result<(), String> {
         let is_owed = |it: &&Delivery| {
             let is_due = self.messages[it.number].due == Due::Yes;
-            is_due && it.is_awaited && matches!(it.state, State::Missed(_))
+            let is_in_gap =
+                |line: &Line| line.is_gap() && it.number < self.gaps.1 && self.fits(line, it, now);
+            let is_missed = is_due && it.is_awaited && matches!(it.state, State::Missed(_));
+            is_missed && !ledger.iter().any(is_in_gap)
         };
         // Readers share lines, so the count has to suffice for each of these sets.
         let mut sets: BTreeMap<String, Vec<&Delivery>> = BTreeMap::new();
@@ -390,6 +415,7 @@ impl Oracle {
     fn causes(&self, delivery: &Delivery, now: Time) -> Vec<&'static str> {
         match &delivery.state {
             State::Waiting => {}
+            State::Got(_) if delivery.is_unacknowledged => {}
             State::Got(_) => return Vec::new(),
             State::Missed(causes) => return causes.clone(),
         }
@@ -469,6 +495,11 @@ impl Message {
 }
 
 impl Line {
+    /// Whether it counts gaps, each of which stands for any number of messages.
+    fn is_gap(&self) -> bool {
+        self.cause == "subscriber_gap"
+    }
+
     /// The ledger in `status --json`.
     pub fn all_in(status: &Value) -> Vec<Line> {
         let mut sums = BTreeMap::new();

@@ -79,7 +79,7 @@ impl World {
             site: Site::found(shape, folder.path(), settings, &mut rng),
             rng,
             central,
-            oracle: Oracle::new(LOG_BYTES_MAX),
+            oracle: Oracle::new(LOG_BYTES_MAX, shape as usize),
             sensor: Sensor::default(),
             sessions: [
                 Session::new(Reader::Panel, 5),
