@@ -220,7 +220,16 @@ impl Wills {
 
     /// The wills that a silent gateway keeps. Each is owed while [`Wills::is_awaited`] says so.
     pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
-        let mut theirs = self.read(self.end_when_heard(gateway)).await;
+        // It was still there when it stored a will, even if that came after its last sign of life.
+        let heard_at = self.end_when_heard(gateway);
+        let mut failed_at = heard_at;
+        let pass_own = |_, record: RecordView| {
+            if logged(record).is_some_and(|logged| logged.gateway == gateway) {
+                failed_at = record.offset + 1;
+            }
+        };
+        self.each_record(heard_at, pass_own).await;
+        let mut theirs = self.read(failed_at).await;
         theirs.wills.retain(|_, logged| logged.gateway == gateway);
         self.await_returns(&theirs);
         self.find_returns(theirs.failed_at, i64::MAX, sessions)
