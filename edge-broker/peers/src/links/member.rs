@@ -57,6 +57,8 @@ const IN_FLIGHT: Duration = Duration::from_millis(500);
 /// A link that is silent for so long after a second call has no process at its other end.
 const LINK_SILENCE: Duration = Duration::from_secs(3);
 const LINK_LOOK: Duration = Duration::from_millis(50);
+/// No network takes so long. Such a round trip was measured while the gateways stood still.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 const FIRST_PAUSE_MS: u64 = 200;
 const PAUSE_MS_MAX: u64 = 10_000;
 
@@ -274,7 +276,7 @@ impl Member {
                 }
             }
         };
-        tasks.run(read).await
+        tasks.run(or(read, stalled(connection))).await
     }
 
     /// Hands on the messages of one stream.
@@ -320,6 +322,15 @@ pub(super) async fn read_greeting(connection: &Connection, limit: Duration) -> O
         stream.read_to_end(GREETING_BYTES).await.ok()
     });
     said.await.flatten()
+}
+
+/// Returns once QUIC's estimate of the round trip is absurd. It paces by that estimate, and
+/// stretches its timeouts with it, so the link would neither carry messages nor end.
+async fn stalled(connection: &Connection) -> ConnectionError {
+    while connection.rtt() < ROUND_TRIP_MAX {
+        Timer::after(ROUND_TRIP_MAX / 2).await;
+    }
+    ConnectionError::TimedOut
 }
 
 /// The next call; waits for ever once nobody can call.
