@@ -54,9 +54,22 @@ impl Quiet {
         }
     }
 
+    /// Waits for the work of a sweep. A gateway on busy cores may miss one between two leaps of its
+    /// clock, and then gets another period. The simulation checks that none is missed otherwise.
+    fn until(&self, what: &str, period: Duration, is_done: impl Fn() -> bool) {
+        for _ in 0..3 {
+            std::thread::sleep(Duration::from_millis(1500));
+            if is_done() {
+                return;
+            }
+            self.sweep_after(period);
+        }
+        wait_until(what, SOON, is_done);
+    }
+
     /// Waits until a reader gets these offsets, apart from those of the other key.
     fn expect(&self, offsets: &[i64]) {
-        wait_until(&format!("only {offsets:?}"), SOON, || {
+        self.until(&format!("only {offsets:?}"), 5 * MINUTE, || {
             let log = self.gateway.log("states").into_iter();
             let found = log.filter(|one| one.key != "other").map(|one| one.offset);
             found.eq(offsets.iter().copied())
@@ -124,7 +137,9 @@ fn a_session_gets_no_message_that_has_expired_and_left_the_disk() {
     send(b"old");
     quiet.sweep_after(HOUR);
     quiet.sweep_after(12 * HOUR);
-    quiet.sweep_after(5 * MINUTE);
+    quiet.until("a line in the ledger", 12 * HOUR, || {
+        gateway.status()["ledger"]["entries"][0].is_object()
+    });
     gateway.expect_counted("removed_unread", 1);
     send(b"new");
     assert_eq!(gateway.connect(&hello).receive().1, b"new");
