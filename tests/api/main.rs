@@ -21,7 +21,7 @@ use rustdoc::Libraries;
 const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &[];
+const ADDITIONS: &[&str] = &["edge_site::StorageSettings::allow_volatile"];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {
