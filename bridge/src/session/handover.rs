@@ -77,6 +77,16 @@ impl SessionStore {
         }
     }
 
+    /// A copy from the start was loaded before the log had the last notes of the run before. If one
+    /// of them has let the session share the mark, the next note has to name its place again.
+    pub(crate) fn refresh_place(&self, client_id: &Bytes, view: &View) {
+        if let (Some(Basis::Loaded(_)), Some(logged)) = (view.basis, view.logged)
+            && let Some(one) = lock(&self.known).get_mut(client_id)
+        {
+            one.place = (!logged.shares_mark).then_some(logged.place);
+        }
+    }
+
     /// The clients whose sessions this gateway has, by the log or by its memory.
     pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
         let own = self.site.store_id();

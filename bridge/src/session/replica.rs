@@ -42,6 +42,8 @@ pub(crate) struct Logged {
     pub(crate) left_in: Option<u64>,
     /// Its client has all messages before this frame.
     pub(crate) place: u64,
+    /// That place is the mark of its gateway, and moves on with it.
+    pub(crate) shares_mark: bool,
     pub(crate) epoch: Epoch,
 }
 
@@ -57,6 +59,7 @@ impl Logged {
             is_away: session.away_since.is_some(),
             left_in: session.away_since,
             place: session.place.unwrap_or(mark),
+            shares_mark: session.place.is_none(),
             epoch: state.clients.epoch_of(client),
         })
     }

@@ -188,6 +188,38 @@ fn where_a_gateway_is_gone_its_clients_leave_their_wills_unless_they_came_back()
 }
 
 #[test]
+fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
+    let plant = Plant::open(3);
+    let leader = plant.gateways.leader();
+    let (follower, other) = ((leader + 1) % 3, &plant.doors[leader]);
+    let (door, own) = (
+        &plant.doors[follower],
+        plant.doors[follower].site.store_id(),
+    );
+    door.subscribe_and_leave("hmi", "a", 1);
+    let mut device = other.client("dev7");
+    device.publish("a", "1");
+    test_support::wait_until("a place of its own", PATIENCE, || {
+        let place = other.site.ask(|state| state.clients.get("hmi")?.place);
+        smol::block_on(place).unwrap().is_some()
+    });
+    // The gateway's last note says that the client has everything, and waits in the spool.
+    plant.gateways.cut(follower);
+    smol::block_on(door.bridge.stop());
+    door.site.note_delivered(0, vec![("hmi".into(), None)]);
+    let _restarted = Door::on(door.site.clone(), Door::config());
+    plant.gateways.heal();
+    device.publish("a", "2");
+    let frame = other.site.committed_index();
+    test_support::wait_until("the mark passes the message", PATIENCE, || {
+        let mark = other.site.ask(move |state| state.clients.mark_of(own));
+        smol::block_on(mark).unwrap() > frame
+    });
+    let (mut hmi, _) = other.returning("hmi");
+    while hmi.message().2 != "2" {}
+}
+
+#[test]
 fn qos_0_is_at_once_with_subscribers_of_all_gateways_and_in_its_place() {
     let plant = Plant::open(2);
     let [a, b] = &plant.doors[..] else { panic!() };
