@@ -392,10 +392,14 @@ impl SessionStore {
             }
             wills.extend(will.map(|will| (client_id.clone(), will)));
             if away.session.expiry_s < u32::MAX && away_s >= u64::from(away.session.expiry_s) {
-                over.push(client_id.clone());
+                over.push((client_id.clone(), one.basis));
             }
         }
-        for client_id in over {
+        // The client of a copy that awaits its check may have been at another gateway since.
+        over.retain(|(client_id, basis)| {
+            !matches!(basis, Basis::Loaded(_)) && !self.claims.may_have_moved(client_id)
+        });
+        for (client_id, _) in over {
             let why = "its client was away for too long";
             let will = self.end_away(&client_id, LossCause::SessionExpired, why);
             wills.extend(will.map(|will| (client_id, will)));

@@ -130,6 +130,11 @@ impl Claims {
         unchecked.get(client_id).is_some_and(|one| one.0 <= round)
     }
 
+    /// Whether a client awaits its check for another reason than a claim of this gateway.
+    pub(super) fn may_have_moved(&self, client_id: &Bytes) -> bool {
+        self.is_due(client_id, u64::MAX) && self.claim_of(client_id).is_none()
+    }
+
     /// A client was checked. It stays unchecked if it was invalidated meanwhile.
     pub(crate) fn note_checked(&self, client_id: &Bytes, round: u64) {
         if let Entry::Occupied(one) = lock(&self.unchecked).entry(client_id.clone())

@@ -220,6 +220,22 @@ fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
 }
 
 #[test]
+fn a_gateway_that_starts_without_a_leader_lets_no_session_expire_by_its_own_copy() {
+    let plant = Plant::open(3);
+    let follower = (plant.gateways.leader() + 1) % 3;
+    let door = &plant.doors[follower];
+    let _connected = door.returning_v5("hmi", false, 2);
+    plant.gateways.cut(follower);
+    smol::block_on(door.bridge.stop());
+    let restarted = Door::on(door.site.clone(), Door::config());
+    let has_session = || restarted.bridge.hub.sessions.knows(&"hmi".into());
+    std::thread::sleep(Duration::from_secs(5));
+    assert!(has_session());
+    plant.gateways.heal();
+    test_support::wait_until("the session expires", PATIENCE, || !has_session());
+}
+
+#[test]
 fn qos_0_is_at_once_with_subscribers_of_all_gateways_and_in_its_place() {
     let plant = Plant::open(2);
     let [a, b] = &plant.doors[..] else { panic!() };
