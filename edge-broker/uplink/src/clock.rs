@@ -126,6 +126,12 @@ impl Comparison {
         false
     }
 
+    /// The comparison with an earlier clock is gone, even if the machine returns to that clock.
+    fn handle_time(&mut self, now: Now, shown: RangeInclusive<i64>) {
+        (self.shown, self.shown_at) = (Some(shown), Some(now));
+        self.settled_at.take_if(|at| !now.continues(Some(*at)));
+    }
+
     fn handle_stamp(&mut self, now: Now, stamp_ms: i64) {
         let latest_ms = self.shown.as_ref().map(|it| it.end() + now.steady_ms);
         let is_ahead = latest_ms.is_some_and(|ms| stamp_ms > ms + CORRECTED_MS);
@@ -185,8 +191,7 @@ impl ServerClock {
         let (now, is_synced) = (Now::read(), (self.is_synced)());
         let mut state = lock(&self.state);
         let earliest_ms = server_ms - now.steady_ms;
-        state.shown = Some(earliest_ms..=earliest_ms.max(server_ms - sent_ms));
-        state.shown_at = Some(now);
+        state.handle_time(now, earliest_ms..=earliest_ms.max(server_ms - sent_ms));
         if self.is_central && !is_synced {
             let followed_ms = state.to_follow(now, date::followed_ms());
             let shown_ms = now.offset_ms + state.lead_ms(now.offset_ms).unwrap_or(0);
@@ -286,6 +291,14 @@ mod tests {
         assert_eq!(skew(-HOUR..=-HOUR, 0), Some(Skew::Server(-HOUR)));
         assert_eq!(skew(0..=0, HOUR), None);
         assert_eq!(skew(0..=0, -HOUR), Some(Skew::Server(HOUR)));
+    }
+
+    #[test]
+    fn a_clock_that_returns_to_an_earlier_error_is_compared_again() {
+        let mut comparison = Comparison::default();
+        comparison.settle(at(0, HOUR));
+        comparison.handle_time(at(1000, 0), 0..=0);
+        assert!(comparison.must_wait(at(2000, HOUR)));
     }
 
     #[test]
