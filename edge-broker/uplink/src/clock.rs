@@ -132,6 +132,18 @@ impl Comparison {
         self.settled_at.take_if(|at| !now.continues(Some(*at)));
     }
 
+    /// An answer counts only if the machine's clock was the same when it was asked for, when its
+    /// time was taken, and now. Otherwise the server is asked again.
+    fn handle_answer(&mut self, now: Now) {
+        let Some(asked_at) = self.asked_at else {
+            return;
+        };
+        let shown_at = (self.shown_at).filter(|at| at.steady_ms >= asked_at.steady_ms);
+        if now.continues(Some(asked_at)) && now.continues(shown_at.or(Some(asked_at))) {
+            self.settle(asked_at);
+        }
+    }
+
     fn handle_stamp(&mut self, now: Now, stamp_ms: i64) {
         let latest_ms = self.shown.as_ref().map(|it| it.end() + now.steady_ms);
         let is_ahead = latest_ms.is_some_and(|ms| stamp_ms > ms + CORRECTED_MS);
@@ -201,11 +213,7 @@ impl ServerClock {
 
     /// Ends the wait, because the server has answered the request, with a time or without.
     pub fn handle_answer(&self) {
-        let mut state = lock(&self.state);
-        // After a leap on its way, the answer was compared with another clock.
-        if let Some(asked_at) = state.asked_at.filter(|at| Now::read().continues(Some(*at))) {
-            state.settle(asked_at);
-        }
+        lock(&self.state).handle_answer(Now::read());
     }
 
     /// Takes a timestamp of somebody else. One from the future is a reason to ask the server again,
@@ -297,7 +305,10 @@ mod tests {
     fn a_clock_that_returns_to_an_earlier_error_is_compared_again() {
         let mut comparison = Comparison::default();
         comparison.settle(at(0, HOUR));
+        comparison.asked_at = Some(at(500, HOUR));
         comparison.handle_time(at(1000, 0), 0..=0);
+        assert!(comparison.must_wait(at(2000, HOUR)));
+        comparison.handle_answer(at(2000, HOUR));
         assert!(comparison.must_wait(at(2000, HOUR)));
     }
 
