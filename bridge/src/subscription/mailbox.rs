@@ -313,9 +313,14 @@ impl Mailbox {
         if contents.is_closed {
             return Some(0);
         }
+        let is_away = contents.is_away;
         let backlog = &mut contents.backlog;
         messages.for_each(|(place, bytes)| backlog.note(place.frame, bytes as u64, spans_max));
-        let dropped = backlog.drop_oldest(limits);
+        // A client that is back is reading the oldest messages, and would get what we count.
+        let dropped = match is_away {
+            true => backlog.drop_oldest(limits),
+            false => 0,
+        };
         contents.count_backlog();
         Some(dropped)
     }

@@ -239,3 +239,24 @@ fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
     mailbox.committed(at(7, 0), "firmware", 900_000);
     assert_eq!(mailbox.lock().standing, Standing::Behind { from: at(7, 0) });
 }
+
+#[test]
+fn a_full_backlog_loses_nothing_while_its_client_reads_it() {
+    let mailbox = Mailbox::new(1, Bytes::new(), roomy());
+    let limits = BacklogLimits {
+        messages_max: 2,
+        bytes_max: u64::MAX,
+    };
+    let dropped_for = |frame| {
+        mailbox
+            .note([(at(frame, 0), 1)].into_iter(), &limits)
+            .unwrap()
+    };
+    mailbox.restore(Backlog::default());
+    assert_eq!([10, 20, 30].map(dropped_for), [0, 0, 1]);
+    mailbox.attach();
+    assert_eq!(dropped_for(40), 0);
+    assert_eq!(mailbox.first_frame(), Some(20));
+    mailbox.leave(std::iter::empty(), 0, || 40);
+    assert_eq!(dropped_for(50), 2);
+}
