@@ -2,7 +2,7 @@
 //!
 //! The language is in `client`: `Door::open()`, `door.client("dev7")`, `client.publish(…)`.
 
-mod backpressure;
+pub(crate) mod backpressure;
 mod breaks;
 pub(crate) mod client;
 mod conformance;

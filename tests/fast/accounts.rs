@@ -192,7 +192,7 @@ fn a_client_is_told_what_it_may_not_do() {
 
     let mut client = gateway.connect(&old());
     client.send(&publish(4, "dev/press-8/a", b"1", 0, false, 0));
-    client.until_closed(Duration::from_secs(5)).unwrap();
+    client.until_closed(SOON).unwrap();
     for (topic, code) in [("dev/press-8/state", 5), ("dev/press-7/state", 0)] {
         let hello = old().will(topic, "gone", 1, true);
         assert_eq!(Client::connack_code(gateway.mqtt(), &hello), code);
@@ -201,7 +201,12 @@ fn a_client_is_told_what_it_may_not_do() {
 
 #[test]
 fn a_change_reaches_a_quiet_client_within_five_seconds() {
-    const SOON: Duration = Duration::from_secs(5);
+    let mut waited = Duration::ZERO;
+    let mut closed = |mut client: Client| {
+        let begun = std::time::Instant::now();
+        client.until_closed(SOON).unwrap();
+        waited += begun.elapsed();
+    };
     let gateway = closed_to_strangers();
     let password = add(&gateway, "press-7", "");
     let watcher_password = add(&gateway, "watcher", "");
@@ -212,17 +217,18 @@ fn a_change_reaches_a_quiet_client_within_five_seconds() {
         let hello = hello.will(&format!("state/{id}"), "gone", 1, false);
         gateway.connect(&hello)
     };
-    let mut client = connect("a", &password);
+    let client = connect("a", &password);
     let again = gateway.ask(&["user", "password", "press-7"]);
-    client.until_closed(SOON).unwrap();
+    closed(client);
     assert_eq!(watcher.receive().0, "state/a");
-    let mut client = connect("b", &self::password(&again));
+    let client = connect("b", &self::password(&again));
     gateway.ask(&["user", "set", "press-7", "--lock"]);
-    client.until_closed(SOON).unwrap();
+    closed(client);
     gateway.ask(&["user", "set", "press-7", "--unlock"]);
-    let mut client = connect("c", &self::password(&again));
+    let client = connect("c", &self::password(&again));
     gateway.ask(&["user", "remove", "press-7"]);
-    client.until_closed(SOON).unwrap();
+    closed(client);
+    assert!(waited.as_secs() < 3 * 5, "three changes took {waited:?}");
     // The will of a user that is locked or gone is worth nothing: this is the next message.
     watcher.publish_acked("state/watcher", b"here");
     assert_eq!(watcher.receive().0, "state/watcher");

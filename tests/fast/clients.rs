@@ -1,7 +1,5 @@
 //! Commands about MQTT clients: who is connected, what is kept for them, and sending them away.
 
-use std::time::Duration;
-
 use serde_json::Value;
 
 use test_support::gateway::Gateway;
@@ -31,11 +29,11 @@ fn people_see_who_is_connected_who_is_away_and_what_waits() {
     let hello = |password| Hello::v5("press-7").login("anna", password);
     let _ = Client::try_connect(gateway.mqtt(), &hello("wrong"));
     let refused = "client press-7 (user anna) from 127.0.0.1:";
-    gateway.wait_for_line(refused, Duration::from_secs(5));
+    gateway.wait_for_line(refused, SOON);
     let mut device = gateway.connect(&hello(&password));
     device.publish_acked("plant/temp", b"71.3");
     let waits = |items: &[Value]| items[0]["waiting"] == 1 && items[0]["state"] == "away";
-    let sessions = eventually("it waits for hmi", Duration::from_secs(5), || {
+    let sessions = eventually("it waits for hmi", SOON, || {
         Some(items(&gateway, "sessions")).filter(|items| waits(items))
     });
     assert_eq!(sessions[0]["client"], "hmi");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::gateway::Gateway;
 use test_support::load::{Insist, Load, Plan};
-use test_support::mqtt::{Hello, Packet};
+use test_support::mqtt::{Hello, Packet, SOON};
 use test_support::{proved, wait_until};
 
 #[test]
@@ -58,7 +58,7 @@ fn a_qos_0_message_is_live_at_once_and_in_the_log_later() {
         matches!(packet, Packet::Publish { qos: 0, .. }),
         "at the lower QoS: {packet:?}"
     );
-    wait_until("the record in the log", Duration::from_secs(5), || {
+    wait_until("the record in the log", SOON, || {
         let topics = gateway.ask(&["topic", "list"]);
         topics.contains("mqtt") && gateway.log("mqtt").len() == 1
     });
@@ -108,9 +108,7 @@ fn a_second_client_of_a_name_takes_over() {
     let gateway = Gateway::fresh();
     let mut old = gateway.connect(&Hello::v5("one"));
     let mut new = gateway.connect(&Hello::v3("one"));
-    let last = old
-        .until_closed(Duration::from_secs(5))
-        .expect("the old connection closes");
+    let last = old.until_closed(SOON).expect("the old connection closes");
     assert_eq!(last, [Packet::Disconnect { reason: 0x8e }]);
     assert!(new.is_alive());
 }
@@ -125,7 +123,7 @@ fn a_silent_client_is_dropped_after_its_keep_alive() {
     let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "will/#", 1);
     let mut silent = gateway.connect(&hello);
     silent
-        .until_closed(Duration::from_secs(4))
+        .until_closed(SOON)
         .expect("closed after 1.5 × keep-alive");
     assert_eq!(watcher.receive().0, "will/silent");
 }

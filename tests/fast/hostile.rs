@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, End, Hello, Packet, frame, publish, string, subscribe};
-use test_support::proved;
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, End, Hello, Packet, SOON, frame, publish, string, subscribe};
+use test_support::{assert_mean_below, proved};
 
 /// Reason codes of version 5 that the standard allows for a case.
 const MALFORMED: &[u8] = &[0x81, 0x82];
@@ -240,7 +240,7 @@ fn instead_of_connect() -> Vec<(&'static str, Vec<u8>)> {
 
 /// Fails unless the connection closes soon; gives what came before.
 fn closed(client: &mut Client, what: &str) -> Vec<Packet> {
-    let end = client.until_closed(Duration::from_secs(3));
+    let end = client.until_closed(SOON);
     end.unwrap_or_else(|_| panic!("{what}: the connection stays open"))
 }
 
@@ -259,7 +259,7 @@ fn each_broken_packet_closes_its_own_connection_only() {
             cases += 1;
             let mut client = gateway.connect(&Hello::in_version(version, "bad"));
             client.send(&bytes);
-            let last = client.until_closed(Duration::from_secs(3));
+            let last = client.until_closed(SOON);
             let fine = match (&last, version) {
                 (Ok(packets), 4) => packets.is_empty(),
                 (Ok(packets), _) => matches!(
@@ -287,7 +287,9 @@ fn each_broken_packet_closes_its_own_connection_only() {
 
 #[test]
 fn what_is_not_a_connect_is_closed() {
-    let mut gateway = Gateway::fresh();
+    // No connection is to be closed for its silence.
+    let setup = Setup::fresh().config("[mqtt]\nconnect_timeout_s = 300\n");
+    let mut gateway = setup.start();
     let mut witness = gateway.subscriber(&Hello::v3("witness"), "witness/#", 1);
     let cases = instead_of_connect();
     for (what, bytes) in &cases {
@@ -320,7 +322,7 @@ fn refused_connects_carry_the_right_code() {
     for (version, codes) in [(3, &[1, 0x84][..]), (6, &[1, 0x84])] {
         let mut client = Client::raw(gateway.mqtt());
         client.send(&Hello::in_version(version, "x").packet());
-        match client.next(Duration::from_secs(3)) {
+        match client.next(SOON) {
             Ok(Packet::Connack { code, .. }) => assert!(codes.contains(&code), "{code:#x}"),
             other => panic!("level {version}: {other:?}"),
         }
@@ -334,10 +336,14 @@ fn refused_connects_carry_the_right_code() {
 fn a_connect_that_never_ends_is_closed_in_time() {
     let gateway = Gateway::fresh();
     let packet = Hello::v3("slow").packet();
-    let mut slow = Client::raw(gateway.mqtt());
-    slow.send(&packet[..packet.len() - 1]);
-    slow.until_closed(Duration::from_secs(8))
-        .expect("closed after connect_timeout_s = 5");
+    assert_mean_below(Duration::from_secs(8), || {
+        let mut slow = Client::raw(gateway.mqtt());
+        let begun = std::time::Instant::now();
+        slow.send(&packet[..packet.len() - 1]);
+        slow.until_closed(SOON)
+            .expect("closed after connect_timeout_s = 5");
+        begun.elapsed()
+    });
 }
 
 #[test]

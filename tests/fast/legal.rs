@@ -1,10 +1,8 @@
 //! Input that is unusual and legal: accepted, byte for byte.
 
-use std::time::Duration;
-
 use crate::escaping::publish_with;
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Hello, Packet, frame, publish, string};
+use test_support::mqtt::{Hello, Packet, SOON, frame, publish, string};
 use test_support::proved;
 
 #[test]
@@ -96,7 +94,7 @@ fn unusual_packets_are_all_right() {
         .collect();
     client.send(&many);
     for id in 100..150 {
-        let next = client.next(Duration::from_secs(5));
+        let next = client.next(SOON);
         assert!(
             matches!(next, Ok(Packet::Puback { id: i, .. }) if i == id),
             "{id}: {next:?}"

@@ -35,11 +35,11 @@ fn a_packet_that_is_too_large_closes_with_its_reason() {
     let large = vec![b'x'; 20_000];
     let mut new = gateway.connect(&Hello::v5("new"));
     new.publish("a", &large, 1, false);
-    let last = new.until_closed(Duration::from_secs(5)).expect("closed");
+    let last = new.until_closed(SOON).expect("closed");
     assert_eq!(last, [Packet::Disconnect { reason: 0x95 }]);
     let mut old = gateway.connect(&Hello::v3("old"));
     old.publish("a", &large, 1, false);
-    let last = old.until_closed(Duration::from_secs(5)).expect("closed");
+    let last = old.until_closed(SOON).expect("closed");
     assert_eq!(last, [], "3.1.1 has no packet for it");
 }
 
@@ -52,11 +52,11 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
     let (fits, too_much) = ("a".repeat(1000), "b".repeat(100));
     assert_eq!(home.subscribe(&[(&fits, 1), (&too_much, 1)]), [1, 0x80]);
     home.publish("a", &[b'x'; 20_000], 1, false);
-    home.until_closed(Duration::from_secs(5)).expect("closed");
+    home.until_closed(SOON).expect("closed");
     for bytes in [&b"\x16\x03\x01\x02\0\x01"[..], b"GET / HTTP/1.1\r\n\r\n"] {
         let mut other = Client::raw(gateway.mqtt());
         other.send(bytes);
-        other.until_closed(Duration::from_secs(5)).expect("closed");
+        other.until_closed(SOON).expect("closed");
     }
     let twins: Vec<_> = (0..4)
         .map(|_| gateway.connect(&Hello::v3("twin")))
@@ -70,7 +70,7 @@ fn what_a_setting_refuses_is_named_with_client_and_key() {
         "this is HTTP",
         "client id twin is used by two devices",
     ] {
-        gateway.wait_for_line(words, Duration::from_secs(5));
+        gateway.wait_for_line(words, SOON);
     }
     let devices = &gateway.status()["devices"];
     let limits = serde_json::json!([
@@ -135,7 +135,7 @@ fn more_than_the_receive_maximum_at_qos_2_is_a_protocol_error() {
         Some(&Packet::Disconnect { reason: 0x93 }),
         "{last:?}"
     );
-    gateway.wait_for_line("mqtt.in_flight_max", Duration::from_secs(5));
+    gateway.wait_for_line("mqtt.in_flight_max", SOON);
 }
 
 #[test]
@@ -190,9 +190,7 @@ fn a_full_store_refuses_and_serves_on() {
     let mut old = gateway.connect(&Hello::v3("old"));
     old.publish("fill", b"held", 1, false);
     assert!(old.is_alive(), "3.1.1 is held, its pings are answered");
-    let last = old
-        .until_closed(Duration::from_secs(6))
-        .expect("closed after hold_s_max");
+    let last = old.until_closed(SOON).expect("closed after hold_s_max");
     assert_eq!(last, [], "and never acknowledged");
     let log = gateway.log("mqtt");
     assert_eq!(
@@ -230,7 +228,7 @@ fn a_full_store_that_drops_the_oldest_is_well() {
         let verdict = gateway.status()["verdict"].clone();
         assert_eq!(verdict["degree"], "ok", "round {round}: {verdict}");
     }
-    wait_until("it says so", Duration::from_secs(5), || {
+    wait_until("it says so", SOON, || {
         let text = gateway.status()["verdict"]["text"].to_string();
         text.contains("The log is full: the oldest message is")
     });
@@ -302,7 +300,7 @@ fn a_small_store_that_drops_the_oldest_refuses_nobody() {
 
 fn accepted(device: &mut Client) -> bool {
     let id = device.publish("fill", b"again", 1, false);
-    let reason = device.reason_of(id, Duration::from_secs(5));
+    let reason = device.reason_of(id, SOON);
     assert_ne!(reason, Err(End::Closed));
     matches!(reason, Ok(0 | 0x10))
 }

@@ -10,7 +10,7 @@ use edge_log::{SledDisk, Store, StoreConfig};
 
 use test_support::gateway::{Gateway, Setup, command_on, program, serve_once};
 use test_support::load::{Insist, Load, Plan};
-use test_support::mqtt::Hello;
+use test_support::mqtt::{Hello, SOON};
 use test_support::{
     assert_contains, assert_contains_all, eventually, proved, reserved_address, scratch,
 };
@@ -68,9 +68,13 @@ fn sigterm_under_load_ends_in_order_within_five_seconds() {
     let gateway = Gateway::start(dir.path());
     let load = Load::start(gateway.mqtt(), Plan::default());
     load.wait_for(200, Duration::from_secs(20));
-    let (status, took) = gateway.stop();
+    let begun = Instant::now();
+    gateway.signal(rustix::process::Signal::TERM);
+    // After five seconds the gateway ends at once, without this line.
+    gateway.wait_for_line(": stopped", SOON);
+    let status = gateway.wait();
+    let took = begun.elapsed();
     assert_eq!(status.code(), Some(0), "{status:?}");
-    assert!(took < Duration::from_secs(5), "it took {took:?}");
     let report = load.stop();
     let gateway = Gateway::start(dir.path());
     let log = gateway.log("mqtt");
@@ -211,7 +215,7 @@ fn an_older_program_says_what_to_install_and_leaves_the_log_alone() {
     ];
     assert_contains_all(&said, &parts);
     let logged = format!("storage.readonly: {checkpoint}");
-    gateway.wait_for_line(&logged, Duration::from_secs(5));
+    gateway.wait_for_line(&logged, SOON);
     let (code, ready) = gateway.get("/ready");
     assert_eq!((code, ready.trim()), (503, checkpoint));
     let status = gateway.run(&["status"]);

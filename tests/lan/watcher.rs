@@ -14,8 +14,9 @@ use serde_json::Value;
 
 use test_support::gateway::command_on;
 
-/// A gateway notices within this time that it is alone: a second of silence, and a busy machine.
-const NOTICED: Duration = Duration::from_secs(3);
+/// A gateway notices within so many answers that it is alone. They are a second apart or more, and
+/// it needs a second of silence.
+const ANSWERS_TO_NOTICE: u32 = 3;
 
 /// Gateways whose new messages are on their disk only, and since when.
 pub type Alone = Arc<Mutex<BTreeMap<u8, Instant>>>;
@@ -44,16 +45,21 @@ impl Watcher {
         let (alone, ends) = (alone.clone(), is_over.clone());
         let thread = std::thread::spawn(move || {
             let mut findings = Findings::default();
+            let mut answers = BTreeMap::<(u8, Instant), u32>::new();
             while !ends.load(Ordering::SeqCst) {
                 for (place, folder) in &folders {
                     let before = alone.lock().unwrap().get(place).copied();
-                    let alone_for = before.map(|since| since.elapsed());
                     let out = command_on(folder, &["status", "--json"]);
                     let after = alone.lock().unwrap().get(place).copied();
                     let Ok(status) = serde_json::from_slice::<Value>(&out.stdout) else {
                         continue;
                     };
-                    findings.judge(*place, &status, alone_for.filter(|_| after == before));
+                    let alone_for = before.filter(|_| after == before).map_or(0, |since| {
+                        let count = answers.entry((*place, since)).or_default();
+                        *count += 1;
+                        *count
+                    });
+                    findings.judge(*place, &status, alone_for);
                 }
                 std::thread::sleep(Duration::from_secs(1));
             }
@@ -70,21 +76,21 @@ impl Watcher {
 }
 
 impl Findings {
-    /// `alone_for`: it had been alone for so long, and was so all the time while it was asked.
-    fn judge(&mut self, place: u8, status: &Value, alone_for: Option<Duration>) {
+    /// `alone_for`: it has given so many answers since it is alone, this one included.
+    fn judge(&mut self, place: u8, status: &Value, alone_for: u32) {
         let Some(degree) = status["verdict"]["degree"].as_str() else {
             return;
         };
         let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
         let voters = members.iter().filter(|one| one["votes"] == true).count();
         let says_alone = members.len() > 1 && voters == 1;
-        let is_alone = alone_for.is_some_and(|time| time > NOTICED);
+        let is_alone = alone_for > ANSWERS_TO_NOTICE;
         self.asked += 1;
         self.ok += u64::from(degree == "ok");
         self.alone += u64::from(is_alone);
         if degree == "ok" && (says_alone || is_alone) {
             self.wrong.push(format!(
-                "gw{place} was ok with one copy, alone for {alone_for:?}: {status}"
+                "gw{place} was ok with one copy, alone for {alone_for} answers: {status}"
             ));
         }
     }

@@ -8,7 +8,7 @@ use crate::lost_nothing;
 use crate::small_disk::SmallDisk;
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::{Client, Hello};
-use test_support::{assert_contains_all, proved, reserved_address, wait_until};
+use test_support::{assert_contains_all, assert_mean_below, proved, reserved_address, wait_until};
 
 /// As a service of a machine whose only card it is: no runtime folder, and `/tmp` on the card.
 fn setup(dir: &Path) -> Setup {
@@ -71,15 +71,15 @@ fn a_read_only_card_is_served_and_written_on_when_it_can_be() {
     disk.mount_again();
     disk.remount("ro");
     // The newest records are shown once it is sure that they are on the card.
-    let mut gateway = start(&dir);
-    serves(&gateway, 199);
-    assert!(gateway.is_running());
-    let (status, took) = gateway.stop();
-    assert_eq!(status.code(), Some(0));
-    assert!(
-        took < Duration::from_secs(2),
-        "a stop waits for no write: {took:?}"
-    );
+    // A stop waits for no write.
+    assert_mean_below(Duration::from_secs(2), || {
+        let mut gateway = start(&dir);
+        serves(&gateway, 199);
+        assert!(gateway.is_running());
+        let (status, took) = gateway.stop();
+        assert_eq!(status.code(), Some(0));
+        took
+    });
 
     let gateway = start(&dir);
     serves(&gateway, 199);

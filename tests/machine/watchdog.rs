@@ -31,20 +31,18 @@ fn a_hanging_thread_is_not_hidden_from_the_watchdog() {
         let pings = heard.iter().filter(|(_, word)| word == "WATCHDOG=1");
         pings.map(|(at, _)| *at).collect()
     };
-    let longest_silence = || {
+    let longest_silence = |from: usize| {
         let pings = pings();
-        pings.windows(2).map(|two| two[1] - two[0]).max()
+        pings[from..].windows(2).map(|two| two[1] - two[0]).max()
     };
-    wait_until("three pings", Duration::from_secs(10), || {
-        pings().len() >= 3
-    });
-    let before = longest_silence();
-    assert!(before < Some(HANGS), "{before:?}");
+    wait_until("four pings", 3 * HANGS, || pings().len() >= 4);
+    let before = longest_silence(0);
+    let last = pings().len() - 1;
 
     let mut device = gateway.connect(&Hello::v3("device"));
     (0..60).for_each(|_| drop(device.publish_acked("a", b"1")));
     let silence = eventually("the next ping", Duration::from_secs(10), || {
-        longest_silence().filter(|silence| *silence >= HANGS)
+        longest_silence(last).filter(|silence| *silence >= HANGS)
     });
     assert!(gateway.stop().0.success());
     wait_until("STOPPING=1 is the last", Duration::from_secs(10), || {

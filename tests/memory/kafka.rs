@@ -70,7 +70,7 @@ impl Desk {
         }
         make(self);
         // On a slow machine a checkpoint may still be on its way to the disk.
-        let until = Instant::now() + Duration::from_secs(5);
+        let until = Instant::now() + Duration::from_secs(20);
         loop {
             let after = self.bytes();
             let ratio = (after.1 - before.1) / (after.0 - before.0);

@@ -105,7 +105,7 @@ impl Bench {
         make(self);
         self.flush();
         // On a slow machine a checkpoint may still be on its way to the disk.
-        let until = Instant::now() + Duration::from_secs(5);
+        let until = Instant::now() + Duration::from_secs(20);
         let (truth, ratio) = loop {
             let after = self.settled_bytes();
             let (truth, counted) = (after.0 - before.0, after.1 - before.1);

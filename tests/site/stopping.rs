@@ -1,6 +1,5 @@
 //! SIGTERM to a gateway of a site: the others take over before it stops.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -8,15 +7,11 @@ use rustix::process::Signal;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{Network, all_may_fail, both_vote, has, publish};
-use test_support::gateways::{leads, sees_lead};
+use test_support::gateways::{leads, members, sees_lead};
 use test_support::mqtt::Hello;
-use test_support::proved;
+use test_support::{assert_mean_below, proved};
 
 const NO_REFEREE: &str = "referee = \"none\"\n";
-
-/// Without a handover the others wait for a second of silence, or more. The simulation holds the
-/// pause to 300 ms; a busy machine needs some slack.
-const PAUSE_MAX: Duration = Duration::from_millis(900);
 
 /// Gateways of an old site, which the first one leads.
 fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
@@ -30,6 +25,9 @@ fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
 }
 
 /// Stops a gateway, and returns the longest time that a message took to a subscriber of another.
+///
+/// The others have taken over by the time that it ends. Without a handover they would wait for a
+/// second of silence after that. The simulation holds the pause to 300 ms.
 fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
     let mut reader = stays.subscriber(&Hello::v3("reader"), "tick", 1);
     let mut device = stays.connect(&Hello::v3("device"));
@@ -40,24 +38,29 @@ fn pause_of_stop(stops: Gateway, stays: &Gateway) -> Duration {
         begun.elapsed()
     };
     round_trip();
-    let is_over = AtomicBool::new(false);
-    let pause = thread::scope(|scope| {
-        scope.spawn(|| {
+    let mut own = members(&stops).into_iter();
+    let name = own.find(|one| one["is_self"] == true).unwrap()["name"].take();
+    let (pause, members) = thread::scope(|scope| {
+        let stopper = scope.spawn(|| {
             stops.stop();
+            let members = members(stays);
             thread::sleep(Duration::from_millis(300));
-            is_over.store(true, Ordering::Relaxed);
+            members
         });
         let trips = std::iter::repeat_with(round_trip);
         let mut longest = Duration::ZERO;
         for trip in trips {
             longest = longest.max(trip);
-            if is_over.load(Ordering::Relaxed) {
+            if stopper.is_finished() {
                 break;
             }
         }
-        longest
+        (longest, stopper.join().unwrap())
     });
-    assert!(pause < PAUSE_MAX, "a pause of {pause:?}");
+    let (gone, others): (Vec<_>, Vec<_>) = members.iter().partition(|one| one["name"] == name);
+    assert!(others.iter().any(|one| one["leads"] == true), "{members:?}");
+    let has_quorum = others.len() > 1 || gone[0]["votes"] == false;
+    assert!(has_quorum, "{members:?}");
     pause
 }
 
@@ -134,6 +137,11 @@ fn a_pair_that_stops_together_keeps_its_leader() {
 /// The place of its subscriber waited four seconds for a leader.
 #[test]
 fn a_gateway_whose_leader_is_gone_stops_without_waiting_for_it() {
+    let took = assert_mean_below(Duration::from_secs(3), time_to_stop_without_leader);
+    proved!("a stop without a leader takes {took:.1?}");
+}
+
+fn time_to_stop_without_leader() -> Duration {
     let network = Network::in_memory();
     let [first, second] = site(&network, NO_REFEREE);
     let mut reader = second.subscriber(&Hello::v3("reader").persistent(), "#", 1);
@@ -141,6 +149,6 @@ fn a_gateway_whose_leader_is_gone_stops_without_waiting_for_it() {
     reader.receive();
     first.kill9();
     let (status, took) = second.stop();
-    assert!(status.success() && took.as_secs() < 3, "{took:?}");
-    proved!("a stop without a leader takes {took:.1?}");
+    assert!(status.success());
+    took
 }

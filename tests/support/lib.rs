@@ -116,8 +116,28 @@ pub fn reserved_address() -> SocketAddr {
     address.try_into().unwrap()
 }
 
+/// The shortest time limit that a test may set. A busy machine can stall a process for seconds.
+pub const TIME_LIMIT_MIN: Duration = Duration::from_secs(10);
+
+/// Fails if the times that `round` returns reach `limit` on average, and returns their mean.
+///
+/// It is for a wait that leaves no other trace. There are so many rounds that they may take
+/// [`TIME_LIMIT_MIN`] together, so one stall passes, and a wait in each round does not.
+#[track_caller]
+pub fn assert_mean_below(limit: Duration, round: impl FnMut() -> Duration) -> Duration {
+    let rounds = TIME_LIMIT_MIN.div_duration_f64(limit).ceil() as u32;
+    let times: Vec<_> = std::iter::repeat_with(round)
+        .take(rounds as usize)
+        .collect();
+    let mean = times.iter().sum::<Duration>() / rounds;
+    assert!(mean < limit, "the mean is not below {limit:?}: {times:?}");
+    mean
+}
+
 /// Waits until `done` gives a value; fails with `what` after `time`.
+#[track_caller]
 pub fn eventually<T>(what: &str, time: Duration, mut done: impl FnMut() -> Option<T>) -> T {
+    assert!(time >= TIME_LIMIT_MIN, "{time:?} is too short for: {what}");
     let until = Instant::now() + time;
     loop {
         if let Some(value) = done() {
@@ -129,6 +149,7 @@ pub fn eventually<T>(what: &str, time: Duration, mut done: impl FnMut() -> Optio
 }
 
 /// Waits until `is_done` holds; fails with `what` after `time`.
+#[track_caller]
 pub fn wait_until(what: &str, time: Duration, mut is_done: impl FnMut() -> bool) {
     eventually(what, time, || is_done().then_some(()));
 }

@@ -12,6 +12,10 @@ use bytes::Bytes;
 use smol::future::FutureExt;
 use smol::io::{AsyncRead, AsyncWrite};
 
+use test_support::assert_mean_below;
+
+use crate::tests::backpressure::soon;
+
 use super::Connection;
 use crate::codec::packet::{
     Connect, ConnectProperties, Publish, PublishProperties, QoS, Version, Will,
@@ -99,16 +103,12 @@ fn with_will(id: &'static str) -> Connect {
     }
 }
 
-fn soon(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(5), "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 #[test]
 fn a_task_that_panics_leaves_nothing_behind_but_its_will() {
+    assert_mean_below(Duration::from_secs(3), time_to_clean_up_after_a_panic);
+}
+
+fn time_to_clean_up_after_a_panic() -> Duration {
     let door = Door::open();
     let mut watcher = door.subscriber("watcher", "state", 1);
     smol::block_on(door.bridge.publish("else", "x".into(), Vec::new(), true)).unwrap();
@@ -137,10 +137,7 @@ fn a_task_that_panics_leaves_nothing_behind_but_its_will() {
         hub.retained.index().find(b"kept", Moment::MAX) == Some(Source::Logged(1))
     });
     door.client("dev7").expect_alive();
-    assert!(
-        begun.elapsed() < Duration::from_secs(3),
-        "it was waited for"
-    );
+    begun.elapsed()
 }
 
 /// A slice of what was read would keep all of it in memory, for a few bytes of it.

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use edge_site::{LossCause, Record, Refused, SiteConfig};
+use test_support::assert_mean_below;
+use test_support::mqtt::SOON;
 
 use super::client::{Client, Door, connect, frame, publish, text};
 use crate::retained::{Moment, Source};
@@ -20,27 +22,33 @@ fn narrow_door(relaxed_ms: u64) -> Door {
 /// The ping lies behind a publish that has to wait, and was received with it.
 #[test]
 fn a_ping_that_came_with_a_publish_that_waits_is_answered() {
-    let door = narrow_door(3000);
-    let mut client = door.client("dev7");
-    client.publish("a", "the topic is there");
-    // One relaxed append has all the room until it is committed.
-    let mut other = door.client("other");
-    other.throw(0x30, "b", "x");
-    other.expect_alive();
-    let begun = Instant::now();
-    let mut bytes = publish(4, 0x32, "a", 7, &[b'x'; 600_000]);
-    bytes.extend([0xc0, 0]);
-    client.send(&bytes);
-    client.expect(&[0xd0, 0]);
-    let waited = begun.elapsed();
-    assert!(waited < Duration::from_secs(1), "answered after {waited:?}");
-    client.expect(&[0x40, 2, 0, 7]);
+    let ping_behind_publish = |door: &Door| {
+        let mut client = door.client("dev7");
+        client.publish("a", "the topic is there");
+        // One relaxed append has all the room until it is committed.
+        let mut other = door.client("other");
+        other.throw(0x30, "b", "x");
+        other.expect_alive();
+        let mut bytes = publish(4, 0x32, "a", 7, &[b'x'; 600_000]);
+        bytes.extend([0xc0, 0]);
+        client.send(&bytes);
+        client.expect(&[0xd0, 0]);
+        client
+    };
+    let door = narrow_door(60_000);
+    let _waiting = ping_behind_publish(&door);
+    assert_eq!(door.records("mqtt").len(), 1, "there is no room yet");
+    ping_behind_publish(&narrow_door(3000)).expect(&[0x40, 2, 0, 7]);
 }
 
 /// Publishes that wait for room are not in the site's queue yet: the connection holds them.
 #[test]
 fn who_holds_the_most_of_what_waits_for_room_is_closed_and_lets_go_at_once() {
-    let door = narrow_door(4000);
+    assert_mean_below(Duration::from_secs(1), time_to_close_the_greediest);
+}
+
+fn time_to_close_the_greediest() -> Duration {
+    let door = narrow_door(60_000);
     let doors = door.site.memory().doors().clone();
     let mut talker = door.client("talker");
     talker.publish("a", "the topic is there");
@@ -56,11 +64,8 @@ fn who_holds_the_most_of_what_waits_for_room_is_closed_and_lets_go_at_once() {
     talker.send(&publish(4, 0x32, "a", 8, &[b'x'; 50_000])[..40_000]);
     greedy.expect(&[0xe0, 2, 0x97, 0]);
     assert!(doors.bytes() < 97 * percent + 50_000, "it kept something");
-    assert!(
-        begun.elapsed() < Duration::from_secs(1),
-        "it was waited for"
-    );
     doors.sub(97 * percent);
+    begun.elapsed()
 }
 
 /// Ten aliases of 65,535 bytes are within what is announced.
@@ -111,14 +116,7 @@ fn a_will_that_finds_no_room_in_time_is_counted_as_lost() {
     drop(client);
     soon("it is counted", || door.bridge.stats().shed == 1);
     let ledger = || smol::block_on(door.site.status()).ledger;
-    let begun = Instant::now();
-    while ledger().is_empty() {
-        assert!(
-            begun.elapsed() < Duration::from_secs(8),
-            "not in the ledger"
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    soon("it is in the ledger", || !ledger().is_empty());
     assert_eq!(ledger()[0].cause, LossCause::QueueLimit);
     soon("its client is gone", || door.bridge.stats().connected == 1);
     assert_eq!(door.records("mqtt").len(), 2);
@@ -185,10 +183,7 @@ fn a_large_retained_publish_without_its_retained_record_is_not_acknowledged() {
     soon("the others were taken", || large() == 2);
 }
 
-pub(super) fn soon(what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(10), "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+#[track_caller]
+pub(crate) fn soon(what: &str, is_so: impl Fn() -> bool) {
+    test_support::wait_until(what, SOON, is_so);
 }

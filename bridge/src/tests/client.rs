@@ -132,9 +132,7 @@ impl Door {
 
     pub(crate) fn socket(&self) -> Client {
         let stream = TcpStream::connect(self.address()).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(5)))
-            .unwrap();
+        stream.set_read_timeout(Some(mqtt::SOON)).unwrap();
         stream.set_nodelay(true).unwrap();
         Client {
             stream,
@@ -242,9 +240,7 @@ impl Client {
         let mut byte = [0];
         let read = self.stream.read(&mut byte);
         assert!(read.is_err(), "{read:?} {byte:02x?} instead of silence");
-        self.stream
-            .set_read_timeout(Some(Duration::from_secs(5)))
-            .unwrap();
+        self.stream.set_read_timeout(Some(mqtt::SOON)).unwrap();
     }
 
     /// Still there: answers a ping.

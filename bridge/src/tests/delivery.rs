@@ -26,17 +26,16 @@ fn a_subscriber_gets_what_matches_at_the_lower_quality() {
 
 #[test]
 fn qos_0_comes_at_once_and_not_again_when_it_is_committed() {
-    let door = Door::open();
+    // By the log it would come later than a client waits here.
+    let site_config = edge_site::SiteConfig {
+        commit_interval_ms_relaxed: 60_000,
+        ..Default::default()
+    };
+    let door = Door::on_site(tempfile::tempdir().unwrap(), site_config, Door::config());
     let mut light = door.subscriber("light", "switch", 1);
     let mut switch = door.client("switch");
-    let begun = Instant::now();
     switch.throw(0x30, "switch", "on");
     assert_eq!(light.message().2, "on");
-    assert!(
-        begun.elapsed() < Duration::from_millis(500),
-        "{:?}",
-        begun.elapsed()
-    );
     // Something urgent brings the relaxed record along.
     switch.publish("else", "1");
     assert_eq!(door.records("mqtt").len(), 2);

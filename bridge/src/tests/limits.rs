@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use door::Anonymous;
 
+use test_support::assert_mean_below;
+
 use super::backpressure::soon;
 use super::client::{
     Client, Door, connect, connect_v4, connect_v5, publish, route, subscribe, text,
@@ -76,6 +78,10 @@ fn one_address_cannot_connect_as_often_as_it_likes() {
 /// Each waits longer than the one before, and they would be as many as an attacker likes.
 #[test]
 fn clients_that_wait_for_their_refusal_are_few_too() {
+    assert_mean_below(Duration::from_secs(2), time_to_refuse_the_evicted);
+}
+
+fn time_to_refuse_the_evicted() -> Duration {
     let door = Door::with(|config| {
         config.mqtt.pre_auth_max = 3;
         config.mqtt.listener[0].allow_anonymous = Anonymous::No;
@@ -89,7 +95,7 @@ fn clients_that_wait_for_their_refusal_are_few_too() {
     for mut evicted in refused.into_iter().take(5) {
         evicted.expect(&[0x20, 2, 0, 5]);
     }
-    assert!(begun.elapsed().as_secs() < 2, "{:?}", begun.elapsed());
+    begun.elapsed()
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use edge_log::sim::MemDisk;
 use edge_site::{Site, SiteConfig};
+use test_support::assert_mean_below;
 
 use super::backpressure::soon;
 use super::client::{Client, Door, connect, payloads, publish, text};
@@ -65,11 +66,13 @@ fn without_subscribers_nothing_is_held_for_long() {
         publish(4, 0x32, "light", 2, b"on"),
         publish(4, 0x30, "light", 0, b"off"),
     ];
-    let begun = Instant::now();
-    switch.send(&both.concat());
-    assert_eq!(switch.packet()[0], 0x40);
-    soon("it went", || !door.bridge.hub.sequencer.is_holding());
-    assert!(begun.elapsed() < Duration::from_millis(900));
+    assert_mean_below(Duration::from_millis(900), || {
+        let begun = Instant::now();
+        switch.send(&both.concat());
+        assert_eq!(switch.packet()[0], 0x40);
+        soon("it went", || !door.bridge.hub.sequencer.is_holding());
+        begun.elapsed()
+    });
 }
 
 /// In up to 40 of 100 tries: acknowledgements leave while live delivery still has much to do.
@@ -143,14 +146,16 @@ fn a_device_that_comes_back_under_another_name_is_online() {
 
 #[test]
 fn behind_a_message_that_is_not_stored_within_a_second_qos_0_does_not_wait_any_longer() {
-    // A commit waits for two seconds.
+    // A commit waits until it is large enough.
     let site_config = SiteConfig {
         wear_gb_per_day: 0.000_001,
-        commit_interval_ms_max: 2000,
+        commit_interval_ms_max: 60_000,
+        commit_interval_ms_relaxed: 60_000,
+        commit_bytes_max: 100_000,
         ..SiteConfig::default()
     };
     let door = Door::on_site(tempfile::tempdir().unwrap(), site_config, Door::config());
-    let [_, mut watcher] = watchers(&door, "#");
+    let [_, mut watcher] = watchers(&door, "+");
     let mut switch = door.client("switch");
     let begun = Instant::now();
     let all = [
@@ -161,17 +166,15 @@ fn behind_a_message_that_is_not_stored_within_a_second_qos_0_does_not_wait_any_l
     switch.send(&all.concat());
     // Nothing of its topic is under way.
     assert_eq!(watcher.message().2, "open");
-    assert!(begun.elapsed() < Duration::from_millis(500));
     assert_eq!(watcher.message().2, "off");
     let waited = begun.elapsed();
-    assert!(
-        (1000..1900).contains(&waited.as_millis()),
-        "waited {waited:?}"
-    );
-    thread::sleep(Duration::from_millis(20));
+    assert!(waited.as_millis() >= 1000, "waited {waited:?}");
+    soon("it went", || !door.bridge.hub.sequencer.is_holding());
+    // If the first of these waited again, the second would pass it.
     switch.throw(0x30, "light", "still off");
-    assert_eq!(watcher.message().2, "still off");
-    assert!(begun.elapsed() < Duration::from_millis(1900));
+    switch.throw(0x30, "door", "closed");
+    assert_eq!(payloads(&mut watcher), ["still off", "closed"]);
+    switch.throw(0x32, "camera/1", &"x".repeat(200_000));
     assert_eq!(watcher.message().2, "on");
     watcher.expect_silence(100);
 }
@@ -181,7 +184,9 @@ fn behind_a_message_that_is_not_stored_within_a_second_qos_0_does_not_wait_any_l
 fn who_subscribes_during_a_stall_gets_the_retained_message_that_did_not_wait() {
     let site_config = SiteConfig {
         wear_gb_per_day: 0.000_001,
-        commit_interval_ms_max: 2000,
+        commit_interval_ms_max: 60_000,
+        commit_interval_ms_relaxed: 60_000,
+        commit_bytes_max: 100_000,
         ..SiteConfig::default()
     };
     let door = Door::on_site(tempfile::tempdir().unwrap(), site_config, Door::config());
@@ -197,6 +202,8 @@ fn who_subscribes_during_a_stall_gets_the_retained_message_that_did_not_wait() {
     assert_eq!(watcher.message().2, "off");
     let mut late = door.subscriber("late", "light", 1);
     assert_eq!(late.message(), (1, "light".to_owned(), "off".to_owned()));
+    // This is large enough for a commit, and ends the stall.
+    switch.throw(0x32, "camera", &"x".repeat(200_000));
     assert_eq!(payloads(&mut early), ["off", "on"]);
     assert_eq!(watcher.message().2, "on");
     let mut last = door.subscriber("last", "light", 1);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use edge_site::{Compression, SiteConfig, StoreConfig};
+use test_support::assert_mean_below;
 
 use super::client::{Client, Door, frame, publish, route, text};
 
@@ -163,10 +164,16 @@ fn a_topic_that_is_set_again_and_again_takes_nothing_of_others() {
     assert_eq!(door.records("mqtt").len(), 25);
     assert_eq!(smol::block_on(door.site.status()).ledger, []);
     assert!(door.records("_retained").len() < 300);
-    let folder = door.close();
-    let begun = std::time::Instant::now();
-    let door = Door::on_site(folder, site_config, Door::config());
-    assert!(begun.elapsed().as_secs() < 2, "{:?}", begun.elapsed());
+    let mut folder = Some(door.close());
+    let open = |folder| Door::on_site(folder, site_config.clone(), Door::config());
+    assert_mean_below(std::time::Duration::from_secs(2), || {
+        let begun = std::time::Instant::now();
+        let door = open(folder.take().unwrap());
+        let took = begun.elapsed();
+        folder = Some(door.close());
+        took
+    });
+    let door = open(folder.unwrap());
     let mut client = door.subscriber("late", "#", 1);
     let topics: BTreeSet<String> = (0..26).map(|_| client.message().1).collect();
     assert_eq!(topics.len(), 26);

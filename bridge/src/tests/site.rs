@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use edge_site::SiteConfig;
+use test_support::assert_mean_below;
 use test_support::site::{Gateways, PATIENCE};
 
 use super::client::{Client, Door, connect, payloads, publish, text};
@@ -243,17 +244,15 @@ fn qos_0_is_at_once_with_subscribers_of_all_gateways_and_in_its_place() {
     let mut switch = a.client("switch");
     switch.publish("light", "the topic is there");
     assert_eq!(lamp.message().2, "the topic is there");
-    let begun = Instant::now();
-    for round in 0..10 {
-        switch.throw(0x30, "light", &round.to_string());
-        assert_eq!(lamp.message().2, round.to_string());
-    }
+    let mut payload = (0..).map(|round| format!("{round}"));
     // By the log each would take a second.
-    assert!(
-        begun.elapsed() < Duration::from_secs(2),
-        "{:?}",
+    assert_mean_below(Duration::from_millis(200), || {
+        let payload = payload.next().unwrap();
+        let begun = Instant::now();
+        switch.throw(0x30, "light", &payload);
+        assert_eq!(lamp.message().2, payload);
         begun.elapsed()
-    );
+    });
     for round in 100..120 {
         let both = [
             publish(4, 0x32, "light", round, b"on"),

@@ -1,6 +1,9 @@
 //! Wills: sent when a client vanishes, not when it says good-bye, before its successor speaks.
 
+use std::time::Duration;
+
 use edge_site::SiteConfig;
+use test_support::assert_mean_below;
 
 use super::client::{Client, Door, connect, frame, text};
 
@@ -74,6 +77,10 @@ fn a_successor_takes_over_and_the_will_comes_first() {
 /// Each would have waited for the one before it, with its socket, for seconds.
 #[test]
 fn of_many_connections_with_one_id_only_the_newest_waits() {
+    assert_mean_below(Duration::from_secs(2), time_to_welcome_the_newest);
+}
+
+fn time_to_welcome_the_newest() -> Duration {
     let door = Door::open();
     let mut watcher = watcher(&door);
     // It does not close its side, so its end takes a moment.
@@ -85,12 +92,13 @@ fn of_many_connections_with_one_id_only_the_newest_waits() {
         .iter_mut()
         .filter_map(|client| client.try_packet().map(|_| client))
         .collect();
-    assert!(begun.elapsed().as_millis() < 2000, "{:?}", begun.elapsed());
+    let took = begun.elapsed();
     assert_eq!(welcome.len(), 1, "who gave way hears nothing");
     welcome[0].publish("state", "back");
     assert_eq!(watcher.message().2, "gone");
     assert_eq!(watcher.message().2, "back");
     assert_eq!(door.bridge.stats().connected, 2);
+    took
 }
 
 /// On a card that was read-only nobody heard of it; a publish would have been delivered.
@@ -130,16 +138,18 @@ fn a_silent_client_is_closed_after_one_and_a_half_keep_alives() {
     let door = super::order::quick_door(1);
     let mut watcher = watcher(&door);
     let payload = [text(b"dev7"), text(b"state"), text(b"gone")].concat();
-    // The keep-alive begins at some moment between these two.
-    let asked = std::time::Instant::now();
-    let mut client = door.socket_with(&connect(4, 0x0e, 1, &payload));
-    client.expect(&[0x20, 2, 0, 0]);
-    let welcomed = std::time::Instant::now();
-    client.expect_closed();
-    let [most_ms, least_ms] = [asked, welcomed].map(|since| since.elapsed().as_millis());
-    assert!(most_ms >= 1400, "{most_ms} ms");
-    assert!(least_ms < 2500, "{least_ms} ms");
-    assert_eq!(watcher.message().2, "gone");
+    assert_mean_below(Duration::from_millis(2500), || {
+        // The keep-alive begins at some moment between these two.
+        let asked = std::time::Instant::now();
+        let mut client = door.socket_with(&connect(4, 0x0e, 1, &payload));
+        client.expect(&[0x20, 2, 0, 0]);
+        let welcomed = std::time::Instant::now();
+        client.expect_closed();
+        let [most, least] = [asked, welcomed].map(|since| since.elapsed());
+        assert!(most.as_millis() >= 1400, "{most:?}");
+        assert_eq!(watcher.message().2, "gone");
+        least
+    });
 }
 
 #[test]

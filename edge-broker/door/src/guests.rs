@@ -165,16 +165,12 @@ mod tests {
     #[test]
     fn one_more_waits_for_a_seat_and_silent_ones_lose_theirs() {
         let guests = Guests::default();
-        let seats = [guests.enter(2), guests.enter(2)];
-        let begun = Instant::now();
-        let served = async {
-            smol::Timer::after(PATIENCE / 50).await;
-            let [first, second] = seats;
-            drop(first);
-            second
-        };
-        let (second, ()) = smol::block_on(smol::future::zip(served, guests.room(2)));
-        assert!(begun.elapsed() < PATIENCE, "{:?}", begun.elapsed());
+        let [first, second] = [guests.enter(2), guests.enter(2)];
+        let mut room = std::pin::pin!(guests.room(2));
+        let mut has_room = || smol::block_on(smol::future::poll_once(&mut room)).is_some();
+        assert!(!has_room());
+        drop(first);
+        assert!(has_room());
         let third = guests.enter(2);
         third.is_heard();
         smol::block_on(guests.room(2));

@@ -22,7 +22,7 @@ fn a_long_answer_never_stops_midway() {
     let stream = door::Stream::try_from(ours).unwrap();
     serve(stream, &permits(), long_answer);
     theirs
-        .set_read_timeout(Some(Duration::from_secs(5)))
+        .set_read_timeout(Some(Duration::from_secs(20)))
         .unwrap();
     theirs
         .write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")

@@ -94,6 +94,12 @@ impl Slow {
         Ok(is_right.await)
     }
 
+    /// Keeps every slow check from beginning, for as long as the result lives.
+    #[cfg(test)]
+    pub(super) fn occupy(&self) -> impl Drop {
+        self.turn.acquire_arc_blocking()
+    }
+
     /// Gives an address its try back.
     pub(super) fn was_no_guess(&self, address: Option<IpAddr>) {
         if let Some(address) = address {

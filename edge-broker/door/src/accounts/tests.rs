@@ -216,15 +216,20 @@ fn no_pattern_grants_anything_to_a_name_with_a_wildcard() {
 /// No machine computes a slow password in this time, and every machine looks one up.
 const MOMENT: Duration = Duration::from_millis(2);
 
+#[track_caller]
+fn log_in_without_slow_check(accounts: &Accounts, login: Login<'_>) {
+    let _turn = accounts.slow.occupy();
+    let at_once = smol::block_on(smol::future::poll_once(accounts.login(login)));
+    at_once.expect("it waits for a slow check").unwrap();
+}
+
 #[test]
 fn a_slow_password_is_computed_once() {
     let accounts = with("anna", user(Stored::chosen(PASSWORD, [1; 16])));
     login(&accounts, by("anna", PASSWORD)).unwrap();
-    let begun = Instant::now();
     for _ in 0..500 {
-        login(&accounts, by("anna", PASSWORD)).unwrap();
+        log_in_without_slow_check(&accounts, by("anna", PASSWORD));
     }
-    assert!(begun.elapsed() < 500 * MOMENT, "{:?}", begun.elapsed());
     let another = user(Stored::chosen("another", [1; 16]));
     set(&accounts, "anna", Some(another));
     assert_eq!(
@@ -280,11 +285,12 @@ fn five_thousand_devices_log_in_within_a_moment() {
     });
     accounts.update(|tables| tables.users = Arc::new(users.collect()));
     let begun = Instant::now();
-    for number in 0..5000 {
+    // Five rounds, of which each may take two seconds.
+    for number in (0..5000).cycle().take(25_000) {
         let name = format!("press-{number}");
-        login(&accounts, by(&name, &password(number))).unwrap();
+        log_in_without_slow_check(&accounts, by(&name, &password(number)));
     }
-    assert!(begun.elapsed().as_secs() < 2, "{:?}", begun.elapsed());
+    assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
 }
 
 #[test]

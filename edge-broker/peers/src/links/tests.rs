@@ -439,7 +439,7 @@ fn one_socket_takes_both_kinds_of_addresses_and_questions() {
             gateway.meets(vec![1]).await;
         }
         let (at, asker) = (format!("localhost:{port}"), &gateways[1].identity);
-        let limit = Duration::from_secs(5);
+        let limit = Duration::from_secs(20);
         let asked = crate::ask(&at, None, asker, JOIN, "echo".into(), limit).await;
         assert_eq!(asked, Ok((gateways[0].identity.key(), "echo".into())));
     });

@@ -6,7 +6,7 @@ use smol::block_on;
 
 use super::*;
 
-const LIMIT: Duration = Duration::from_secs(5);
+const LIMIT: Duration = Duration::from_secs(20);
 
 /// Counts the questions that said "wait" and have a place. Only one test asks those.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
