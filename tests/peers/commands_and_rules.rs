@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::forwarding::{read_until, versions};
+use crate::forwarding::read_until;
+use crate::shared_kafka::shared_kafka;
 use test_support::clock::wall_ms;
 use test_support::commands::{command, status_of};
 use test_support::gateway::Gateway;
 use test_support::gateways::{Network, all_may_fail, found, leads};
 use test_support::kafka::Kafka;
 use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved, raw_kafka, scratch, seed, wait_until};
+use test_support::{eventually, proved, raw_kafka, seed, wait_until};
 
 const TIME: Duration = Duration::from_secs(120);
 const TOPIC: &str = "plant-north.commands";
@@ -80,9 +81,9 @@ fn leader_but(gateways: &[Gateway], but: Option<usize>) -> usize {
 
 /// Kills a lone gateway so often, and then lets the leader of three be replaced so often.
 fn survive(kills: u32, takeovers: u32) -> String {
-    let (scratch, network, mut random) =
-        (scratch(), Network::new(), fastrand::Rng::with_seed(seed()));
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let network = Network::new();
+    let mut random = fastrand::Rng::with_seed(seed());
+    let kafka = shared_kafka();
     kafka.create_topic(TOPIC, 1, &[]);
     let start = |at: usize| {
         network

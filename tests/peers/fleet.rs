@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::forwarding::versions;
+use crate::shared_kafka::shared_kafka;
 use test_support::gateway::{Gateway, Setup, get, program};
-use test_support::kafka::Kafka;
 use test_support::mosquitto::Mosquitto;
 use test_support::process::Process;
 use test_support::{
@@ -41,7 +40,7 @@ fn lists(flags: [&str; 2], expected: &[&str]) -> i32 {
 #[test]
 fn the_fleet_shows_the_worst_first_and_names_the_silent_and_the_clones() {
     let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let address = kafka.address();
     let start = |name: &str, more: &str| {
         let config = format!("[site]\nname = '{name}'\n[central]\nstatus_interval_s = 2\n{more}");

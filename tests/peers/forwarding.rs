@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::shared_kafka::shared_kafka;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::{Kafka, Read};
 use test_support::mqtt::{Hello, Packet, frame, string};
@@ -49,57 +50,62 @@ fn described(topic: &str, payload: &[u8], id: u16) -> Vec<u8> {
 
 #[test]
 fn every_record_reaches_kafka_as_it_was_taken() {
-    for version in versions() {
-        let scratch = scratch();
-        let kafka = Kafka::start(&scratch.path().join("kafka"), &version);
-        let setup = Setup::on(&scratch.path().join("data")).central(&kafka.address());
-        let gateway = setup.config(CONFIG).start();
-        let count = setting("EDGE_RECORDS", 2000) as u16;
-        let mut device = gateway.connect(&Hello::v5("press1"));
-        for id in 1..=count {
-            let topic = format!("plant/{}/temp", id % 7);
-            device.send(&described(&topic, format!("{{\"n\":{id}}}").as_bytes(), id));
-            device.wait(|p| matches!(p, Packet::Puback { id: i, .. } if *i == id));
-        }
-        gateway.ask(&["topic", "create", "orders", "--partitions", "4"]);
-        for n in 0..40 {
-            gateway.command(&format!("publish orders x --key order-{n} -H h=1 -H h=2"));
-        }
-        let got = read_until(&kafka, "mqtt", count.into(), Duration::from_secs(60));
-        assert_eq!(
-            got.len(),
-            usize::from(count),
-            "once each while nothing fails"
-        );
-        for (record, id) in got.iter().zip(1..) {
-            let topic = format!("plant/{}/temp", id % 7);
-            let headers = [
-                ("mqtt.topic", topic.as_str()),
-                ("mqtt.content_type", "application/json"),
-                ("mqtt.client_id", "press1"),
-                ("unit", "°C"),
-                ("unit", "twice"),
-            ];
-            assert_eq!(record.key.as_deref(), Some(topic.as_str()));
-            assert_eq!(
-                record.payload,
-                format!("{{\"n\":{id}}}"),
-                "in the order of the log"
-            );
-            let headers: Vec<_> = headers
-                .iter()
-                .map(|(n, v)| ((*n).to_owned(), (*v).to_owned()))
-                .collect();
-            assert_eq!(record.headers, headers);
-        }
-        let orders = read_until(&kafka, "orders", 40, Duration::from_secs(30));
-        same_partitions(&gateway.log("orders"), &orders);
-        is_created_compacted(&gateway, &kafka);
-        proved!(
-            "Kafka {version}: {} records compared by key, headers, order, partition and bytes",
-            got.len() + orders.len()
-        );
+    let versions = versions();
+    forward_and_compare(&shared_kafka(), &versions[0]);
+    for version in &versions[1..] {
+        forward_and_compare(&Kafka::start(scratch().path(), version), version);
     }
+}
+
+fn forward_and_compare(kafka: &Kafka, version: &str) {
+    let scratch = scratch();
+    let setup = Setup::on(&scratch.path().join("data")).central(&kafka.address());
+    let gateway = setup.config(CONFIG).start();
+    let count = setting("EDGE_RECORDS", 2000) as u16;
+    let mut device = gateway.connect(&Hello::v5("press1"));
+    for id in 1..=count {
+        let topic = format!("plant/{}/temp", id % 7);
+        device.send(&described(&topic, format!("{{\"n\":{id}}}").as_bytes(), id));
+        device.wait(|p| matches!(p, Packet::Puback { id: i, .. } if *i == id));
+    }
+    gateway.ask(&["topic", "create", "orders", "--partitions", "4"]);
+    for n in 0..40 {
+        gateway.command(&format!("publish orders x --key order-{n} -H h=1 -H h=2"));
+    }
+    let got = read_until(kafka, "mqtt", count.into(), Duration::from_secs(60));
+    assert_eq!(
+        got.len(),
+        usize::from(count),
+        "once each while nothing fails"
+    );
+    for (record, id) in got.iter().zip(1..) {
+        let topic = format!("plant/{}/temp", id % 7);
+        let headers = [
+            ("mqtt.topic", topic.as_str()),
+            ("mqtt.content_type", "application/json"),
+            ("mqtt.client_id", "press1"),
+            ("unit", "°C"),
+            ("unit", "twice"),
+        ];
+        assert_eq!(record.key.as_deref(), Some(topic.as_str()));
+        assert_eq!(
+            record.payload,
+            format!("{{\"n\":{id}}}"),
+            "in the order of the log"
+        );
+        let headers: Vec<_> = headers
+            .iter()
+            .map(|(n, v)| ((*n).to_owned(), (*v).to_owned()))
+            .collect();
+        assert_eq!(record.headers, headers);
+    }
+    let orders = read_until(kafka, "orders", 40, Duration::from_secs(30));
+    same_partitions(&gateway.log("orders"), &orders);
+    is_created_compacted(&gateway, kafka);
+    proved!(
+        "Kafka {version}: {} records compared by key, headers, order, partition and bytes",
+        got.len() + orders.len()
+    );
 }
 
 /// A topic that is compacted here is so at central: else a null value would delete nothing there.

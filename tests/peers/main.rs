@@ -26,6 +26,7 @@ mod proxies;
 mod referee;
 mod restore;
 mod rules_beside_sqlite;
+mod shared_kafka;
 mod slow_link;
 mod takeover;
 mod tokens;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use firmware_client::{Event, Level};
 
-use crate::forwarding::{read_until, versions};
+use crate::forwarding::read_until;
+use crate::shared_kafka::shared_kafka;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
 use test_support::mqtt::Hello;
@@ -72,7 +73,7 @@ fn device_hears_of_central(gateway: &Gateway) {
 #[test]
 fn a_refused_topic_is_parked_and_the_others_go_on() {
     let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let others: Vec<usize> = (0..TOPICS)
         .filter(|n| ![MISSING, SMALL].contains(n))
         .collect();
@@ -121,7 +122,7 @@ fn a_refused_topic_is_parked_and_the_others_go_on() {
 #[test]
 fn a_record_that_central_refuses_goes_to_the_dead_letters() {
     let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     kafka.create_topic("mqtt", 1, &["max.message.bytes=4000"]);
     let setup = Setup::on(&scratch.path().join("data"))
         .central(&kafka.address())

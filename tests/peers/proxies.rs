@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::forwarding::{read_until, versions};
+use crate::forwarding::read_until;
+use crate::shared_kafka::shared_kafka;
 use test_support::gateway::Setup;
-use test_support::kafka::Kafka;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
 use test_support::process::Process;
@@ -91,7 +91,7 @@ impl Proxy {
 fn both_kinds_of_uplink_go_through_both_kinds_of_proxy() {
     let scratch = scratch();
     let dir = scratch.path();
-    let kafka = Kafka::start(&dir.join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let mosquitto = Mosquitto::without_accounts(dir, "allow_anonymous true\n");
     let mut cloud = Client::connect(mosquitto.address, &Hello::v3("cloud"));
     cloud.subscribe(&[("plant/#", 0)]);

@@ -12,6 +12,7 @@ use fastrand::Rng;
 use smol::block_on;
 
 use crate::forwarding::versions;
+use crate::shared_kafka::shared_kafka;
 use test_support::kafka::{Kafka, PASSWORD, USER};
 use test_support::relay::Link;
 use test_support::{eventually, proved, scratch, setting};
@@ -101,8 +102,7 @@ fn undisturbed_ms(config: &CentralConfig) -> f64 {
 
 #[test]
 fn central_names_one_of_two_gateways_at_a_time() {
-    let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let direct = central(&kafka.address());
     block_on(Seat::new(&direct, SITE).probe()).unwrap();
 

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::forwarding::{read_until, versions};
+use crate::forwarding::read_until;
+use crate::shared_kafka::shared_kafka;
 use test_support::gateway::Setup;
-use test_support::kafka::{Kafka, Read};
+use test_support::kafka::Read;
 use test_support::load::{Load, Plan};
 use test_support::mqtt::Hello;
 use test_support::relay::Link;
@@ -34,7 +35,7 @@ fn weight(record: &Read) -> usize {
 #[test]
 fn a_backlog_crosses_a_slow_link_once_and_an_alarm_passes_it() {
     let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     kafka.create_topics(&["mqtt".into(), "alarms".into()]);
     let data = scratch.path().join("data");
     let stored = Setup::on(&data).config(CONFIG).start();

@@ -1,20 +1,20 @@
 //! A pair with a real Kafka as central and as referee: gateways die, and a disk loses records.
 
 use crate::exactly_once::{assert_each_once, final_log};
-use crate::forwarding::{read_until, versions};
+use crate::forwarding::read_until;
+use crate::shared_kafka::shared_kafka;
 use test_support::gateways::{AGREED, Network, PICTURES, SMALL, all_may_fail, leads, sees_lead};
-use test_support::kafka::Kafka;
 use test_support::load::{Load, Plan};
 use test_support::mqtt::{Hello, Packet};
-use test_support::{proved, scratch, wait_until};
+use test_support::{proved, wait_until};
 
 const SETTINGS: &str = "[central]\ndrain_jitter_s = 0\n\
                         [[route]]\nfilter = \"orders\"\ntopic = \"orders\"\nack = \"central\"\n";
 
 #[test]
 fn the_next_leader_forwards_from_where_the_last_one_was() {
-    let (scratch, network) = (scratch(), Network::new());
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let network = Network::new();
+    let kafka = shared_kafka();
     let start = |number| {
         network
             .setup(number, SETTINGS)
@@ -55,14 +55,14 @@ fn the_next_leader_forwards_from_where_the_last_one_was() {
 /// The leader passed over its hole. The records came back to it later, and never to central.
 #[test]
 fn central_gets_the_records_that_the_disk_of_the_leader_lost() {
-    let (scratch, network) = (scratch(), Network::new());
+    let network = Network::new();
     let settings = format!("referee = \"none\"\n{SMALL}[central]\ndrain_jitter_s = 0\n");
     let [first, second] = network.filled(&format!("{settings}bootstrap = [\"127.0.0.1:1\"]"));
     // The gateway that stops last is the one that can lead alone.
     second.stop();
     first.stop();
     network.lose_slices(1, 2..5);
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let setup = |number| network.setup(number, &settings).central(&kafka.address());
     let _first = setup(1).start();
     read_until(&kafka, "mqtt", 1, AGREED);

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use crate::forwarding::{read_until, versions};
+use crate::shared_kafka::shared_kafka;
 use test_support::clock::{Clocks, wall_ms};
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
@@ -65,7 +66,7 @@ fn records_of_1970_are_in_kafka_with_the_time_they_were_taken() {
 fn records_of_a_clock_that_is_ahead_wait_for_the_right_time() {
     const AHEAD_MS: i64 = 3 * 3_600_000;
     let scratch = scratch();
-    let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
+    let kafka = shared_kafka();
     let clock = Clocks::showing(&scratch.path().join("clock"), wall_ms() + AHEAD_MS);
     let setup = Setup::on(&scratch.path().join("data"))
         .central(&kafka.address())

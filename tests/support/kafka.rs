@@ -7,6 +7,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use kafka_wire::{Bytes, RecordBatch};
@@ -25,6 +26,8 @@ pub struct Kafka {
     pub door: SocketAddr,
     /// The address of a relay, and the door behind it, whose clients are sent to the relay.
     relayed: (SocketAddr, SocketAddr),
+    /// The relay that listens there.
+    relay: Mutex<Option<Relay>>,
     process: Option<Process>,
 }
 
@@ -110,6 +113,7 @@ impl Kafka {
             cluster_id: id + "A",
             door: reserved_address(),
             relayed: (reserved_address(), reserved_address()),
+            relay: Mutex::default(),
             process: None,
         };
         kafka.format(&(properties(&kafka, listener) + more), flags);
@@ -125,6 +129,7 @@ impl Kafka {
             cluster_id: self.cluster_id.clone(),
             door: reserved_address(),
             relayed: self.relayed,
+            relay: Mutex::default(),
             process: None,
         };
         let (door, dir) = (follower.door, follower.dir.display());
@@ -155,9 +160,18 @@ impl Kafka {
         self.door.to_string()
     }
 
-    /// Puts a link in front of it, for the clients that call the relay.
+    /// Puts a link in front of it, for the clients that call the relay. It replaces an earlier one.
     pub fn relay(&self, link: Link) -> Relay {
-        Relay::start(self.relayed.0, self.relayed.1, link)
+        let mut relay = self.relay.lock().unwrap();
+        relay.iter().for_each(Relay::stop);
+        relay
+            .insert(Relay::start(self.relayed.0, self.relayed.1, link))
+            .clone()
+    }
+
+    /// The id of its process.
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().unwrap().pid()
     }
 
     /// Starts it, also again on the same folder; it answers later.

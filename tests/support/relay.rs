@@ -28,9 +28,11 @@ pub enum Link {
     Bad(Rng),
 }
 
-/// A running relay; it ends with the process.
+/// A running relay; it ends with the process, or when it is stopped.
+#[derive(Clone)]
 pub struct Relay {
     pub address: SocketAddr,
+    listener: Arc<TcpListener>,
     shared: Arc<Shared>,
 }
 
@@ -62,7 +64,7 @@ type Carrier = Box<dyn FnMut(&[u8]) -> bool + Send>;
 impl Relay {
     /// Listens at `address` and passes everything on to `to`.
     pub fn start(address: SocketAddr, to: SocketAddr, mut link: Link) -> Relay {
-        let listener = TcpListener::bind(address).expect("the relay's port");
+        let listener = Arc::new(TcpListener::bind(address).expect("the relay's port"));
         if let Link::Modem(_) = link {
             // Before a connection comes: its window follows from it.
             rustix::net::sockopt::set_socket_recv_buffer_size(&listener, MODEM_QUEUE_BYTES)
@@ -71,6 +73,7 @@ impl Relay {
         let shared = Arc::<Shared>::default();
         let relay = Relay {
             address,
+            listener: listener.clone(),
             shared: shared.clone(),
         };
         let free_at = Arc::new(Mutex::new(Instant::now()));
@@ -110,6 +113,12 @@ impl Relay {
         connections.is_down = true;
         let open = connections.open.iter().filter_map(Weak::upgrade);
         open.for_each(|connection| connection.close());
+    }
+
+    /// Closes every connection, and frees the port.
+    pub fn stop(&self) {
+        self.take_down();
+        rustix::net::shutdown(&self.listener, rustix::net::Shutdown::Both).unwrap();
     }
 
     /// Passes new connections on again.
