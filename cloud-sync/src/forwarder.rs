@@ -30,6 +30,7 @@ mod creation;
 mod doubt;
 mod inquiry;
 mod intake;
+mod invariants;
 mod link;
 pub(crate) mod outcome;
 mod parking;

@@ -56,6 +56,7 @@ impl Forwarder {
         }
         for tp in self.partitions.take_changed() {
             let (partition, topic) = (self.partitions.get(&tp), self.agenda.topics.get(&tp.topic));
+            partition.inspect(|it| it.debug_assert_invariants());
             let entry = partition.map(|it| Entry::of(it, topic, &self.settings, now));
             self.agenda.set(tp, entry.unwrap_or_default());
         }

@@ -172,7 +172,7 @@ impl Partition {
 }
 
 /// Kafka's sequence numbers wrap at 2³¹ − 1 to 0.
-fn sequence_after(first: i32, records: i32) -> i32 {
+pub(super) fn sequence_after(first: i32, records: i32) -> i32 {
     first.wrapping_add(records) & i32::MAX
 }
 

@@ -1,0 +1,58 @@
+//! The invariants of a partition. Debug builds check them after every change, also in the
+//! simulation.
+
+use super::partition::{Partition, Planned, REMEMBERED_BATCHES, Sent};
+use super::sequence::sequence_after;
+
+impl Partition {
+    pub(super) fn debug_assert_invariants(&self) {
+        debug_assert!(
+            self.is_contiguous(),
+            "every record that was read is held or forwarded: {self:?}"
+        );
+        debug_assert!(
+            self.in_flight() <= REMEMBERED_BATCHES,
+            "central can recognise a repetition of every batch in flight: {self:?}"
+        );
+        debug_assert!(
+            self.uses_one_link(),
+            "no batch can overtake another one: {self:?}"
+        );
+        debug_assert!(
+            self.identity.is_none() || self.has_consecutive_numbers(),
+            "no sequence number is skipped or used twice: {self:?}"
+        );
+        debug_assert!(
+            !self.is_exactly_once || self.has_planned_all_in_flight(),
+            "a successor knows of every batch in flight: {self:?}"
+        );
+    }
+
+    fn is_contiguous(&self) -> bool {
+        let mut chunks = self.held.iter().map(|held| &held.chunk);
+        let end = chunks.try_fold(self.forwarded, |end, chunk| {
+            (chunk.from == end).then_some(chunk.next)
+        });
+        end == Some(self.read_pos)
+    }
+
+    fn uses_one_link(&self) -> bool {
+        let links = self.held.iter().filter_map(|held| match held.sent {
+            Sent::InFlight { link, .. } => Some(link),
+            Sent::No | Sent::Acked => None,
+        });
+        links.is_sorted_by(|one, next| one == next)
+    }
+
+    fn has_consecutive_numbers(&self) -> bool {
+        let batches = self.held.iter().filter(|held| held.records > 0);
+        let numbers = batches.filter_map(|held| Some((held.sequence?, held.records as i32)));
+        numbers
+            .is_sorted_by(|(first, records), (next, _)| sequence_after(*first, *records) == *next)
+    }
+
+    fn has_planned_all_in_flight(&self) -> bool {
+        let mut unplanned = self.held.iter().filter(|held| held.planned != Planned::Yes);
+        !unplanned.any(|held| matches!(held.sent, Sent::InFlight { .. }))
+    }
+}
