@@ -12,6 +12,7 @@ mod bootstrap;
 mod catch_up;
 mod election;
 mod heartbeat;
+mod invariants;
 mod leadership_transfer;
 mod membership;
 mod pair;
@@ -151,10 +152,18 @@ impl Consensus {
         let role = ready.ss().map(|soft| soft.raft_state);
         let (messages, entries) = (ready.take_messages(), ready.take_entries());
         let committed = ready.take_committed_entries();
+        debug_assert!(
+            entries
+                .iter()
+                .all(|entry| entry.index > replica.state.applied_index),
+            "an applied entry is never overwritten"
+        );
         disk.queue_entries(ready.number(), &entries, ready.take_persisted_messages());
         if let Some((term, vote, commit)) = ready.hs().map(|hs| (hs.term, hs.vote, hs.commit)) {
             let new = HardState { term, vote, commit };
-            disk.queue_hard_state(now, raw.store().hard_state(), new);
+            let old = raw.store().hard_state();
+            invariants::debug_assert_follows(old, new);
+            disk.queue_hard_state(now, old, new);
             raw.mut_store().set_hard_state(new);
         }
         raw.mut_store().append(&entries);

@@ -105,6 +105,11 @@ impl Replica {
         self.frame_seen_ms = now.mono_ms;
     }
 
+    /// The time since boot at which the newest frame was applied.
+    pub fn frame_seen_ms(&self) -> u64 {
+        self.frame_seen_ms
+    }
+
     /// How long this process has been running without a frame.
     pub fn idle_ms(&self, now: Now) -> u64 {
         now.mono_ms.saturating_sub(self.frame_seen_ms)

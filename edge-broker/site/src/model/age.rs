@@ -130,6 +130,12 @@ impl Ages {
             }
         }
         (self.index, self.ran_ms, self.at) = (index, ran_ms, at);
+        debug_assert!(
+            self.rungs
+                .last()
+                .is_none_or(|rung| rung.index < index && rung.ran_ms <= ran_ms),
+            "neither the index nor the running time goes back"
+        );
     }
 
     /// Cuts running time into periods, the longer the older they are, and keeps the last rung of
@@ -144,6 +150,11 @@ impl Ages {
             next_period != rung.ran_ms >> shift || Some(*rung) == oldest
         });
         self.rungs.reverse();
+        debug_assert!(
+            self.rungs
+                .is_sorted_by(|a, b| a.index < b.index && a.ran_ms < b.ran_ms),
+            "rungs can be searched by index and by time"
+        );
     }
 
     /// The newest frame that is surely older than `age_ms` at a moment.
@@ -153,7 +164,9 @@ impl Ages {
             return Some(self.index);
         }
         let count = self.rungs.partition_point(|rung| rung.ran_ms < before_ms);
-        Some(self.rungs[..count].last()?.index)
+        let index = self.rungs[..count].last()?.index;
+        debug_assert!(self.age_ms(index, at) > age_ms, "nothing expires early");
+        Some(index)
     }
 
     /// How old a frame was when the newest one was written.

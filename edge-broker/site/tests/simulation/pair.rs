@@ -233,3 +233,22 @@ fn both_gateways_know_within_a_minute_which_one_cannot_reach_the_referee() {
         assert!(site.until(60_000, |site| shows(site, [true; 2])));
     }
 }
+
+/// On a busy machine one tick can depose a leader without a quorum, and elect it again alone.
+#[test]
+fn a_leader_that_is_deposed_and_elected_in_one_tick_begins_its_term_anew() {
+    for phase_ms in (0..1000).step_by(50) {
+        let mut site = Site::without_referee(1, 2);
+        site.network.calm();
+        site.load(5000 + phase_ms);
+        let leader = site.leader().unwrap();
+        site.kill(1 - leader, true);
+        for _ in 0..12 {
+            site.ask(leader);
+            site.pause(leader, 190);
+            site.run(200);
+        }
+        assert!(site.until(5000, |site| site.leader() == Some(leader)));
+        site.finish(2);
+    }
+}

@@ -14,7 +14,10 @@ impl<T> SiteCore<T> {
             self.consensus
                 .poll_ready(now, &self.replica, &mut self.disk, &mut self.out)
         {
-            if role.is_some_and(|role| role != StateRole::Leader) {
+            // Raft reports no new role if it has deposed a leader and elected it again meanwhile.
+            let is_new_term =
+                self.leads() && self.consensus.term() != self.replica.state.applied_term;
+            if is_new_term || role.is_some_and(|role| role != StateRole::Leader) {
                 let askers = self.step_down().into_iter();
                 askers.for_each(|asker| self.rpc.ask_again(asker));
                 self.appender.uncommitted_mut().turn_to(None);
@@ -24,12 +27,22 @@ impl<T> SiteCore<T> {
             }
             self.consensus.finish_ready(&self.replica, &self.disk);
         }
+        self.consensus
+            .debug_assert_invariants(self.leads(), &self.replica);
     }
 
     fn apply(&mut self, now: Now, entry: &eraftpb::Entry) {
         if self.replica.halted.is_some() {
             return;
         }
+        debug_assert!(
+            entry.index == self.replica.state.applied_index + 1,
+            "no entry is skipped"
+        );
+        debug_assert!(
+            entry.term >= self.replica.state.applied_term,
+            "the terms in the log never go back"
+        );
         let (line, state) = (self.replica.state.members.line, &mut self.replica.state);
         let applied = match state.apply(entry.index, entry.term, &entry.data) {
             Ok(applied) => applied,

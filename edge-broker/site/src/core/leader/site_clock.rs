@@ -49,6 +49,10 @@ impl SiteClock {
 
     /// The time of a frame that is proposed now.
     pub fn time_of_frame(&self, now: Now, term: u64, replica: &Replica) -> FrameTime {
+        debug_assert!(
+            now.mono_ms >= replica.frame_seen_ms(),
+            "a frame is not proposed before the last one was applied"
+        );
         // A gateway of a pair that goes on alone says so before it has applied the last frames of
         // the other one. It cannot tell yet what time these have, or how long ago they came.
         let is_ready = replica.state.applied_term == term;
@@ -75,6 +79,17 @@ impl SiteClock {
 
     /// Raft has taken the frame of this time.
     pub fn note_proposed(&mut self, time: &FrameTime) {
+        if let Some(last) = self.last_in(time.term) {
+            debug_assert!(
+                time.at.boot_ms >= last.at.boot_ms,
+                "a stale moment would count the time since then twice"
+            );
+            debug_assert!(time.idle_ms == 0, "the time between two terms counts once");
+            debug_assert!(
+                time.site_ms + time.set_back_ms >= last.site_ms,
+                "site time goes back only as far as the log says"
+            );
+        }
         self.last = time.is_ready.then_some(*time);
     }
 
