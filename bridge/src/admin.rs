@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::departures::Departure;
-use door::{filter_matches, stands_for, within};
+use door::{background, filter_matches, stands_for, within};
 use edge_site::{LossCause, TopicError};
 
 pub use self::import::{StoredMessage, TakenOver};
@@ -92,7 +92,7 @@ impl Bridge {
         count_max: usize,
     ) -> Listed<ClientInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
-        smol::unblock(move || clients(&hub, &pattern, order, count_max)).await
+        background::unblock(move || clients(&hub, &pattern, order, count_max)).await
     }
 
     /// The clients that left or were refused lately, the newest first.
@@ -103,7 +103,7 @@ impl Bridge {
     /// Kept sessions whose clients or groups fit, those with the most messages waiting first.
     pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
-        smol::unblock(move || sessions(&hub, &pattern, count_max)).await
+        background::unblock(move || sessions(&hub, &pattern, count_max)).await
     }
 
     /// Subscriptions whose filter or client fits. `topic`: only those that get its messages.
@@ -115,7 +115,7 @@ impl Bridge {
     ) -> Listed<SubscriptionInfo> {
         let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
         let list = move || subscriptions(&hub, &pattern, topic.as_deref(), count_max);
-        smol::unblock(list).await
+        background::unblock(list).await
     }
 
     /// Retained messages that match an MQTT filter.

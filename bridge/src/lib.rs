@@ -45,7 +45,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::{Listeners, lock, within};
+use door::{Listeners, background, lock, within};
 use edge_site::{RecordView, Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::{Receiver, Sender};
@@ -287,7 +287,7 @@ impl Bridge {
     pub async fn reload_certificates(&self) {
         for door in self.open_doors() {
             if let Some(tls) = door.tls().cloned() {
-                smol::unblock(move || tls.look()).await;
+                background::unblock(move || tls.look()).await;
             }
         }
     }

@@ -25,6 +25,7 @@ mod settings;
 
 use std::sync::Arc;
 
+use door::background;
 use edge_site::Cursor;
 use uplink::Report;
 
@@ -43,7 +44,7 @@ use crate::Bridge;
 /// [`UpstreamConfig::problems`] first.
 pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstream {
     let shared = Arc::new(Shared::new(config, bridge.hub.clone(), cursor));
-    smol::spawn(driver::run(shared.clone())).detach();
+    background::spawn(driver::run(shared.clone())).detach();
     Upstream { shared }
 }
 

@@ -6,6 +6,7 @@ mod topic;
 
 use std::{collections::HashMap, sync::Arc};
 
+use door::background;
 use edge_site::TopicConfig;
 use kafka_wire::protocol::{CreatableTopic, CreateTopicsRequest, ErrorCode, InitProducerIdRequest};
 use uplink::{
@@ -121,7 +122,7 @@ impl Checker<'_> {
     async fn dial_all(&self, addresses: &[Address]) -> Vec<Result<Connection, ConnectError>> {
         let dial = |(host, port): Address| {
             let dialer = self.dialer.clone();
-            smol::spawn(async move { dialer.dial(&host, port).await })
+            background::spawn(async move { dialer.dial(&host, port).await })
         };
         let mut dialed = Vec::new();
         for some in addresses.chunks(DIALS_MAX) {

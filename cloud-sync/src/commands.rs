@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{date::machine_ms, lock};
+use door::{background, date::machine_ms, lock};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
     Refused, Site, Topic,
@@ -113,7 +113,7 @@ impl Commands {
         });
         let own = shared.clone();
         let _task =
-            smol::spawn(async move { own.guard.run("reader of commands", own.run()).await });
+            background::spawn(async move { own.guard.run("reader of commands", own.run()).await });
         Self { shared, _task }
     }
 

@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use door::background::BoxFuture;
 use door::pki::words::tls_error;
 use kafka_wire::{
     Bytes, BytesMut,
@@ -129,19 +130,25 @@ impl Dialer {
     }
 
     /// Connects, and logs in.
-    pub async fn dial(&self, host: &str, port: u16) -> Result<Connection, ConnectError> {
-        let dialed = self.transport.dial(host, port).await?;
-        self.protect_secret(&dialed)?;
-        let lease = Lease {
-            dialer: self.clone(),
-            server: (host.to_owned(), port),
-            expires_at: None,
-            used_at: Instant::now(),
-        };
-        let mut connection = Connection::new(dialed, lease);
-        connection.learn_versions().await?;
-        self.login.run(&mut connection, &self.transport).await?;
-        Ok(connection)
+    pub fn dial<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, Result<Connection, ConnectError>> {
+        Box::pin(async move {
+            let dialed = self.transport.dial(host, port).await?;
+            self.protect_secret(&dialed)?;
+            let lease = Lease {
+                dialer: self.clone(),
+                server: (host.to_owned(), port),
+                expires_at: None,
+                used_at: Instant::now(),
+            };
+            let mut connection = Connection::new(dialed, lease);
+            connection.learn_versions().await?;
+            self.login.run(&mut connection, &self.transport).await?;
+            Ok(connection)
+        })
     }
 
     /// Refuses a login where everybody on the way could read its secret. The configuration is

@@ -7,6 +7,7 @@ mod configs;
 mod create;
 pub(crate) mod turns;
 
+use door::background::BoxFuture;
 use kafka_wire::protocol::{
     InitProducerIdRequest, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponsePartition,
@@ -73,24 +74,26 @@ impl ControlLink {
         Ok(&mut self.connection.insert(connected).1)
     }
 
-    async fn try_ask(
-        &mut self,
-        dialer: &Dialer,
-        question: &Control,
-    ) -> Result<ControlAnswer, ConnectError> {
-        let (at, mut connection) = match self.connection.take() {
-            Some(connected) => connected,
-            None => self.dial(dialer).await?,
-        };
-        let answer = put(&mut connection, question, self.turns.brokers()).await;
-        match &answer {
-            Ok(answer) => {
-                self.turns.handle_answer(&at, answer);
-                self.connection = Some((at, connection));
+    fn try_ask<'a>(
+        &'a mut self,
+        dialer: &'a Dialer,
+        question: &'a Control,
+    ) -> BoxFuture<'a, Result<ControlAnswer, ConnectError>> {
+        Box::pin(async move {
+            let (at, mut connection) = match self.connection.take() {
+                Some(connected) => connected,
+                None => self.dial(dialer).await?,
+            };
+            let answer = put(&mut connection, question, self.turns.brokers()).await;
+            match &answer {
+                Ok(answer) => {
+                    self.turns.handle_answer(&at, answer);
+                    self.connection = Some((at, connection));
+                }
+                Err(_) => self.turns.handle_failure(&at),
             }
-            Err(_) => self.turns.handle_failure(&at),
-        }
-        answer
+            answer
+        })
     }
 
     /// Connects to the first that answers; tells what came furthest if none does.

@@ -19,8 +19,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::wall_ms;
 use door::within;
+use door::{background, wall_ms};
 use edge_site::{
     ClockTrust, Cursor, CursorChanges, Held, Priority, Site, TopicPartition, TopicTable,
 };
@@ -216,7 +216,7 @@ impl Start {
     /// Runs until it is told to stop.
     pub async fn run(self) {
         let Self { mut driver, inbox } = self;
-        let watcher = smol::spawn(watch_lead(driver.site.clone(), driver.events.clone()));
+        let watcher = background::spawn(watch_lead(driver.site.clone(), driver.events.clone()));
         while driver.stand_by(&inbox).await && !driver.run(&inbox).await {}
         watcher.cancel().await;
     }

@@ -41,6 +41,7 @@ pub mod verify;
 
 use std::sync::Arc;
 
+use door::background;
 use edge_site::{CENTRAL, Cursor, Site};
 use smol::channel::{Sender, bounded};
 pub use uplink::{FileProblem, dead_letter::letter_at};
@@ -89,7 +90,8 @@ pub fn start_with_clock(
     let (shared, events, start) = driver::prepare(config, site, cursor, clock);
     if shared.is_configured() {
         let guarded = shared.clone();
-        smol::spawn(async move { guarded.guard.run("forwarder", start.run()).await }).detach();
+        background::spawn(async move { guarded.guard.run("forwarder", start.run()).await })
+            .detach();
     }
     CloudSync { shared, events }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::{lock, wall_ms, within};
+use door::{background, lock, wall_ms, within};
 use edge_site::{CursorWatch, Held, PartitionPlan, PlanError, Priority, TopicPartition};
 use smol::future::FutureExt;
 use smol::{Task, Timer};
@@ -290,13 +290,13 @@ impl Driver {
 
     fn close(&mut self, last: Bytes) {
         let socket = self.socket.take().filter(|_| !last.is_empty());
-        self.closing = socket.map(|socket| smol::spawn(socket.close(last)));
+        self.closing = socket.map(|socket| background::spawn(socket.close(last)));
     }
 
     fn spawn(&mut self, work: impl Future<Output = Event> + Send + 'static) {
         self.tasks.retain(|task| !task.is_finished());
         let shared = self.shared.clone();
-        self.tasks.push(smol::spawn(async move {
+        self.tasks.push(background::spawn(async move {
             let report = async { drop(shared.events.0.send(work.await).await) };
             shared.guard.run("MQTT uplink's task", report).await;
         }));

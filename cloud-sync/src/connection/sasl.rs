@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use door::background;
 use door::scram::Hash;
 use kafka_wire::{
     Bytes,
@@ -118,7 +119,7 @@ async fn scram_log_in(
     let (started, first) = scram::start(hash, user, password, &nonce);
     let challenge = text(&exchange(to, first.into_bytes().into()).await?).map_err(refused)?;
     // The derivation takes milliseconds of CPU by design.
-    let proving = smol::unblock(move || started.prove(&challenge)).await;
+    let proving = background::unblock(move || started.prove(&challenge)).await;
     let (proven, last) = proving.map_err(refused)?;
     let verdict = text(&exchange(to, last.into_bytes().into()).await?).map_err(refused)?;
     proven.check(&verdict).map_err(refused)

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::wall_ms;
+use door::{background, wall_ms};
 use edge_site::{LossCause, ReadError, RecordBatch, Site, TopicPartition};
 use smol::channel::bounded;
 use uplink::dead_letter;
@@ -78,7 +78,7 @@ impl Driver {
         let (dialer, events) = (self.dialer.clone(), self.events.clone());
         let produce = producer::run(dialer, link, (host, port), inbox, events);
         let shared = self.shared.clone();
-        let task = smol::spawn(async move { shared.guard.run("producer", produce).await });
+        let task = background::spawn(async move { shared.guard.run("producer", produce).await });
         self.links.insert(
             link,
             Running {
@@ -160,7 +160,7 @@ impl Driver {
         self.tasks.retain(|task| !task.is_finished());
         let shared = self.shared.clone();
         let work = async move { shared.guard.run("forwarder's task", work).await };
-        self.tasks.push(smol::spawn(work));
+        self.tasks.push(background::spawn(work));
     }
 
     /// Losses go before marks, so that a durable mark leaves none behind that is not counted.

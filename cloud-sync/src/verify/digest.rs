@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use door::background;
 use edge_site::{Mend, RecordBatch, RecordView, Unpacked, mended_ms};
 use uplink::dead_letter::SOURCE_HEADER;
 
@@ -55,7 +56,7 @@ impl Digester {
             taken.push(batch);
         }
         let digester = self.clone();
-        smol::unblock(move || {
+        background::unblock(move || {
             let mut digests = Digests::default();
             for batch in &taken {
                 digester.add(batch, &offsets, &mends, &mut digests);

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use door::background;
 use edge_site::{
     CENTRAL, LETTERS, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked,
 };
@@ -168,7 +169,7 @@ impl Letters {
         while !unread.is_empty() && !periods.is_empty() {
             let batches = read_on(site, tp, &mut unread, READ_BYTES_MAX).await?;
             let (periods, uplink) = (periods.clone(), uplink.to_owned());
-            letters = smol::unblock(move || letters.with(&batches, &uplink, &periods)).await;
+            letters = background::unblock(move || letters.with(&batches, &uplink, &periods)).await;
         }
         Ok(letters)
     }

@@ -2,14 +2,14 @@
 
 pub(crate) mod dead_letters;
 
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use bridge::Bridge;
 use device_door::Devices;
-use door::{Live, lock};
+use door::background::BoxFuture;
+use door::{Live, background, lock};
 use edge_site::Site;
 use host::machine;
 use kafka_door::Kafka;
@@ -108,7 +108,7 @@ impl App {
     }
 
     /// Everything at this moment.
-    pub fn report(&self) -> Pin<Box<dyn Future<Output = Report> + Send + '_>> {
+    pub fn report(&self) -> BoxFuture<'_, Report> {
         Box::pin(collect(self))
     }
 
@@ -175,7 +175,7 @@ impl App {
         self.bridge.reload_certificates().await;
         self.kafka.reload_certificates().await;
         let uplinks = self.uplinks.clone();
-        let problems = smol::unblock(move || {
+        let problems = background::unblock(move || {
             uplinks.read_credentials();
             uplinks.check_files()
         });

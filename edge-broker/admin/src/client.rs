@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use door::background;
 use host::failure::{Exit, Failure, Refusal};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -94,7 +95,7 @@ impl Gateway {
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(FuturesIo::new(stream))
             .await
             .map_err(broken)?;
-        smol::spawn(async move {
+        background::spawn(async move {
             // Its end shows in the answer.
             let _ = connection.await;
         })

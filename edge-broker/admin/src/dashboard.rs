@@ -24,7 +24,7 @@ mod walk;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use door::{Tls, lock, within};
+use door::{Tls, background, lock, within};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap};
 use hyper::{Method, Request, Response, StatusCode};
@@ -147,7 +147,7 @@ impl Dashboard {
     pub async fn doctor(&self, app: &App, question: Value) -> Value {
         let (program, report) = (self.program.get().cloned(), app.report().await);
         let examine = move || program.map(|program| program.doctor(report, question));
-        smol::unblock(examine).await.unwrap_or_default()
+        background::unblock(examine).await.unwrap_or_default()
     }
 
     /// The same for pages. One examination runs at a time, also if its page is closed meanwhile.
@@ -161,7 +161,7 @@ impl Dashboard {
                 let answer = json!({ "time_ms": door::wall_ms(), "examination": found });
                 *last = Some((Instant::now(), answer));
             };
-            smol::spawn(examine).detach();
+            background::spawn(examine).detach();
             last = self.examination.lock_arc().await;
         }
         last.clone().map(|(_, found)| found).unwrap_or_default()
@@ -299,7 +299,7 @@ impl Dashboard {
                 _ => Err(no_route(&name)),
             }
         });
-        smol::unblock(move || smol::block_on(search)).await
+        background::unblock(move || smol::block_on(search)).await
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bridge::upstream::{StatusMessage, follow_status};
 use cloud_sync::{StatusEvent, StatusTopic, TopicFailure};
-use door::{lock, wall_ms};
+use door::{background, lock, wall_ms};
 use host::failure::{Exit, Failure};
 use smol::{Task, Timer};
 
@@ -61,7 +61,7 @@ impl Reader {
     pub fn start(uplink: UplinkConfig) -> Reader {
         let view = Arc::<Mutex<View>>::default();
         let own = view.clone();
-        let _task = smol::spawn(async move {
+        let _task = background::spawn(async move {
             loop {
                 let failure = follow(&uplink, &own).await;
                 lock(&own).progress = Progress::Failed(failure);

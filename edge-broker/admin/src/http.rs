@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::background;
 use host::failure::{Failure, Refusal};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
@@ -170,7 +171,7 @@ pub fn spawn_if_permitted(
     connection: impl Future<Output = ()> + Send + 'static,
 ) {
     if let Some(permit) = permits.try_acquire_arc() {
-        let task = smol::spawn(async move {
+        let task = background::spawn(async move {
             connection.await;
             drop(permit);
         });

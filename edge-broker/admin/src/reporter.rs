@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bridge::upstream::Upstream;
 use cloud_sync::{StatusTopic, TopicFailure};
-use door::lock;
+use door::{background, lock};
 use edge_site::Site;
 use smol::channel::{Receiver, Sender, bounded};
 use smol::{Task, Timer};
@@ -99,7 +99,7 @@ impl Reporter {
             interval_s,
             is_of_site: matches!(outlet, Outlet::Mqtt(_)),
             records,
-            _task: smol::spawn(send_when_due(outlet, newest, refusal.clone())),
+            _task: background::spawn(send_when_due(outlet, newest, refusal.clone())),
             refusal,
         }
     }

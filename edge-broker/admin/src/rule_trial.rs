@@ -1,5 +1,6 @@
 //! `rule try`: runs a rule on the log of this gateway, and streams the progress to the command.
 
+use door::background;
 use host::failure::Failure;
 use host::nearest::nearest;
 use rules::{RuleConfig, Trial};
@@ -44,7 +45,7 @@ pub(crate) fn lines(
     let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
     let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
     let (sender, lines) = smol::channel::bounded(1);
-    let task = smol::spawn(async move {
+    let task = background::spawn(async move {
         let tell = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
         let done = rules::try_on_log(&site, &rule, period, &tell).await;
         drop(permit);

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use door::{Stream, Tls, lock, within};
+use door::{Stream, Tls, background, lock, within};
 use host::bind_failure::cannot_listen;
 use host::failure::{Exit, Failure};
 use smol::future::Boxed;
@@ -74,7 +74,7 @@ impl Admin {
         if let Some(socket) = &socket {
             let answer = answer_commands(state.clone());
             let accept = door::accept(socket.listener()?, UnixListener::accept, answer);
-            tasks.push(smol::spawn(accept));
+            tasks.push(background::spawn(accept));
         }
         Ok(Admin {
             doors,
@@ -218,7 +218,7 @@ async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
         state.dashboard.handle_sample(app.sample().await);
         let tls = state.rules().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_LOOK)) {
-            smol::unblock(move || tls.look()).await;
+            background::unblock(move || tls.look()).await;
         }
         smol::Timer::after(SAMPLE_INTERVAL).await;
     }
@@ -242,7 +242,7 @@ fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
         let answer = move |stream, from| {
             http::spawn_if_permitted(&permits, answer_http(state.clone(), stream, from));
         };
-        smol::spawn(door::accept(listener, TcpListener::accept, answer))
+        background::spawn(door::accept(listener, TcpListener::accept, answer))
     };
     listeners.into_iter().map(start).collect()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge::Bridge;
 use bridge::upstream::{self, Upstream, UpstreamConfig};
 use cloud_sync::{CentralConfig, CloudSync, Command, Commands, CommandsConfig};
-use door::Live;
+use door::{Live, background};
 use edge_site::{CursorConfig, CursorKind, CursorStart, Record, Site};
 use host::machine;
 use uplink::clock::ServerClock;
@@ -334,7 +334,7 @@ impl Uplinks {
 
 /// Stops uplinks at the same time, because each waits a moment for its last responses.
 async fn stop_all(uplinks: Vec<Arc<Uplink>>) {
-    let stop = |one: Arc<Uplink>| smol::spawn(async move { one.stop().await });
+    let stop = |one: Arc<Uplink>| background::spawn(async move { one.stop().await });
     for task in Vec::from_iter(uplinks.into_iter().map(stop)) {
         task.await;
     }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use cloud_sync::verify::{Counts, Problem, Progress, Selection, Verified};
+use door::background;
 use edge_site::Site;
 use host::failure::Failure;
 use host::nearest::nearest;
@@ -184,7 +185,7 @@ impl Verifier {
             Failure::refused("another verify is running").fix("wait until it ends, or stop it")
         })?;
         let (sender, lines) = smol::channel::bounded(LINES_MAX);
-        let task = smol::spawn(async move {
+        let task = background::spawn(async move {
             let tell = |name: &str, news| {
                 let _ = sender.try_send(VerifyLine::Progress(name.to_owned(), news));
             };

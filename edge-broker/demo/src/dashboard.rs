@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use admin::api::{Ticket, path};
+use door::background;
 use load_generator::{Field, Plan};
 
 use super::gateway::{ANY_PORT, GatewaySpec};
@@ -53,7 +54,7 @@ pub async fn show(
 
 async fn invitation(spec: &GatewaySpec) -> io::Result<String> {
     let gateway = spec.admin();
-    let ticket = smol::unblock(move || gateway.ask(path::TICKET, &())).await;
+    let ticket = background::unblock(move || gateway.ask(path::TICKET, &())).await;
     let ticket: Ticket = ticket.map_err(|failure| io::Error::other(failure.to_string()))?;
     Ok(format!(
         "\nThe demo goes on until Ctrl-C, with one message a second from each device. Its \

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use admin::api::path;
 use admin::client;
 use admin::report::Report;
-use door::within;
+use door::{background, within};
 use host::failure::Failure;
 use rustix::process::{Pid, Signal, kill_process};
 use smol::Timer;
@@ -66,7 +66,7 @@ impl GatewaySpec {
     /// Asks it how it is.
     pub async fn ask(&self) -> Result<Report, Failure> {
         let gateway = self.admin();
-        smol::unblock(move || gateway.get(path::STATUS)).await
+        background::unblock(move || gateway.get(path::STATUS)).await
     }
 
     /// The same, if it answers soon.

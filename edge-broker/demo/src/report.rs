@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use door::background;
 use load_generator::Field;
 
 use super::check::{Findings, Place};
@@ -39,7 +40,9 @@ impl Facts {
     /// The facts that devices and gateways know. The gateways have stopped.
     pub async fn of(field: &Field, gateways: &[&Metrics], folder: &Path) -> Facts {
         let folder = folder.to_owned();
-        let bare_sync = smol::unblock(move || disk::bare_sync(&folder)).await.ok();
+        let bare_sync = background::unblock(move || disk::bare_sync(&folder))
+            .await
+            .ok();
         let book = field.book();
         let peaks = gateways.iter().map(|gateway| gateway.peak_bytes);
         let written = gateways.iter().map(|gateway| gateway.written_before);

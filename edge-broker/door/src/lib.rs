@@ -13,6 +13,8 @@ mod access;
 pub mod accounts;
 mod address;
 mod admission;
+#[doc(hidden)]
+pub mod background;
 mod certificate;
 #[doc(hidden)]
 pub mod date;

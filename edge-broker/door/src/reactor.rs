@@ -51,6 +51,8 @@ thread_local! {
 /// Runs a task on the thread of the doors. A [`Stream`](crate::Stream) that is read there takes
 /// fewer system calls.
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
+    // The module `background` says why it is boxed.
+    let work: smol::future::Boxed<T> = Box::pin(work);
     match &*REACTOR {
         Some(reactor) => reactor.tasks.spawn(work),
         None => smol::spawn(work),

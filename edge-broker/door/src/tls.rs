@@ -28,7 +28,7 @@ use smol::lock::Semaphore;
 use self::files::Loaded;
 pub use self::files::TlsFiles;
 use crate::certificate::is_for_host;
-use crate::{Refused, Stamp, Stream};
+use crate::{Refused, Stamp, Stream, background};
 
 /// Handshakes that compute at the same time: one for each core, but no more than this.
 const COMPUTING_MAX: usize = 8;
@@ -149,7 +149,7 @@ impl Tls {
         let begun = begun.map_err(|error| faults::explain(&error))?;
         let config = hello::fit(self.config().await?, asked);
         let turn = TURNS.acquire().await;
-        let answered = smol::unblock(move || begun.into_stream(config)).await;
+        let answered = background::unblock(move || begun.into_stream(config)).await;
         drop(turn);
         let stream = answered.await.map_err(|error| faults::explain(&error))?;
         let (_, session) = stream.get_ref();
@@ -162,7 +162,7 @@ impl Tls {
     async fn config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, Refused> {
         if self.newest().is_due() {
             let own = self.clone();
-            smol::unblock(move || own.look()).await;
+            background::unblock(move || own.look()).await;
         }
         let newest = self.newest();
         newest.config.clone().ok_or_else(|| Refused {

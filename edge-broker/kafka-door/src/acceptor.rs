@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use door::{Endpoint, Layers, ListenerPlan, Listeners, Socket, Stream, parse_address};
+use door::{Endpoint, Layers, ListenerPlan, Listeners, Socket, Stream, background, parse_address};
 use host::failure::{Exit, Failure};
 use smol::future::{FutureExt, or};
 
@@ -73,7 +73,7 @@ pub(super) async fn accept(
             let what = "too many connections are open; raise kafka.connections_max";
             return refuse(&client, what, &count_max.to_string());
         }
-        smol::spawn(serve(client, stream)).detach();
+        background::spawn(serve(client, stream)).detach();
     };
     door::accept(socket, TcpListener::accept, serve).await;
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use bytes::BytesMut;
 use door::accounts::Access;
 use door::departures::Departure;
-use door::parse_address;
+use door::{background, parse_address};
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
 use edge_site::state::{GroupState, Owner, State};
@@ -233,7 +233,7 @@ impl Client {
     ) -> Answer {
         let request = std::mem::replace(&mut self.request, self.door.requests.nothing());
         let mut held = self.door.answers.nothing();
-        Answer::Later(smol::spawn(async move {
+        Answer::Later(background::spawn(async move {
             let frame = frame.await?;
             held.set(frame.len());
             drop(request);

@@ -32,7 +32,7 @@ use std::time::Instant;
 use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
-use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, lock};
+use door::{BindError, Endpoint, Guests, ListenerPlan, Listeners, Live, background, lock};
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
 use host::bind_failure::cannot_listen;
@@ -191,7 +191,7 @@ impl Kafka {
     /// Applies the present rules of forwarding to the topics that are there.
     pub fn apply_forward_rules(&self) -> smol::Task<()> {
         let rules = self.door.config.get().forward_rules.clone();
-        smol::spawn(rules.apply(self.door.site.clone()))
+        background::spawn(rules.apply(self.door.site.clone()))
     }
 
     fn listen(&self, plan: ListenerPlan<Listener>) {
@@ -218,7 +218,7 @@ impl Kafka {
             let run = door.brokers.run(&door.site, &listeners, send);
             smol::future::or(run, acceptor::stopped(&door)).await;
         };
-        smol::spawn(announce).detach();
+        background::spawn(announce).detach();
     }
 
     /// The connections whose clients are logged in, in no order.
@@ -239,7 +239,7 @@ impl Kafka {
     /// Reads the certificates again, if their files changed.
     pub async fn reload_certificates(&self) {
         for tls in self.listeners().iter().filter_map(|one| one.tls().cloned()) {
-            smol::unblock(move || tls.look()).await;
+            background::unblock(move || tls.look()).await;
         }
     }
 

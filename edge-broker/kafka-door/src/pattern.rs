@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use door::background;
 use edge_site::Topic;
 use kafka_wire::protocol::ErrorCode;
 use regex_lite::{Regex, RegexBuilder};
@@ -36,7 +37,7 @@ pub(super) async fn matching(
         return Ok(None);
     };
     let pattern = pattern.to_owned();
-    let matched = smol::unblock(move || {
+    let matched = background::unblock(move || {
         let (regex, _turn) = (compile(&pattern), turn);
         let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
         let until = Instant::now() + PATIENCE;

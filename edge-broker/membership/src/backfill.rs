@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use door::background;
 use edge_log::StoreConfig;
 use edge_site::{
     Committed, FORWARD_DEFAULT, ReadError, RecordBatch, Site, SiteConfig, Topic, TopicError,
@@ -124,7 +125,7 @@ impl Membership {
             let note = CopyNote::read(&self.data).await;
             let spooled = self.backfill_spool(before, note).await?;
             let (dir, config) = (before.to_owned(), beside(&self.store));
-            let opened = smol::unblock(move || Site::open(&dir, config)).await;
+            let opened = background::unblock(move || Site::open(&dir, config)).await;
             let (log, opened) = opened.map_err(Failure::io)?;
             let backfill = Backfill {
                 log,
@@ -141,7 +142,7 @@ impl Membership {
             }
         }
         let before = before.to_owned();
-        let removed = smol::unblock(move || {
+        let removed = background::unblock(move || {
             swap::remove(&before)?;
             swap::unless_missing(std::fs::remove_file(&forgets))
         });

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::lock;
+use door::{background, lock};
 use edge_site::Member;
 use peers::{Identity, JOIN, Key, Refusal, ask};
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ impl Membership {
         self.hang_up().await;
         let file = Exclusion::file(&self.data);
         let record = encode(&(self.store_id, exclusion));
-        if let Err(error) = smol::unblock(move || swap::write(&file, &record)).await {
+        if let Err(error) = background::unblock(move || swap::write(&file, &record)).await {
             log::warn!("this gateway will call the site again after a restart: {error}");
         }
         self.send_notices_if_copy();
@@ -133,7 +133,7 @@ impl Membership {
         }
         for member in self.site.members().list.values() {
             let (membership, member) = (self.clone(), member.clone());
-            lock(&self.tasks).push(smol::spawn(async move {
+            lock(&self.tasks).push(background::spawn(async move {
                 while let Ok(identity) = membership.identity().await {
                     send_notice(&identity, &member).await;
                     smol::Timer::after(NOTICE_PAUSE).await;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cloud_sync::Seat;
-use door::{lock, within};
+use door::{background, lock, within};
 use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
 use host::failure::Failure;
@@ -55,7 +55,7 @@ impl Membership {
     /// Goes on with joining that a restart broke off.
     pub(super) async fn go_on_joining(&self) {
         let data = self.data.clone();
-        let Some(plan) = smol::unblock(move || Plan::left(&data)).await else {
+        let Some(plan) = background::unblock(move || Plan::left(&data)).await else {
             return;
         };
         let Some(_alone) = self.changes.try_acquire() else {
@@ -99,7 +99,7 @@ impl Membership {
         let joined = self.try_join(credential, order, told).await;
         if joined.is_err() {
             let data = self.data.clone();
-            smol::unblock(move || Plan::give_up(&data)).await;
+            background::unblock(move || Plan::give_up(&data)).await;
         }
         joined
     }
@@ -111,7 +111,7 @@ impl Membership {
         told: &Told,
     ) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store_config());
-        let made = smol::unblock(move || {
+        let made = background::unblock(move || {
             swap::remove(&dir).map_err(Failure::io)?;
             new_store(&dir, &config).map_err(Failure::io)
         });
@@ -131,7 +131,7 @@ impl Membership {
             own_index: credential.own_index(),
         };
         let (data, written) = (self.data.clone(), plan.clone());
-        let written = smol::unblock(move || written.write(&data)).await;
+        let written = background::unblock(move || written.write(&data)).await;
         written.map_err(Failure::io)?;
         self.copy(&plan, told).await
     }
@@ -217,7 +217,7 @@ impl Membership {
         let noted = backfill::CopyNote::write(&self.data, &self.site).await;
         noted.map_err(Failure::io)?;
         let folder = swap::site(&self.data);
-        let made = smol::unblock(move || Identity::make(&folder)).await;
+        let made = background::unblock(move || Identity::make(&folder)).await;
         made.map_err(Failure::io)?;
         log::info!("this gateway had the key of another one, and has made its own");
         self.knock(credential, order, store_id).await
@@ -279,7 +279,7 @@ impl Membership {
         let (dir, config) = (swap::joining(&self.data), self.store_config());
         let progress = self.progress(&plan.welcome.site_name, told);
         let (old, own_index) = (self.site.clone(), plan.own_index);
-        let copied = smol::unblock(move || {
+        let copied = background::unblock(move || {
             let ask = async |request: CopyRequest| {
                 let answer = fetcher.ask(request.clone()).await?;
                 Some(old.add_own_frames(&request, answer, own_index).await)
@@ -318,7 +318,7 @@ impl Membership {
         let members = welcome.members.iter();
         links.set_peers(members.map(|(id, member)| peer_of((id, member))).collect());
         let (listening, linked) = (transfers.clone(), links.clone());
-        let _listening = smol::spawn(async move { listening.run(None, &linked).await });
+        let _listening = background::spawn(async move { listening.run(None, &linked).await });
         let fetcher = LogFetcher::new(links.clone(), transfers, self.config.copy_mbit_max);
         let copied = self.copy_by(fetcher, plan, told).await;
         links.close().await;
@@ -331,7 +331,7 @@ impl Membership {
     async fn change_logs(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
         let own = backfill::waiting(&self.site);
         let (data, forget) = (self.data.clone(), plan.forget);
-        let begun = smol::unblock(move || {
+        let begun = background::unblock(move || {
             if forget {
                 backfill::forget(&data)?;
             }

@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cloud_sync::CentralConfig;
-use door::{Live, lock, parse_address, resolve};
+use door::{Live, background, lock, parse_address, resolve};
 use edge_site::{Member, Members, Site, SiteConfig};
 use host::failure::{Exit, Failure, Refusal};
 use peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
@@ -125,9 +125,9 @@ impl Membership {
         self.site
             .speak_by(move |to, message| lanes.speak(to, &message));
         let follow = self.site.spawn("links of the site", self.clone().follow());
-        let backfill = smol::spawn(self.clone().backfill());
-        let catch_up = smol::spawn(self.clone().catch_up());
-        let tell = smol::spawn(self.clone().tell_moves());
+        let backfill = background::spawn(self.clone().backfill());
+        let catch_up = background::spawn(self.clone().catch_up());
+        let tell = background::spawn(self.clone().tell_moves());
         lock(&self.tasks).extend([follow, backfill, catch_up, tell]);
         self.send_notices_if_copy();
     }
@@ -227,10 +227,10 @@ impl Membership {
             links.listen_addr()
         );
         let (site, transfers, served) = (self.site.clone(), self.transfers.clone(), links.clone());
-        let serve = smol::spawn(async move { transfers.run(Some(&site), &served).await });
+        let serve = background::spawn(async move { transfers.run(Some(&site), &served).await });
         self.lanes.set(Some((links.clone(), serve)));
         let asks = self.ask_referee(site_id).await?;
-        let heeds = smol::spawn(self.clone().heed_refusals(links.refusals()));
+        let heeds = background::spawn(self.clone().heed_refusals(links.refusals()));
         lock(&self.tasks).extend([asks, heeds]);
         Ok(links)
     }
@@ -280,7 +280,7 @@ impl Membership {
     /// The address for the socket: one socket takes IPv4 and IPv6.
     async fn listen(&self) -> Result<SocketAddr, Failure> {
         let text = self.config.listen.clone();
-        let found = smol::unblock(move || {
+        let found = background::unblock(move || {
             let (host, port) = parse_address(&text)?;
             let found = resolve(&host, port).map_err(|error| format!("{text}: {error}"))?;
             found
@@ -297,7 +297,7 @@ impl Membership {
     /// The key by which the others know it. The first call makes it.
     async fn identity(&self) -> Result<Identity, Failure> {
         let folder = swap::site(&self.data);
-        let opened = smol::unblock(move || Identity::open(&folder)).await;
+        let opened = background::unblock(move || Identity::open(&folder)).await;
         opened.map_err(|error| {
             let fix = "let the gateway's user read and write that file; it tries again by itself";
             Failure::io(error).fix(fix)

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use door::{lock, within};
+use door::{background, lock, within};
 use edge_site::Site;
 use edge_site::copy::{CopyAnswer, CopyRequest};
 use peers::{Event, Lane, Links};
@@ -80,7 +80,7 @@ impl LogTransfers {
     /// Answers questions from this site, and hands answers on. Runs until it is dropped.
     pub async fn run(&self, site: Option<&Site>, links: &Links) {
         while let Ok((peer, message)) = self.messages.1.recv().await {
-            let decoded = smol::unblock(move || decode::<Numbered>(&message));
+            let decoded = background::unblock(move || decode::<Numbered>(&message));
             match decoded.await {
                 Some((number, Message::Answer(answer))) => {
                     // Nobody waits for one that is late.
@@ -100,7 +100,7 @@ impl LogTransfers {
 
 /// False = it is lost.
 async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
-    let message = smol::unblock(move || Bytes::from(encode(&message))).await;
+    let message = background::unblock(move || Bytes::from(encode(&message))).await;
     links.ready(peer, Lane::Copy).await;
     links.send(peer, Lane::Copy, message)
 }

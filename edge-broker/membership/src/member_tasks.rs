@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use door::background;
 use edge_site::Member;
 use edge_site::core::Lack;
 use edge_site::referee::Wish;
@@ -48,7 +49,7 @@ impl Membership {
         self.site
             .ask_referee_by(move |question| asks.try_send(question).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
-        Ok(smol::spawn(async move {
+        Ok(background::spawn(async move {
             let (mut referee, mut version) = (None, None);
             while let Ok(question) = asked.recv().await {
                 let (central, own) = (&membership.central, (&*membership.data, &identity));
@@ -168,7 +169,7 @@ impl Membership {
         // Nobody waits for this copy at a terminal.
         let (told, _) = bounded(1);
         let progress = self.progress(&name, &told);
-        let copied = smol::unblock(move || {
+        let copied = background::unblock(move || {
             let ask = async |request| fetcher.ask(request).await;
             smol::block_on(site.copy_missing(ask, progress))
         });

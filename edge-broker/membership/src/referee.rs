@@ -11,6 +11,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use cloud_sync::{CentralConfig, Seat};
+use door::background;
 use edge_site::referee::{Line, Question};
 use peers::{AskError, Identity, Key};
 
@@ -111,11 +112,11 @@ impl Machine {
     async fn ask(&self, question: Option<Question>) -> Result<Line, String> {
         let file = self.key_file.clone();
         let address = self.address.clone();
-        let known = smol::unblock(move || known_key(&file, &address)).await?;
+        let known = background::unblock(move || known_key(&file, &address)).await?;
         let (key, line) = self.call(known, question).await?;
         if known.is_none() {
             let (file, text) = (self.key_file.clone(), format!("{} {key}\n", self.address));
-            let written = smol::unblock(move || swap::write(&file, text.as_bytes())).await;
+            let written = background::unblock(move || swap::write(&file, text.as_bytes())).await;
             written.map_err(|error| format!("the referee's key cannot be kept: {error}"))?;
         }
         Ok(line)

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::background;
 use quinn::Connection;
 use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
@@ -154,12 +155,12 @@ impl Links {
         });
         let calls = take_calls(own.clone(), members.clone(), desk);
         Ok(Links {
-            _announcements: smol::spawn(hear_announcements(own.clone(), members.clone())),
+            _announcements: background::spawn(hear_announcements(own.clone(), members.clone())),
             own,
             members,
             listen,
             refusals,
-            _calls: smol::spawn(calls),
+            _calls: background::spawn(calls),
         })
     }
 
@@ -217,7 +218,7 @@ impl Links {
         let member = Arc::new(Member::new(peer));
         let (calls, called) = bounded(1);
         let (own, kept) = (self.own.clone(), member.clone());
-        let task = smol::spawn(async move {
+        let task = background::spawn(async move {
             if let Some(before) = before {
                 before.cancel().await;
             }

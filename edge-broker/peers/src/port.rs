@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use door::within;
+use door::{background, within};
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{
     AsyncUdpSocket, ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, Incoming,
@@ -182,7 +182,7 @@ impl Port {
                     take(guest).await;
                 }
             };
-            smol::spawn(answer).detach();
+            background::spawn(answer).detach();
         }
     }
 
@@ -265,7 +265,7 @@ pub(crate) fn widen(connection: &Connection) {
 }
 
 async fn resolve(address: String) -> Result<Vec<SocketAddr>, AskError> {
-    let resolved = smol::unblock(move || {
+    let resolved = background::unblock(move || {
         let (host, port) = door::parse_address(&address)?;
         let found = door::resolve(&host, port);
         found.map_err(|error| format!("no address is known for {host}: {error}"))

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use door::background;
 use edge_site::referee::{Line, Question};
 use smol::Task;
 
@@ -60,10 +61,10 @@ impl Referee {
         let lines = Arc::new(Mutex::new(lines));
         let desk = Arc::new(Desk::new(QUESTIONS_PER_S, move |_, from, request| {
             let lines = lines.clone();
-            smol::unblock(move || answer(&lines, from, &request))
+            background::unblock(move || answer(&lines, from, &request))
         }));
         let serving = port.clone();
-        let serving = smol::spawn(async move {
+        let serving = background::spawn(async move {
             let take = move |guest| {
                 let desk = desk.clone();
                 async move { desk.serve(guest).await }

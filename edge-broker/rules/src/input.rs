@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use door::background;
 use edge_site::{Mend, Now, ReadError, RecordBatch, Site, TopicPartition, Unpacked, mended_ms};
 
 use crate::engine::Engine;
@@ -46,7 +47,7 @@ impl Input {
         };
         match bytes <= INLINE_BYTES_MAX {
             true => feed(),
-            false => smol::unblock(feed).await,
+            false => background::unblock(feed).await,
         }
     }
 

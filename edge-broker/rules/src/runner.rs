@@ -9,7 +9,7 @@ mod stored;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use door::{lock, wall_ms};
+use door::{background, lock, wall_ms};
 use edge_site::Site;
 use smol::Task;
 use smol::future::FutureExt;
@@ -92,7 +92,8 @@ fn spawn(config: RuleConfig, site: Site) -> (Arc<Shared>, Task<()>) {
         guard: Guard::default(),
     });
     let own = shared.clone();
-    let task = smol::spawn(async move { own.guard.run("rule", keep_running(&own, &site)).await });
+    let task =
+        background::spawn(async move { own.guard.run("rule", keep_running(&own, &site)).await });
     (shared, task)
 }
 

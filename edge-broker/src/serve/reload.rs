@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use admin::Parts;
 use admin::api::{AskReload, KeyChange, LastReload, Outcome, Reloaded};
+use door::background;
 use host::failure::{Exit, Failure};
 use host::logger;
 use smol::Task;
@@ -260,7 +261,7 @@ impl Reloader {
             return;
         };
         let undo = std::mem::take(&mut trial.undo);
-        self.undoing = Some(smol::spawn(undo.run(self.gateway.app.site.clone())));
+        self.undoing = Some(background::spawn(undo.run(self.gateway.app.site.clone())));
         trial.is_over = true;
         if let Err(failure) = trial.write(&self.state.running.storage.dir) {
             log::warn!("{}", failure.message);

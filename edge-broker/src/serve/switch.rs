@@ -13,7 +13,7 @@ use admin::uplinks::UplinkConfig;
 use admin::{Admin, App, Current};
 use bridge::PreparedBridge;
 use device_door::PreparedDevices;
-use door::{BindError, Endpoint, within};
+use door::{BindError, Endpoint, background, within};
 use edge_site::{AckLevel, SiteConfig};
 use host::bind_failure::cannot_listen;
 use host::failure::{Exit, Failure};
@@ -158,7 +158,7 @@ async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: Prepar
         users.into_iter().for_each(|users| app.users.commit(users));
         within(TOPICS_TIMEOUT, app.bridge.commit(bridge)).await;
     };
-    smol::spawn(switch).await;
+    background::spawn(switch).await;
 }
 
 /// The reason why a listener of a configuration cannot be opened, with the line that names it.

@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use door::background;
 use edge_site::{
     AckLevel, AppendRequest, Header, MESSAGE_BYTES, Record, RecordBatch, Site, Topic, TopicConfig,
     TopicPartition,
@@ -133,7 +134,7 @@ async fn records_from(site: &Site, tp: TopicPartition, offset: i64) -> Result<Fo
         });
     };
     let last = batch.last_offset();
-    let (records, raw) = smol::unblock(move || readable(&batch)).await;
+    let (records, raw) = background::unblock(move || readable(&batch)).await;
     Ok(Found { records, last, raw })
 }
 

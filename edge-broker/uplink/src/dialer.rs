@@ -8,7 +8,8 @@ mod tls;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use door::within;
+use door::background::BoxFuture;
+use door::{background, within};
 use smol::{
     future::FutureExt,
     io::{AsyncRead, AsyncWrite},
@@ -114,15 +115,21 @@ impl Dialer {
         })
     }
 
-    async fn open(&self, host: &str, port: u16) -> Result<Opened, (Stage, String)> {
-        let resolved = timed(smol::net::resolve((host, port))).await;
-        let resolved = resolved.map_err(|why| (Stage::Dns, why))?;
-        if resolved.is_empty() {
-            return Err((Stage::Dns, "the name has no address".into()));
-        }
-        let (socket, peer) = connect(&resolved).await.map_err(|why| (Stage::Tcp, why))?;
-        let (socket, traffic) = Metered::new(socket, self.meter.clone());
-        Ok((socket, traffic, peer))
+    fn open<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, Result<Opened, (Stage, String)>> {
+        Box::pin(async move {
+            let resolved = timed(smol::net::resolve((host, port))).await;
+            let resolved = resolved.map_err(|why| (Stage::Dns, why))?;
+            if resolved.is_empty() {
+                return Err((Stage::Dns, "the name has no address".into()));
+            }
+            let (socket, peer) = connect(&resolved).await.map_err(|why| (Stage::Tcp, why))?;
+            let (socket, traffic) = Metered::new(socket, self.meter.clone());
+            Ok((socket, traffic, peer))
+        })
     }
 
     /// An error is the rest of a sentence about the proxy.
@@ -168,7 +175,7 @@ impl Dialer {
         address: &str,
     ) -> Result<String, ConnectError> {
         let path = path.to_owned();
-        match smol::unblock(move || door::read_secret(&path)).await {
+        match background::unblock(move || door::read_secret(&path)).await {
             Ok(secret) => Ok(secret.trim_end_matches(['\n', '\r']).to_owned()),
             Err(why) => {
                 let reason = format!("{}: {why}", self.label.key(key));

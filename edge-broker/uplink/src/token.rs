@@ -11,7 +11,7 @@ mod response;
 use std::fmt;
 use std::time::Instant;
 
-use door::wall_ms;
+use door::{background, wall_ms};
 use smol::lock::Mutex;
 
 pub use self::oauth::ClientCredentials;
@@ -126,7 +126,7 @@ pub(crate) fn end_s(text: &str) -> Option<i64> {
 
 async fn read(path: &str) -> Result<String, String> {
     let path = path.to_owned();
-    smol::unblock(move || door::read_secret(&path)).await
+    background::unblock(move || door::read_secret(&path)).await
 }
 
 #[cfg(test)]

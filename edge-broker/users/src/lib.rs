@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bridge::{MqttConfig, NotPermitted};
 use door::accounts::{Accounts, Group, User};
-use door::lock;
+use door::{background, lock};
 use edge_site::{ReadError, Site};
 
 use files::Files;
@@ -151,7 +151,7 @@ impl Users {
     }
 
     async fn read_files(self: Arc<Self>) {
-        smol::unblock(move || lock(&self.files).read(&self.accounts)).await;
+        background::unblock(move || lock(&self.files).read(&self.accounts)).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use door::background;
 use edge_site::{
     Committed, LogPosition, ReadError, RecordBatch, RecordView, TopicPartition, Unpacked,
 };
@@ -53,7 +54,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
     Ok(if bytes <= INLINE_BYTES_MAX {
         unpack()
     } else {
-        smol::unblock(unpack).await
+        background::unblock(unpack).await
     })
 }
 

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use bridge::{ClientInfo, ClientOrder};
 use device_door::ConnectedDevice;
 use door::departures::{Departure, keep_newest};
-use door::stands_for;
+use door::{background, stands_for};
 use kafka_door::KafkaClient;
 
 use super::clients::ITEMS_MAX;
@@ -17,7 +17,7 @@ pub async fn all(app: &App, asked: AskList) -> List<Connected> {
     let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
     let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
-    smol::unblock(move || {
+    background::unblock(move || {
         let kafka = kafka.into_iter().map(Connected::from);
         let others = kafka.chain(devices.into_iter().map(Connected::from));
         let fits = |one: &Connected| stands_for(&asked.pattern, one.client.as_bytes());

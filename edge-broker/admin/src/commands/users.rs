@@ -5,6 +5,7 @@
 mod example;
 
 use door::accounts::{DEFAULT, Group, User};
+use door::background;
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::rights::{Realm, Rules};
 use edge_site::TopicError;
@@ -272,7 +273,7 @@ async fn with_password(
         user.scram_sha512.take_if(|_| !is_read);
         is_set.then(|| (user, is_drawn.then_some(text)))
     };
-    smol::unblock(set).await.ok_or_else(|| {
+    background::unblock(set).await.ok_or_else(|| {
         let text = "there is no memory to store a password";
         Refused::unavailable(text)
     })

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use door::background;
 use flate2::write::GzEncoder;
 use flate2::{Compression, Crc};
 use hyper::header::{
@@ -62,7 +63,7 @@ pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
     let name = path.strip_prefix('/')?;
     let name = if name.is_empty() { "index.html" } else { name };
     let position = FILES.iter().position(|(known, _)| *known == name)?;
-    let packed = &smol::unblock(|| PACKED.get_or_init(pack)).await[position];
+    let packed = &background::unblock(|| PACKED.get_or_init(pack)).await[position];
     let known = asked.get(IF_NONE_MATCH).and_then(|it| it.to_str().ok());
     let gzip = packed.gzip.clone();
     let gzip = gzip.filter(|_| takes_gzip(asked.get(ACCEPT_ENCODING)));

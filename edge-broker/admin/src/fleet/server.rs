@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
+use door::background;
 use host::bind_failure::cannot_listen;
 use host::failure::Failure;
 use hyper::body::Incoming;
@@ -27,7 +28,7 @@ pub fn serve(reader: Reader, address: &str, names: &[String]) -> Result<Vec<Sock
                 handle(shared.clone(), request)
             });
         };
-        smol::spawn(door::accept(listener, TcpListener::accept, converse)).detach();
+        background::spawn(door::accept(listener, TcpListener::accept, converse)).detach();
         addresses.push(address);
     }
     Ok(addresses)

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use door::background;
 use edge_site::state::State;
 use edge_site::{
     Committed, ReadError, RecordBatch, RecordView, Site, TopicPartition, Unpacked, is_internal,
@@ -175,7 +176,7 @@ impl Export {
         if let Some(behind) = part.committed.sift(&mut batches) {
             let ask = Arc::clone(&self.ask);
             // This takes milliseconds, which the executor needs for the clients.
-            let written = smol::unblock(move || {
+            let written = background::unblock(move || {
                 part.write(&ask, &batches, behind, &mut out);
                 (part, out)
             });

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use door::background;
 use edge_site::state::{Writer, Written};
 use edge_site::{
     AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
@@ -155,7 +156,7 @@ async fn stored(site: &Site, id: u64) -> Result<u64, Refused> {
 pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     let (_turn, handle) = (TURN.lock().await, site.clone());
     // This takes milliseconds, which the executor needs for the clients.
-    let packed = smol::unblock(move || {
+    let packed = background::unblock(move || {
         let part: Store = parse(&body)?;
         let batches = batches(&handle, &part)?;
         Ok::<_, Refused>((part.id, part.stored, part.messages.len(), batches))

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use door::background;
 use edge_site::{CursorPhase, CursorStatus};
 use host::machine;
 use smol::future::Boxed;
@@ -15,7 +16,7 @@ use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
     fn reload(self: Arc<Self>) -> Boxed<()> {
-        Box::pin(smol::unblock(move || self.read_credentials()))
+        Box::pin(background::unblock(move || self.read_credentials()))
     }
 
     fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {

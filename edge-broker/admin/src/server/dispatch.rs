@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use door::background;
 use edge_site::ReadError;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -112,7 +113,7 @@ fn json_lines(lines: impl Stream<Item = impl serde::Serialize> + Send + 'static)
 /// Steps of joining a site as they come, a line for each. The gateway goes on without the command.
 fn join(app: &App, order: JoinSite) -> Response<Body> {
     let (told, steps) = smol::channel::bounded(8);
-    smol::spawn(app.membership.clone().join(order, told)).detach();
+    background::spawn(app.membership.clone().join(order, told)).detach();
     json_lines(steps)
 }
 

@@ -5,6 +5,7 @@ use std::net::{self, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use door::background;
 use kafka_wire::protocol::split_frame;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::{TcpListener, TcpStream};
@@ -75,10 +76,10 @@ where
             };
             // It fails only on a connection that is gone already.
             if stream.set_nodelay(true).is_ok() {
-                smol::spawn(connection(stream)).detach();
+                background::spawn(connection(stream)).detach();
             }
         }
     };
-    smol::spawn::<()>(accept).detach();
+    background::spawn::<()>(accept).detach();
     Ok(address)
 }

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::{fs, io};
 
 use admin::api::Invited;
+use door::background;
 
 use crate::gateway::{GatewaySpec, Process};
 use crate::metrics::Metrics;
@@ -121,7 +122,7 @@ impl Gateway {
         command.arg("--data").arg(self.spec.data());
         // Ctrl-C ends the demo, which then ends the others.
         command.stdin(Stdio::null()).process_group(0);
-        let output = smol::unblock(move || command.output()).await?;
+        let output = background::unblock(move || command.output()).await?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             false => {

@@ -16,7 +16,7 @@ use smol::lock::Semaphore;
 use super::Why;
 use crate::limits::Allowance;
 use crate::passwords::Stored;
-use crate::random;
+use crate::{background, random};
 
 /// The way of slow passwords.
 pub(super) struct Slow {
@@ -82,7 +82,7 @@ impl Slow {
         }
         let memory = self.memory.clone();
         let (stored, password) = (stored.clone(), password.to_vec());
-        let is_right = smol::unblock(move || {
+        let is_right = background::unblock(move || {
             let is_right = stored.check(&password);
             if is_right && is_known {
                 memory.notes().was_right(mark, address);

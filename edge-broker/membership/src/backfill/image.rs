@@ -15,6 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use door::background;
 use edge_site::{RecordView, Site, TopicPartition, Unpacked};
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +52,7 @@ impl CopyNote {
             next_proposal: next.unwrap_or(0),
         };
         let file = CopyNote::file(data);
-        smol::unblock(move || swap::write(&file, &encode(&note))).await
+        background::unblock(move || swap::write(&file, &encode(&note))).await
     }
 
     /// The last note. It counts only for the store that it names.

@@ -471,6 +471,8 @@ impl Site {
         name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> smol::Task<()> {
+        // Boxed, the task is compiled once for all kinds of work.
+        let work: smol::future::Boxed<()> = Box::pin(work);
         smol::spawn(self.vital(name, work))
     }
 

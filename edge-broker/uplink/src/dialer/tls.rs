@@ -7,9 +7,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use door::Stamp;
 use door::pki::words::{describe, tls_error};
 use door::pki::{self, Identity, TlsVersion, Trust};
+use door::{Stamp, background};
 use futures_rustls::{TlsConnector, client::TlsStream};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
@@ -119,7 +119,7 @@ impl Tls {
     ) -> Result<TlsStream<Metered>, (Stage, String)> {
         let (config, cached) = (self.config.clone(), self.cached.clone());
         let label = self.label.clone();
-        let client = smol::unblock(move || client_config(&label, &config, &cached)).await;
+        let client = background::unblock(move || client_config(&label, &config, &cached)).await;
         let client = client.map_err(|why| (Stage::LocalFile, why))?;
         let name = match self.config.server_name.as_str() {
             "" => host,

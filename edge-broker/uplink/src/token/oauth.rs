@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use door::wall_ms;
+use door::{background, wall_ms};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
@@ -125,7 +125,7 @@ impl ClientCredentials {
         let handshake = hyper::client::conn::http1::handshake(stream).await;
         let (mut sender, connection) = handshake.map_err(words)?;
         // Its end shows in the response, and dropping the task closes the socket.
-        let _connection = smol::spawn(connection);
+        let _connection = background::spawn(connection);
         let response = sender.send_request(request).await.map_err(words)?;
         let status = response.status();
         let body = Limited::new(response.into_body(), BYTES_MAX)
