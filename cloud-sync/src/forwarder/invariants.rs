@@ -28,12 +28,17 @@ impl Partition {
         );
     }
 
+    /// An inherited batch may begin before the mark, if some of its records were deleted.
     fn is_contiguous(&self) -> bool {
+        let start = self
+            .held
+            .front()
+            .map_or(self.forwarded, |held| held.chunk.from);
         let mut chunks = self.held.iter().map(|held| &held.chunk);
-        let end = chunks.try_fold(self.forwarded, |end, chunk| {
+        let end = chunks.try_fold(start, |end, chunk| {
             (chunk.from == end).then_some(chunk.next)
         });
-        end == Some(self.read_pos)
+        start <= self.forwarded && end == Some(self.read_pos)
     }
 
     fn uses_one_link(&self) -> bool {
@@ -44,11 +49,13 @@ impl Partition {
         links.is_sorted_by(|one, next| one == next)
     }
 
+    /// An inherited plan lacks the numbers of the batches that central has.
     fn has_consecutive_numbers(&self) -> bool {
         let batches = self.held.iter().filter(|held| held.records > 0);
-        let numbers = batches.filter_map(|held| Some((held.sequence?, held.records as i32)));
-        numbers
-            .is_sorted_by(|(first, records), (next, _)| sequence_after(*first, *records) == *next)
+        batches.is_sorted_by(|one, next| {
+            let numbers = one.sequence.zip(next.sequence);
+            numbers.is_none_or(|(first, next)| sequence_after(first, one.records as i32) == next)
+        })
     }
 
     fn has_planned_all_in_flight(&self) -> bool {
