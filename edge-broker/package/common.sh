@@ -43,13 +43,13 @@ triple() {
   esac
 }
 
-# budget TARGET: the most bytes that its program may have. Raise one only for a reason that you state.
+# budget TARGET: the most bytes that its program may have. New code has to fit into it.
 budget() {
   case $1 in
-    amd64) echo 22200000 ;;
-    aarch64) echo 18600000 ;;
-    armv7) echo 20100000 ;;
-    armv6) echo 20600000 ;;
+    amd64) echo 19700000 ;;
+    aarch64) echo 16500000 ;;
+    armv7) echo 17800000 ;;
+    armv6) echo 18300000 ;;
   esac
 }
 

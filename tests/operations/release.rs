@@ -263,7 +263,7 @@ fn a_trial_is_marked_and_two_builds_that_differ_are_refused() {
 fn a_program_that_passes_its_budget_is_not_packed() {
     let repository = Repository::new();
     let said = repository.refusal("GROWS=30M edge-broker/package/build --only aarch64");
-    assert_contains_all(&said, &["aarch64: the program has 3", "raise the budget"]);
+    assert_contains_all(&said, &["aarch64: the program has 3", "make it smaller"]);
     assert_eq!(
         repository.ask("find target/cross/package -size +0"),
         "target/cross/package\n"
