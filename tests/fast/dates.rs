@@ -8,7 +8,7 @@ use test_support::clock::{Clocks, DAY, wall_ms};
 use test_support::commands::{command, status_of};
 use test_support::gateway::{Gateway, Setup, ask_on};
 use test_support::gateways::{Network, found, publish, raises};
-use test_support::mqtt::{Hello, Packet};
+use test_support::mqtt::{Hello, Packet, frame, string};
 use test_support::{assert_contains, eventually, reserved_address, scratch, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
@@ -235,4 +235,30 @@ fn a_backup_that_is_restored_on_a_machine_with_a_long_uptime_keeps_its_dates() {
         let _gateway = setup.start();
         has_dated(&central_at(address), 1, begun_ms);
     }
+}
+
+#[test]
+fn a_message_of_1970_keeps_its_life_after_central_has_it() {
+    let central = Gateway::fresh();
+    let (clock, dir) = ahead(20_000 - wall_ms());
+    let setup = || Setup::on(&dir.path().join("data")).clock(&clock);
+    let gateway = forwarding(setup(), reserved_address(), "").start();
+    let laptop = Hello::v3("laptop").persistent();
+    gateway.subscriber(&laptop, "notice", 1).leave();
+    let mut sensor = gateway.connect(&Hello::v5("sensor"));
+    // The packet id 1, and an expiry interval of 65,536 s.
+    let body = [&string("notice")[..], &[0, 1, 5, 2, 0, 1, 0, 0], b"young"];
+    sensor.send(&frame(0x32, &body.concat()));
+    sensor.puback();
+    sensor.publish_acked("notice", b"last");
+    gateway.stop();
+
+    clock.set_right();
+    let gateway = forwarding(setup(), central.kafka_address(), "").start();
+    wait_until("central has both", TIME, || {
+        let status = gateway.status();
+        let mut topics = status["topics"].as_array().unwrap().iter();
+        topics.any(|it| it["name"] == "mqtt" && it["partitions"][0]["forwarded"] == 2)
+    });
+    assert_eq!(gateway.connect(&laptop).receive().1, b"young");
 }

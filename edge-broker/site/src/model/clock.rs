@@ -112,7 +112,8 @@ struct Span {
     stretch: u32,
 }
 
-/// Part of the state: the newest boots, and spans of records that wait for central.
+/// Part of the state: the newest boots, and spans of records. A span stays for as long as its
+/// records do, because a message expires by its corrected stamp also after the uplinks have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clocks {
     boots: Vec<Boot>,

@@ -238,7 +238,7 @@ fn a_leap_forward_from_a_possible_date_proves_nothing_and_one_that_is_taken_back
 }
 
 #[test]
-fn what_central_has_is_forgotten() {
+fn records_that_have_left_the_log_are_forgotten() {
     let gateway = Gateway::default()
         .boots()
         .clock(0, 0, Unset)

@@ -501,8 +501,6 @@ impl State {
                 None => return,
             };
             *mark = offset.max(*mark);
-            let unsent = self.first_unsent(tp);
-            applied.mends_changed |= self.clocks.passed(tp, unsent);
             applied.touched.push(tp);
         }
     }

@@ -199,7 +199,7 @@ fn plans_end_with_their_topic_and_with_the_kind_of_their_uplink() {
 }
 
 #[test]
-fn a_wrong_timestamp_is_corrected_until_the_slowest_uplink_has_it() {
+fn a_wrong_timestamp_is_corrected_until_its_record_leaves_the_log() {
     let mut world = World::with(&[uplink(CENTRAL), uplink("slow")]);
     world.control(&Control::Clock {
         boot_ms: 0,
@@ -210,6 +210,9 @@ fn a_wrong_timestamp_is_corrected_until_the_slowest_uplink_has_it() {
     world.progress(CENTRAL, 10);
     assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 1);
     world.progress("slow", 10);
+    assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 1);
+    let starts = vec![(tp(1), 10)];
+    world.control(&Control::StartsMoved { starts, loss: None });
     assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 0);
 }
 
