@@ -189,9 +189,12 @@ impl Oracle {
             assert!(reader != Reader::Central, "{what}, and also on {first}");
             return;
         }
+        // After a power cut a session may read a message again that had expired for it. The dates
+        // of that moment decide then.
+        let dates = message.dates.max(self.dates);
         // Expiry is a matter of MQTT. The record stays in Kafka's topics.
         let is_in_time =
-            reader == Reader::Central || delivery.was_in_flight || message.dates != Dates::Right;
+            reader == Reader::Central || delivery.was_in_flight || dates != Dates::Right;
         assert!(
             is_in_time || !message.has_expired(now.earlier_by(LATE_MS_MAX)),
             "{what}, long after its expiry"
