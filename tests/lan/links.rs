@@ -72,7 +72,8 @@ fn gateways_that_are_far_apart_take_over_from_each_other() {
 /// The link ends with parcels in it, and the leader stays the same: the next parcel follows a gap.
 #[test]
 fn parcels_that_went_with_a_link_are_handed_in_before_later_ones() {
-    let mut plant = Plant::new(2, "");
+    // The link has just ended once, as the site aged, and the log would leave out an equal warning.
+    let mut plant = Plant::new(2, "[log]\nrepeat_s = 0\n");
     let leader = plant.leader();
     all_may_fail(plant.gateway(leader), 2);
     plant.round(8, |plant, load| {
