@@ -90,8 +90,8 @@ settings::settings! {
         sessions_max: usize = 100_000, Int(1, 10_000_000),
             "sessions that are kept; one more ends the one whose client is away the longest";
         session_messages_max: u64 = 1_000_000, Int(1, 1_000_000_000),
-            "messages that wait for one client; then the oldest go. They are in the log only once, \
-             however many clients they wait for";
+            "messages that wait for an offline client; then the oldest go. They are in the log \
+             only once, however many clients they wait for";
         #[serde(with = "settings::size")]
         session_bytes_max: usize = 1 << 30, Bytes(64 * KIB, 2 * GIB - 1),
             "the same in bytes";
