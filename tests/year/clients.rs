@@ -41,6 +41,8 @@ pub struct Session {
     hello: Hello,
     client: Option<Client>,
     is_subscribed: bool,
+    /// Whether its last connection ended with a DISCONNECT.
+    has_left: bool,
 }
 
 /// A consumer group with one consumer.
@@ -178,6 +180,7 @@ impl Session {
             hello,
             client: None,
             is_subscribed: false,
+            has_left: false,
         }
     }
 
@@ -185,6 +188,9 @@ impl Session {
     pub fn read(&mut self, at: SocketAddr, oracle: &mut Oracle, now: Time) -> Result<(), String> {
         if self.client.is_none() {
             let (client, is_present) = connect(at, &self.hello)?;
+            if !std::mem::take(&mut self.has_left) {
+                oracle.reconnected(self.reader, now);
+            }
             if !is_present && std::mem::take(&mut self.is_subscribed) {
                 oracle.forgotten(self.reader, now);
             }
@@ -207,6 +213,7 @@ impl Session {
     pub fn leave(&mut self, oracle: &mut Oracle, now: Time) {
         let closed = self.ask(&[0xe0, 0], |_| false, oracle, now);
         closed.expect_err("no answer to DISCONNECT");
+        self.has_left = true;
         oracle.left(self.reader, now);
     }
 

@@ -24,13 +24,18 @@ const EARLY_MS_MAX: i64 = 2000;
 /// A busy machine may take so long to carry a message that had not expired yet.
 const LATE_MS_MAX: i64 = 2 * MINUTE_MS;
 
-/// A moment by two clocks that no gateway sees.
+/// A session's acknowledgements reach the log within so much real time, also on a busy machine.
+const ACKS_STORED_MS: i64 = 5000;
+
+/// A moment by three clocks that no gateway sees.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Time {
     /// The true time since the year began.
     pub true_ms: i64,
     /// The part of it in which a gateway of the site ran. Only that makes things older.
     pub ran_ms: i64,
+    /// The part of it that was not skipped. Only in that can a gateway work.
+    pub real_ms: i64,
 }
 
 /// Whether readers are to get a message.
@@ -75,6 +80,9 @@ struct Delivery {
     was_in_flight: bool,
     /// The session got it after its DISCONNECT, so the site still counts it as waiting.
     is_unacknowledged: bool,
+    /// The session got it just before its connection broke, so the site may have queued it again.
+    /// These causes were true when the session came back.
+    requeued_for: Vec<&'static str>,
     /// The reader's session or offsets expired while it waited.
     outlived_reader: bool,
     /// The ledger has to count it if the reader misses it.
@@ -151,6 +159,7 @@ impl Oracle {
             state: State::Waiting,
             was_in_flight: false,
             is_unacknowledged: false,
+            requeued_for: Vec::new(),
             outlived_reader: false,
             // The MQTT uplink passes receipts by, since they have no MQTT topic.
             is_awaited: (stream, *reader) != (Stream::Receipts, Reader::Cloud),
@@ -222,6 +231,22 @@ impl Oracle {
         for delivery in self.deliveries.iter_mut().filter(|it| it.reader == reader) {
             delivery.is_unacknowledged |=
                 matches!(delivery.state, State::Got(at) if at.true_ms >= now.true_ms);
+        }
+    }
+
+    /// A session whose connection broke is back. The site may lack its last acknowledgements.
+    pub fn reconnected(&mut self, reader: Reader, now: Time) {
+        let Some(left) = self.present.get(&reader).copied() else {
+            return;
+        };
+        for at in 0..self.deliveries.len() {
+            let delivery = &self.deliveries[at];
+            if let State::Got(got) = delivery.state
+                && delivery.reader == reader
+                && left.real_ms - got.real_ms < ACKS_STORED_MS
+            {
+                self.deliveries[at].requeued_for = self.causes_while_waiting(delivery, now);
+            }
         }
     }
 
@@ -417,11 +442,13 @@ impl Oracle {
     /// The causes of the ledger under which a reader may have missed a message.
     fn causes(&self, delivery: &Delivery, now: Time) -> Vec<&'static str> {
         match &delivery.state {
-            State::Waiting => {}
-            State::Got(_) if delivery.is_unacknowledged => {}
-            State::Got(_) => return Vec::new(),
-            State::Missed(causes) => return causes.clone(),
+            State::Got(_) if !delivery.is_unacknowledged => delivery.requeued_for.clone(),
+            State::Got(_) | State::Waiting => self.causes_while_waiting(delivery, now),
+            State::Missed(causes) => causes.clone(),
         }
+    }
+
+    fn causes_while_waiting(&self, delivery: &Delivery, now: Time) -> Vec<&'static str> {
         let (reader, message) = (delivery.reader, &self.messages[delivery.number]);
         let is_old = message.is_old(now);
         let has_expired = message.has_expired(now)
@@ -526,6 +553,7 @@ impl Time {
         Time {
             true_ms: self.true_ms - ms,
             ran_ms: self.ran_ms - ms,
+            ..self
         }
     }
 }

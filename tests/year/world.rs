@@ -205,6 +205,7 @@ impl World {
         Time {
             true_ms: self.skipped.true_ms + real_ms,
             ran_ms: self.skipped.ran_ms + real_ms,
+            real_ms,
         }
     }
 
