@@ -12,10 +12,11 @@
 //! `claim` is the part of a gateway that a client comes to. `reconcile` compares the sessions in
 //! memory with the log, and is the only place where one is dropped because it has moved.
 
+mod absence;
 mod claim;
 mod reconcile;
 
-use std::collections::BTreeSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use door::{lock, within};
 use edge_site::state::{ClientChange, SessionMove};
 use edge_site::{AckLevel, AppendRequest, Change};
 
+use self::absence::Absence;
 pub(crate) use self::claim::{Arrival, Claimed};
 pub(crate) use self::reconcile::reconcile;
 use crate::codec::packet::Will;
@@ -210,24 +212,32 @@ pub(crate) async fn create_topics(hub: Arc<Hub>) {
     let _ = hub.site.ensure_topic(will::TOPIC).await;
 }
 
-/// Gateways whose clients are taken care of here, each with the change of members since which.
-pub(crate) type Absent = BTreeSet<(u64, u64)>;
+/// The leader's record of the other gateways, which begins anew with each change of members.
+#[derive(Default)]
+pub(crate) struct Absent {
+    changed_index: Option<u64>,
+    gateways: HashMap<u64, Absence>,
+}
 
 /// Once a second: finds gateways that are gone, if this one leads.
 pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
     if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
-        return known.clear();
+        return *known = Absent::default();
     }
-    let others = members.list.keys().copied().filter(|id| *id != own);
-    let silent = others.filter(|id| is_silent(hub, *id));
-    // 0: sessions of gateways that left the site.
-    let absent = silent.chain([0]).map(|id| (id, members.changed_index));
-    let absent: Absent = absent.collect();
-    for (gone, _) in absent.difference(known) {
-        door::spawn(take_care(hub.clone(), *gone)).detach();
+    if known.changed_index.replace(members.changed_index) != Some(members.changed_index) {
+        known.gateways.clear();
+        // 0 stands for the gateways that have left the site.
+        door::spawn(take_care(hub.clone(), 0)).detach();
     }
-    *known = absent;
+    let will_after_s = hub.config.get().mqtt.will_after_s;
+    for gateway in members.list.keys().copied().filter(|id| *id != own) {
+        let silent_ms = hub.site.silent_for(gateway).as_millis() as u64;
+        let absence = known.gateways.entry(gateway).or_default();
+        if absence.handle_check(hub.monitor.now_ms(), silent_ms, will_after_s) {
+            door::spawn(take_care(hub.clone(), gateway)).detach();
+        }
+    }
 }
 
 fn is_silent(hub: &Hub, gateway: u64) -> bool {
@@ -237,7 +247,7 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
 /// Takes the sessions of a gateway that is gone, and sends the wills of its clients, but for those
 /// that came back elsewhere.
 async fn take_care(hub: Arc<Hub>, gone: u64) {
-    // A leader whose process stood still finds all others silent, and may not lead any more.
+    // This gateway may not lead any more, and the other one may return while it finds out.
     let _ = hub.sessions.say(Vec::new()).await;
     if gone != 0 && !is_silent(&hub, gone) {
         return;

@@ -229,7 +229,7 @@ async fn look_back(hub: Arc<Hub>, committed: u64) {
 async fn keep_house(hub: Arc<Hub>) {
     let accounts = &hub.accounts;
     let mut version = accounts.version();
-    let mut absent = cluster::Absent::new();
+    let mut absent = cluster::Absent::default();
     for second in 0_u64.. {
         let interval_s = hub.config.get().mqtt.sys_interval_s;
         if interval_s > 0 && second.is_multiple_of(interval_s) {

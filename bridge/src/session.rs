@@ -70,7 +70,7 @@ pub(crate) struct SessionStore {
     /// Counts of dropped messages for which the log has to be read.
     unread: unread::Unread,
     cursors: cursors::Cursors,
-    /// The delayed wills of sessions that had to make room since the last tick.
+    /// The delayed wills of sessions that were ended since the last tick.
     evicted_wills: Mutex<Vec<DueWill>>,
 }
 
@@ -116,6 +116,8 @@ struct Away {
     session: Session,
     /// Below 0 = before this start.
     since_ms: i64,
+    /// Its time is over. In a site it stays until the log confirms that it has not moved.
+    has_expired: bool,
     held: Held,
 }
 
@@ -386,27 +388,47 @@ impl SessionStore {
         for (client_id, one) in lock(&self.known).iter_mut() {
             let Some(away) = &mut one.away else { continue };
             let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;
-            let will = away.session.take_will_after(away_s);
+            let expiry_s = away.session.expiry_s;
+            // The client of a copy that awaits its check may have been at another gateway since.
+            let is_over = expiry_s < u32::MAX
+                && away_s >= u64::from(expiry_s)
+                && !matches!(one.basis, Basis::Loaded(_))
+                && !self.claims.may_have_moved(client_id);
+            let will = match is_over {
+                true => away.session.take_will(),
+                false => away.session.take_will_after(away_s),
+            };
             if will.is_some() {
                 away.charge();
             }
             wills.extend(will.map(|will| (client_id.clone(), will)));
-            if away.session.expiry_s < u32::MAX && away_s >= u64::from(away.session.expiry_s) {
-                over.push((client_id.clone(), one.basis));
+            if is_over {
+                away.has_expired = true;
+                over.push(client_id.clone());
             }
         }
-        // The client of a copy that awaits its check may have been at another gateway since.
-        over.retain(|(client_id, basis)| {
-            !matches!(basis, Basis::Loaded(_)) && !self.claims.may_have_moved(client_id)
-        });
-        for (client_id, _) in over {
-            let why = "its client was away for too long";
-            let will = self.end_away(&client_id, LossCause::SessionExpired, why);
-            wills.extend(will.map(|will| (client_id, will)));
+        // This comes first, because no places are noted while a session awaits its check.
+        self.note_places();
+        for client_id in over {
+            // A session with an open claim began or went on here while the log was out of reach.
+            match self.are_shared() && self.claims.claim_of(&client_id).is_none() {
+                true => self.claims.invalidate(&client_id),
+                false => self.end_if_expired(&client_id),
+            }
         }
         self.forget_old_cursors();
-        self.note_places();
         wills
+    }
+
+    /// Ends a session that `tick` has found expired, unless it has to be checked first.
+    pub(crate) fn end_if_expired(&self, client_id: &Bytes) {
+        let has_expired = |one: &Known| one.away.as_ref().is_some_and(|away| away.has_expired);
+        let has_expired = lock(&self.known).get(client_id).is_some_and(has_expired);
+        if has_expired && !self.claims.may_have_moved(client_id) {
+            let why = "its client was away for too long";
+            let will = self.end_away(client_id, LossCause::SessionExpired, why);
+            lock(&self.evicted_wills).extend(will.map(|will| (client_id.clone(), will)));
+        }
     }
 
     /// The log learns how far the clients are. One that holds up the mark for a second gets a place

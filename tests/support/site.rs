@@ -82,6 +82,12 @@ impl Gateways {
         self.wires.cut.lock().unwrap().insert(id);
     }
 
+    /// Connects one gateway again.
+    pub fn rejoin(&self, number: usize) {
+        let id = self.sites[number].store_id();
+        self.wires.cut.lock().unwrap().remove(&id);
+    }
+
     /// All can talk again.
     pub fn heal(&self) {
         self.wires.cut.lock().unwrap().clear();

@@ -74,7 +74,7 @@ async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {
 
 async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
-    let _locked = sessions.claims.lock(client_id).await;
+    let locked = sessions.claims.lock(client_id).await;
     if !sessions.claims.is_due(client_id, round) {
         return;
     }
@@ -98,6 +98,8 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
         None => replace(&hub, client_id, &view).await,
     }
     sessions.claims.note_checked(client_id, round);
+    drop(locked);
+    sessions.end_if_expired(client_id);
 }
 
 /// The copy of a session is missing or out of date.

@@ -37,6 +37,7 @@ impl SessionStore {
         let mut away = Box::new(Away {
             session,
             since_ms,
+            has_expired: false,
             held,
         });
         away.charge();

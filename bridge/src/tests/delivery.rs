@@ -294,7 +294,11 @@ fn a_publish_at_qos_0_that_its_topic_refuses_is_counted_under_its_reason() {
 }
 
 /// The lines of the loss ledger, once they count so many; it is written with the next frame.
-fn ledger(door: &Door, device: &mut Client, count: u64) -> Vec<(LossCause, String, u64)> {
+pub(super) fn ledger(
+    door: &Door,
+    device: &mut Client,
+    count: u64,
+) -> Vec<(LossCause, String, u64)> {
     let begun = Instant::now();
     loop {
         device.publish("else", "1");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use edge_site::SiteConfig;
+use edge_site::{LossCause, SiteConfig};
 use test_support::assert_mean_below;
 use test_support::site::{Gateways, PATIENCE};
 
@@ -186,6 +186,46 @@ fn where_a_gateway_is_gone_its_clients_leave_their_wills_unless_they_came_back()
     plant.gateways.heal();
     hmi.expect_silence(3000);
     hmi.expect_alive();
+}
+
+#[test]
+fn a_gateway_that_is_the_last_to_link_after_an_outage_of_the_network_keeps_its_clients() {
+    let plant = Plant::with(3, |config| config.mqtt.will_after_s = 12);
+    let mut watcher = plant.doors[0].subscriber("watcher", "state", 1);
+    let mut device = with_will(&plant.doors[2], "dev7", 0);
+    device.publish("state", "before");
+    assert_eq!(watcher.message().2, "before");
+    (0..3).for_each(|number| plant.gateways.cut(number));
+    watcher.expect_silence(12_000);
+    (0..2).for_each(|number| plant.gateways.rejoin(number));
+    plant.gateways.leader();
+    watcher.expect_silence(2000);
+    plant.gateways.heal();
+    device.publish("state", "after");
+    assert_eq!(watcher.message().2, "after");
+}
+
+#[test]
+fn a_gateway_that_was_cut_off_counts_only_the_sessions_that_have_expired_in_the_whole_site() {
+    let plant = Plant::with(3, |config| config.mqtt.session_expiry_s_max = 10);
+    let leader = plant.gateways.leader();
+    let follower = (leader + 1) % 3;
+    let (door, other) = (&plant.doors[follower], &plant.doors[leader]);
+    let mut watcher = door.subscriber("watcher", "+", 1);
+    door.subscribe_and_leave("moves", "a", 1);
+    door.subscribe_and_leave("stays away", "b", 1);
+    let mut device = other.client("dev7");
+    for topic in ["a", "a", "b"] {
+        device.publish(topic, "1");
+        assert_eq!(watcher.message().1, topic);
+    }
+    plant.gateways.cut(follower);
+    let (mut moved, _) = other.returning("moves");
+    assert_eq!(payloads(&mut moved), ["1", "1"]);
+    moved.expect_silence(11_000);
+    plant.gateways.heal();
+    let lines = super::delivery::ledger(other, &mut device, 1);
+    assert_eq!(lines, [(LossCause::SessionExpired, String::new(), 1)]);
 }
 
 #[test]
