@@ -138,13 +138,15 @@ pub fn assert_mean_below(limit: Duration, round: impl FnMut() -> Duration) -> Du
 #[track_caller]
 pub fn eventually<T>(what: &str, time: Duration, mut done: impl FnMut() -> Option<T>) -> T {
     assert!(time >= TIME_LIMIT_MIN, "{time:?} is too short for: {what}");
-    let until = Instant::now() + time;
+    let begun = Instant::now();
     loop {
         if let Some(value) = done() {
             return value;
         }
-        assert!(Instant::now() < until, "not within {time:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        assert!(begun.elapsed() < time, "not within {time:?}: {what}");
+        // Many checks start a program, so a long wait asks less often.
+        let pause_ms = (begun.elapsed().as_millis() as u64 / 10).clamp(20, 100);
+        std::thread::sleep(Duration::from_millis(pause_ms));
     }
 }
 
