@@ -18,6 +18,7 @@ macro_rules! alarms {
             pub const ALL: &[AlarmCode] = &[$(AlarmCode::$name,)*];
 
             /// The code, such as `storage.full`.
+            #[inline]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(AlarmCode::$name => $code,)*

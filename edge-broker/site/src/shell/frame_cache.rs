@@ -93,7 +93,12 @@ impl FrameCache {
                 to: self.complete_from,
             };
         }
-        let at = self.frames.partition_point(|one| one.0.index < index);
+        // Most readers have caught up, and a search would touch frames all over the memory.
+        let mut newest = self.frames.iter().rev().take(2);
+        let at = match newest.position(|one| one.0.index < index) {
+            Some(unread) => self.frames.len() - unread,
+            None => self.frames.partition_point(|one| one.0.index < index),
+        };
         match self.frames.get(at) {
             Some(frame) => Found::Here(frame.clone()),
             None => Found::Nothing {
