@@ -11,6 +11,7 @@ pub mod age;
 pub mod append;
 pub mod clients;
 pub mod clock;
+pub(crate) mod collect;
 pub mod commits;
 pub mod committed_frame;
 pub mod config;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use edge_log::{CompactTo, TopicPartition};
 
+use crate::model::collect::CollectTree;
 use crate::model::{CLOCK_SET_MS, State, TopicConfig};
 
 /// Up to where the store may compact each partition, at a time that all gateways have reached.
@@ -56,7 +57,7 @@ fn limits(
             lag_ms => ago(lag_ms),
         },
         stable_end,
-        aborted: aborted.collect(),
+        aborted: aborted.collect_tree(),
     }
 }
 

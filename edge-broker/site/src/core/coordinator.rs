@@ -35,6 +35,7 @@ pub use self::call::{
 use self::group::Group;
 use self::quota::Quota;
 pub use self::transactions::TIMEOUT_MS_MAX;
+use crate::model::collect::CollectTree;
 use crate::model::{Coordinated, Decision, Owner, ProducerEpoch, Transactions};
 
 /// Memory of a group or a transactional id beside its rows, about.
@@ -106,7 +107,7 @@ impl Coordinator {
         let live = stored.filter(|(_, group)| !group.generation.members.is_empty());
         let live = live.map(|(id, group)| (id.clone(), Group::of(&group.generation, now_ms)));
         let mut coordinator = Coordinator {
-            live: live.collect(),
+            live: live.collect_tree(),
             deadlines: consumers::deadlines(&decided, now_ms),
             unwritten_bytes: 0,
             decided,

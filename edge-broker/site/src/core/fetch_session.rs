@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 use kafka_wire::protocol::ErrorCode;
 
+use crate::model::collect::CollectTree;
+
 /// Partitions of one session. A client with more gets none, and names them all each time.
 const PARTITIONS_MAX: usize = 4096;
 
@@ -84,7 +86,8 @@ impl<K: Ord + Clone> FetchSession<K> {
 
     fn update(&mut self, changed: Vec<Wanted<K>>, forgotten: &[K]) {
         let places = self.wanted.iter().enumerate();
-        let mut places: BTreeMap<K, usize> = places.map(|(at, w)| (w.key.clone(), at)).collect();
+        let mut places: BTreeMap<K, usize> =
+            places.map(|(at, w)| (w.key.clone(), at)).collect_tree();
         for new in changed {
             let at = *places.entry(new.key.clone()).or_insert(self.wanted.len());
             match self.wanted.get_mut(at) {

@@ -42,6 +42,8 @@ use std::sync::Arc;
 use edge_log::TopicPartition;
 use serde::{Deserialize, Serialize};
 
+use crate::model::collect::CollectTree;
+
 /// Leaps smaller than this are not worth mending.
 const STEP_MS: i64 = 1000;
 
@@ -457,7 +459,7 @@ impl Clocks {
             self.spans
                 .iter()
                 .map(|(tp, spans)| (*tp, of(spans)))
-                .collect(),
+                .collect_tree(),
         )
     }
 }

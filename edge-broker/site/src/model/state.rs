@@ -62,6 +62,7 @@ pub use super::members::{Member, Members, Reached, Role};
 pub use super::sessions::{Session, Sessions};
 use crate::model::age::{Ages, Moment};
 use crate::model::clock::{ClockTrust, Clocks, Stretch};
+use crate::model::collect::CollectTree;
 use crate::model::control::{Control, Level};
 use crate::model::cursor::CENTRAL;
 use crate::model::ledger::Ledger;
@@ -195,7 +196,7 @@ impl State {
             let all = (0..).zip(&state.partitions);
             all.map(move |(partition, marks)| (TopicPartition { topic, partition }, marks.start))
         });
-        starts.collect()
+        starts.collect_tree()
     }
 
     /// Applies one entry's data; an error leaves the state as it was.

@@ -17,6 +17,7 @@ use edge_log::TopicId;
 use super::Appender;
 use super::uncommitted::Next;
 use crate::core::{Consensus, Replica};
+use crate::model::collect::CollectTree;
 use crate::model::{FALLBACK, Now, Proposal, Settings, Topic, TopicError};
 
 /// A topic that could not be asked for is asked for again after this time.
@@ -47,7 +48,7 @@ impl Provisional {
             return;
         }
         let partitions = proposal.requests.iter().flat_map(|one| one.partitions());
-        let ids: BTreeSet<TopicId> = partitions.map(|tp| tp.topic).collect();
+        let ids: BTreeSet<TopicId> = partitions.map(|tp| tp.topic).collect_tree();
         for (topic, settings) in ids.iter().filter_map(|id| self.topics.get(id)) {
             proposal.add_provisional(topic, settings);
             self.may_be_unbound = true;

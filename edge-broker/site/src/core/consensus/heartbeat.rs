@@ -10,6 +10,7 @@ use edge_log::TopicPartition;
 
 use super::{Consensus, LocalState};
 use crate::core::{Disk, Hello, Outbox, Output, PeerMessage, Replica, Room};
+use crate::model::collect::CollectTree;
 use crate::model::{Control, Level, Member, Now, Reached};
 
 const HELLO_MS: u64 = 250;
@@ -73,7 +74,7 @@ impl Consensus {
         let heard = self.present(now);
         let (voters, learners) = self.newest_members(replica);
         let others = voters.into_iter().chain(learners);
-        let others: BTreeSet<u64> = others.chain(heard.map(|(id, _)| id)).collect();
+        let others: BTreeSet<u64> = others.chain(heard.map(|(id, _)| id)).collect_tree();
         for id in others.into_iter().filter(|id| *id != self.id) {
             hello.known = self.known_of(id, replica);
             out.send_to(id, PeerMessage::Hello(hello.clone()));

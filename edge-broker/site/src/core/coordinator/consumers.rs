@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_wire::protocol::ErrorCode;
 
 use super::{Beat, Coordinator, ENTRY_BYTES, GroupPhase, MEMBERS_MAX, Share, Who};
+use crate::model::collect::CollectTree;
 use crate::model::{Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange};
 
 /// The epochs by which a heartbeat says that its member joins, and that it leaves for good.
@@ -63,7 +64,7 @@ pub(super) fn deadlines(decided: &Coordinated, now_ms: u64) -> Deadlines {
         let members = group.consumers.members.iter();
         members.map(move |(name, one)| ((id.clone(), name.clone()), Deadline::of(one, now_ms)))
     });
-    all.collect()
+    all.collect_tree()
 }
 
 impl Consumers {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use kafka_wire::protocol::ErrorCode;
 
 use super::{Assigned, GroupPhase, Outcome, Reply, Sync, Who};
+use crate::model::collect::CollectTree;
 use crate::model::heap::block_bytes;
 use crate::model::{Generation, Owner, map_bytes};
 
@@ -53,7 +54,7 @@ impl Group {
                 false => GroupPhase::Stable,
             },
             until_ms: 0,
-            heard_ms: members.map(|id| (id.clone(), now_ms)).collect(),
+            heard_ms: members.map(|id| (id.clone(), now_ms)).collect_tree(),
             waiting: BTreeMap::new(),
             invited: BTreeMap::new(),
             owner: Owner::default(),

@@ -15,6 +15,7 @@ use kafka_wire::RecordBatch;
 
 use super::{Copied, CopyAnswer, CopyError, CopyRequest};
 use crate::model::State;
+use crate::model::collect::CollectTree;
 use crate::model::state::holes::{self, Span};
 
 /// The site may take a gateway in while it copies already; after so many answers it will not.
@@ -224,7 +225,7 @@ impl Copier {
             follows_hole |= end < from && !holes::expected(&self.state, (tp, end, from)).is_empty();
         }
         if follows_hole {
-            self.ends = batches.iter().map(|&(tp, _, to)| (tp, to)).collect();
+            self.ends = batches.iter().map(|&(tp, _, to)| (tp, to)).collect_tree();
             self.todo.push_back(Todo::Close);
         }
         match self.todo.back_mut() {

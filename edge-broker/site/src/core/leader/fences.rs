@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use super::Leader;
 use crate::core::Replica;
+use crate::model::collect::CollectTree;
 use crate::model::{AppendRequest, ClientChange, Clients, Control, RETAINED, Refused, Why};
 
 /// The sessions that frames in flight have changed, each with the index of the last such frame.
@@ -82,7 +83,7 @@ impl<T> Leader<T> {
         if whole.any(|change| self.is_outdated(by, &change.entry, frame, replica)) {
             return Err(Refused::Fenced);
         }
-        let mut left_out: BTreeMap<usize, Why> = left.drain(..).collect();
+        let mut left_out: BTreeMap<usize, Why> = left.drain(..).collect_tree();
         for change in &request.changes {
             match change.item {
                 Some(item) if left_out.contains_key(&item) => {}

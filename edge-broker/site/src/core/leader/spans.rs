@@ -9,6 +9,7 @@ use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
 use crate::model::State;
+use crate::model::collect::CollectTree;
 use crate::model::commits::TransactionSpan;
 use crate::model::state::ProducerEpoch;
 
@@ -26,7 +27,7 @@ impl OpenSpans {
             };
             Some(((tp, id), span))
         };
-        OpenSpans(state.transactions.open().filter_map(span).collect())
+        OpenSpans(state.transactions.open().filter_map(span).collect_tree())
     }
 
     /// Raft took the frame with this index and these batches.

@@ -9,6 +9,7 @@ use edge_log::TopicPartition;
 
 use super::{Plan, loss_by_expiry};
 use crate::model::age::Moment;
+use crate::model::collect::CollectTree;
 use crate::model::{PartitionState, State, partitions_of};
 
 /// The records of a partition that are too old.
@@ -60,7 +61,7 @@ pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expire
         (is_old && start > state.partition(tp)?.start).then_some((tp, (start, loss)))
     };
     Plan {
-        moves: found.iter().filter_map(moved).collect(),
+        moves: found.iter().filter_map(moved).collect_tree(),
         ..Plan::default()
     }
 }

@@ -7,6 +7,7 @@ use edge_log::{TopicPartition, Usage};
 use super::is_valid;
 use crate::model::State;
 use crate::model::age::Moment;
+use crate::model::collect::CollectTree;
 use crate::model::cursor::BacklogExpiry;
 
 /// The first expiry among the records that wait for a holding uplink, from these marks on.
@@ -27,7 +28,7 @@ pub(crate) fn first_expiry(
         let waits = partition.records_between(mark, partition.end) > 0;
         (is_chosen && waits).then_some((tp, (mark, &topic.name, retention_ms)))
     };
-    let waiting: BTreeMap<_, _> = marks.filter_map(can_expire).collect();
+    let waiting: BTreeMap<_, _> = marks.filter_map(can_expire).collect_tree();
     if waiting.is_empty() {
         return None;
     }

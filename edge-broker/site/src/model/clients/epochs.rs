@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moves::News;
 use super::{ClientChange, ClientSession, Clients, SessionMove, StoredClients};
+use crate::model::collect::CollectTree;
 use crate::model::heap::tree_bytes;
 
 /// Sessions that moved and ended are remembered up to this number. Then the older half goes.
@@ -109,7 +110,7 @@ impl Epochs {
     fn forget_older_half(&mut self) {
         let mut all: Vec<_> = std::mem::take(&mut self.ended).into_iter().collect();
         all.sort_by_key(|(_, (_, epoch))| epoch.changed);
-        self.ended = all.split_off(ENDED_MAX / 2).into_iter().collect();
+        self.ended = all.split_off(ENDED_MAX / 2).into_iter().collect_tree();
         self.id_bytes -= all.iter().map(|(client, _)| id_bytes(client)).sum::<u64>();
     }
 }
@@ -286,7 +287,7 @@ impl Clients {
         });
         let by_id = session.map(|session| (client.to_owned(), session));
         let mut excerpt = Clients::from(StoredClients {
-            by_id: by_id.into_iter().collect(),
+            by_id: by_id.into_iter().collect_tree(),
             looked_to: 0,
         });
         if let Some(epoch) = self.epochs.get(client) {

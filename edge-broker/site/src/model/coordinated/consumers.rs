@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use crate::model::collect::CollectTree;
+
 /// Memory of a partition or a topic in a table, about.
 pub const PLACE_BYTES: usize = 64;
 
@@ -153,7 +155,7 @@ impl Consumer {
     /// The partitions that it may read.
     pub fn assigned(&self) -> Partitions {
         let held = self.held.keys().copied();
-        held.filter(|tp| !self.revoking.contains(tp)).collect()
+        held.filter(|tp| !self.revoking.contains(tp)).collect_tree()
     }
 
     /// Memory that it takes without its target, about.

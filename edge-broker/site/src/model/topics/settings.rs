@@ -9,6 +9,7 @@ use std::str::FromStr;
 use super::{
     CleanupPolicy, MESSAGE_BYTES, Priority, RETENTION_MS_DEFAULT, TopicConfig, TopicWhenFull,
 };
+use crate::model::collect::CollectTree;
 use crate::model::error::TopicError;
 
 /// One setting of topics.
@@ -268,7 +269,7 @@ impl TopicConfig {
     pub fn to_map(&self) -> BTreeMap<&'static str, String> {
         let is_shown = |one: &&TopicSetting| one.default.is_none() || self.is_given(one.name);
         let shown = TOPIC_SETTINGS.iter().filter(is_shown);
-        shown.map(|one| (one.name, self.get(one))).collect()
+        shown.map(|one| (one.name, self.get(one))).collect_tree()
     }
 
     /// Whether somebody set this setting for the topic.

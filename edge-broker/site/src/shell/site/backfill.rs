@@ -14,6 +14,7 @@ use std::time::Duration;
 use edge_log::{SledDisk, StoreConfig, TopicPartition};
 
 use super::Site;
+use crate::model::collect::CollectTree;
 use crate::model::{
     AckLevel, AppendRequest, Appended, ApplyError, Change, Control, LossCause, OpenError, Proposal,
     Refused, Writer, Written,
@@ -250,7 +251,7 @@ impl Site {
                 let gap = gaps.find(|(from, to)| (from + 1..=*to).contains(&end));
                 gap.map(|(from, _)| (tp, *from))
             };
-            ends.into_iter().filter_map(begins).collect()
+            ends.into_iter().filter_map(begins).collect_tree()
         })
         .await
     }

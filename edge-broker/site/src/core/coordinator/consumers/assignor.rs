@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use edge_log::{TopicId, TopicPartition};
 
+use crate::model::collect::CollectTree;
 use crate::model::{Assignor, Consumer, Partitions};
 
 /// Balancing goes over all topics so often at most. Equal subscriptions need two or three rounds.
@@ -65,10 +66,10 @@ fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Pa
     let kept = |(_, member, target): &Member<'_>| {
         let exists = |tp: &TopicPartition| tp.partition < topics[&tp.topic].partitions;
         let stays = |tp: &TopicPartition| member.topics.contains_key(&tp.topic) && exists(tp);
-        target.iter().copied().filter(stays).collect()
+        target.iter().copied().filter(stays).collect_tree()
     };
     let mut targets: Vec<Partitions> = members.iter().map(kept).collect();
-    let taken: Partitions = targets.iter().flatten().copied().collect();
+    let taken: Partitions = targets.iter().flatten().copied().collect_tree();
     for topic in topics.values() {
         let mut loads = Loads::of(topic, &mut targets);
         let all = (0..topic.partitions).map(|index| topic.at(index));
@@ -100,7 +101,7 @@ struct Loads<'t> {
 impl<'t> Loads<'t> {
     fn of(topic: &Shared, targets: &'t mut [Partitions]) -> Loads<'t> {
         let order = topic.subscribers.iter().map(|at| (targets[*at].len(), *at));
-        let order = order.collect();
+        let order = order.collect_tree();
         Loads { order, targets }
     }
 

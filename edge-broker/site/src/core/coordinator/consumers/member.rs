@@ -4,6 +4,7 @@ use edge_log::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 
 use crate::core::coordinator::{Beat, Who};
+use crate::model::collect::CollectTree;
 use crate::model::{Consumer, Consumers, Offsets, Partitions};
 
 impl Consumers {
@@ -55,7 +56,7 @@ impl Consumers {
             (member.previous_epoch, member.epoch) = (member.epoch, self.epoch);
         }
         let is_new = |tp: &&TopicPartition| !member.held.contains_key(tp);
-        let mut free: Partitions = target.iter().filter(is_new).copied().collect();
+        let mut free: Partitions = target.iter().filter(is_new).copied().collect_tree();
         if !free.is_empty() {
             let others = self.members.iter().filter(|(other, _)| *other != id);
             let held = others.flat_map(|(_, other)| other.held.keys());
@@ -91,7 +92,7 @@ impl Consumer {
         loop {
             if self.revoking.is_empty() {
                 let held = self.held.keys().copied();
-                self.revoking = held.filter(|tp| !target.contains(tp)).collect();
+                self.revoking = held.filter(|tp| !target.contains(tp)).collect_tree();
             }
             if self.revoking.is_empty() {
                 return true;
