@@ -1,5 +1,6 @@
 //! No acknowledged message goes in silence: each way to drop one, its count and the status.
 
+mod adopted;
 mod books;
 mod model;
 mod questions;

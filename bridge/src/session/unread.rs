@@ -8,6 +8,9 @@
 //! ```
 //! One task reads the log for all sessions together, and only frames that their backlogs name. A
 //! connected client reads the log itself, and `catch_up` counts what it finds missing.
+//!
+//! A backlog without an exact number, such as that of an adopted session, cannot show a difference.
+//! Each removal that has reached into it is counted as a gap.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -48,13 +51,22 @@ pub(super) struct Unread {
 struct Pending {
     /// Returns the topics that lost records since it was last called.
     watch: Box<dyn FnMut() -> HashMap<TopicId, u64> + Send>,
-    /// The number of the last removal, and of the last one in each topic.
+    /// The number of the last removal.
     removal: u64,
-    removals: HashMap<TopicId, u64>,
+    removals: HashMap<TopicId, Removals>,
     /// Backlogs to count again, by the number of their session.
     due: HashMap<u64, Due>,
     /// Counts whose frames are settled: their session has ended, or its client is back.
     ready: Vec<Count>,
+}
+
+/// The removals in one topic.
+#[derive(Default)]
+struct Removals {
+    /// The number of the last one.
+    last: u64,
+    /// The last frame that one of them may have reached.
+    to: u64,
 }
 
 /// The backlog of an absent client that may have lost messages of these topics up to a frame.
@@ -70,6 +82,8 @@ struct Count {
     head: Head,
     progress: Progress,
     purpose: Purpose,
+    /// The topics whose removals it accounts for.
+    topics: BTreeSet<TopicId>,
     found: Backlog,
     /// Those of them in spans that had an exact number.
     found_again: u64,
@@ -80,8 +94,8 @@ struct Count {
 enum Purpose {
     /// The session has ended. Its subscriptions stay until the count is done.
     Ended(LossCause, Vec<Bytes>),
-    /// Records were removed.
-    Recount(Due),
+    /// Records were removed, up to this frame.
+    Recount(u64),
 }
 
 impl Unread {
@@ -121,15 +135,40 @@ impl Pending {
             topics: BTreeSet::new(),
         })
     }
+
+    /// Takes the backlog of a session that is due, and gives the number of the last removal.
+    fn take_due(&mut self, session: u64) -> Option<(Due, u64)> {
+        let mut due = self.due.remove(&session)?;
+        if let Some((first, false)) = due.mailbox.backlog_of_absent() {
+            due.topics.extend(self.uncounted(&due.mailbox, first));
+        }
+        Some((due, self.removal))
+    }
+
+    /// The topics that lost records from a frame on, without a count for this session. Some may
+    /// have lost them before the session came to this gateway.
+    fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
+        let counted = mailbox.lock().counted_removal;
+        let all = self.removals.iter();
+        let removed = all.filter(|(_, it)| it.last > counted && it.to >= frame);
+        removed.map(|(topic, _)| *topic).collect()
+    }
 }
 
 impl Count {
-    fn new(mailbox: &Arc<Mailbox>, head: Head, progress: Progress, purpose: Purpose) -> Count {
+    fn new(
+        mailbox: &Arc<Mailbox>,
+        head: Head,
+        progress: Progress,
+        purpose: Purpose,
+        topics: BTreeSet<TopicId>,
+    ) -> Count {
         Count {
             mailbox: mailbox.clone(),
             head,
             progress,
             purpose,
+            topics,
             found: Backlog::default(),
             found_again: 0,
             deleted: 0,
@@ -145,8 +184,8 @@ impl Count {
         if !is_deleted {
             self.found.note(position.frame, bytes as u64, SPANS_MAX);
             self.found_again += u64::from(was_counted);
-        } else if let Purpose::Recount(due) = &self.purpose {
-            let is_news = due.topics.contains(&position.partition.topic);
+        } else {
+            let is_news = self.topics.contains(&position.partition.topic);
             self.deleted += u64::from(is_news && !was_counted);
         }
     }
@@ -208,14 +247,31 @@ impl SessionStore {
         let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
         let known = abandoned.counted + held;
         self.count_ended(mailbox, cause, known);
-        if abandoned.uncounted.is_empty() {
+        let head = abandoned.uncounted;
+        let Some((first, _)) = head.ranges().next() else {
             self.subscriptions.leave(mailbox.id, filters);
             return Some(known);
-        }
+        };
+        let filters: Vec<Bytes> = filters.cloned().collect();
+        self.look_for_removals();
+        let topics = lock(&self.unread.pending).uncounted(mailbox, first);
+        self.count_gaps(filters.iter(), &topics);
         progress.next = progress.next.max(Some(abandoned.from));
-        let purpose = Purpose::Ended(cause, filters.cloned().collect());
-        self.count_later(Count::new(mailbox, abandoned.uncounted, progress, purpose));
+        let purpose = Purpose::Ended(cause, filters);
+        self.count_later(Count::new(mailbox, head, progress, purpose, topics));
         Some(known)
+    }
+
+    /// Nobody knows how many messages for these filters there were before the removals.
+    fn count_gaps<'f>(&self, filters: impl Iterator<Item = &'f Bytes>, topics: &BTreeSet<TopicId>) {
+        let first = |&topic| TopicPartition {
+            topic,
+            partition: 0,
+        };
+        let gone: Vec<_> = topics.iter().map(first).collect();
+        if !gone.is_empty() {
+            self.router.count_gap(filters, &gone);
+        }
     }
 
     fn count_ended(&self, mailbox: &Mailbox, cause: LossCause, count: u64) {
@@ -247,12 +303,10 @@ impl SessionStore {
     /// because the backlog shrinks as the client reads.
     pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
         self.look_for_removals();
-        let (due, removal) = {
-            let mut pending = lock(&self.unread.pending);
-            (pending.due.remove(&mailbox.id), pending.removal)
-        };
-        let due = due.filter(|due| !due.topics.is_empty());
-        if let Some(count) = due.and_then(|due| self.begin_recount(due, removal, session)) {
+        let due = lock(&self.unread.pending).take_due(mailbox.id);
+        if let Some((due, removal)) = due.filter(|(due, _)| !due.topics.is_empty())
+            && let Some(count) = self.begin_recount(due, removal, session)
+        {
             self.count_later(count);
         }
         mailbox.attach();
@@ -261,7 +315,7 @@ impl SessionStore {
     /// Whether the messages that a session lost by the last removal in a topic are counted.
     pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
         self.look_for_removals();
-        let removal = lock(&self.unread.pending).removals.get(&topic).copied();
+        let removal = (lock(&self.unread.pending).removals.get(&topic)).map(|it| it.last);
         removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
     }
 
@@ -277,9 +331,11 @@ impl SessionStore {
         if pending.removals.len() > table.iter().count() + DELETED_TOPICS_MAX {
             pending.removals.retain(|id, _| table.by_id(*id).is_some());
         }
-        pending
-            .removals
-            .extend(changed.keys().map(|id| (*id, removal)));
+        for (topic, to) in &changed {
+            let removals = pending.removals.entry(*topic).or_default();
+            removals.last = removal;
+            removals.to = removals.to.max(*to);
+        }
         for one in lock(&self.known).values() {
             let Some((first, _)) = one.mailbox.backlog_of_absent() else {
                 continue;
@@ -304,29 +360,18 @@ impl SessionStore {
 
     /// Takes the part of a backlog that is due. A group has no session.
     fn begin_recount(&self, due: Due, removal: u64, session: Option<&Session>) -> Option<Count> {
-        let mailbox = due.mailbox.clone();
+        let mailbox = &due.mailbox;
         let (_, is_counted) = mailbox.backlog_of_absent()?;
         let head = mailbox.begin_recount(due.to, removal)?;
-        if !is_counted && !due.topics.is_empty() {
-            // Nobody knows how many messages there were before the removal.
+        if !is_counted {
             let everything = Bytes::from_static(b"#");
             let filters = session.into_iter().flat_map(Session::filters);
             let filters = filters.chain(session.is_none().then_some(&everything));
-            let first = |&topic| TopicPartition {
-                topic,
-                partition: 0,
-            };
-            let gone: Vec<_> = due.topics.iter().map(first).collect();
-            self.router.count_gap(filters, &gone);
+            self.count_gaps(filters, &due.topics);
         }
-        let progress = session.map(|session| session.outbox.progress());
-        let purpose = Purpose::Recount(due);
-        Some(Count::new(
-            &mailbox,
-            head,
-            progress.unwrap_or_default(),
-            purpose,
-        ))
+        let progress = session.map_or_else(Progress::default, |it| it.outbox.progress());
+        let purpose = Purpose::Recount(due.to);
+        Some(Count::new(mailbox, head, progress, purpose, due.topics))
     }
 
     /// Makes the counts that fall due, for good.
@@ -354,8 +399,7 @@ impl SessionStore {
     }
 
     fn take_due(&self, session: u64) -> Option<Count> {
-        let due = lock(&self.unread.pending).due.remove(&session)?;
-        let removal = lock(&self.unread.pending).removal;
+        let (due, removal) = lock(&self.unread.pending).take_due(session)?;
         let known = lock(&self.known);
         let away = known.get(&due.mailbox.client_id)?.away.as_ref();
         self.begin_recount(due, removal, away.map(|away| &away.session))
@@ -392,6 +436,7 @@ impl SessionStore {
                 match frames.next_committed().await {
                     Ok(Some(frame)) => self.count_frame(&frame, &mut by_session),
                     Ok(None) => return Ok(()),
+                    // It shows as a difference, or was counted as a gap when the count began.
                     Err(FrameReadError::Gone { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -425,27 +470,28 @@ impl SessionStore {
 
     async fn finish(&self, count: Count) {
         let mailbox = &count.mailbox;
-        let mut due = match count.purpose {
+        let mut topics = count.topics;
+        let to = match count.purpose {
             Purpose::Ended(cause, filters) => {
-                self.count_ended(mailbox, cause, count.found.messages());
+                self.count_ended(mailbox, cause, count.found.messages() + count.deleted);
                 self.subscriptions.leave(mailbox.id, filters.iter());
                 return;
             }
-            Purpose::Recount(due) => due,
+            Purpose::Recount(to) => to,
         };
         // The count has also missed the records that went while it read the log.
         self.look_for_removals();
         let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
-        due.topics.extend(later.unwrap_or_default());
+        topics.extend(later.unwrap_or_default());
         if !mailbox.finish_recount(&count.head, count.found) {
             let mut pending = lock(&self.unread.pending);
             let again = pending.due(mailbox);
-            again.to = again.to.max(due.to);
-            return again.topics.extend(due.topics);
+            again.to = again.to.max(to);
+            return again.topics.extend(topics);
         }
         let missing = count.head.counted().saturating_sub(count.found_again) + count.deleted;
         if missing > 0 {
-            self.count_removed(mailbox, due.topics.into_iter().collect(), missing)
+            self.count_removed(mailbox, topics.into_iter().collect(), missing)
                 .await;
         }
     }

@@ -57,10 +57,6 @@ impl Head {
         self.spans.retain(|span| span.from <= self.uncounted_to);
         self
     }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.spans.is_empty()
-    }
 }
 
 /// Frames of which some have something.
