@@ -5,7 +5,10 @@
 //! raises an alarm adds the message, because only it knows the values.
 
 macro_rules! alarms {
-    ($($name:ident = $code:literal, $meaning:literal, $effect:literal, $remedy:literal;)*) => {
+    ($(
+        $name:ident = $code:literal, $severity:expr, $check:expr,
+        $meaning:literal, $effect:literal, $remedy:literal;
+    )*) => {
         /// The kind of an alarm.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
@@ -25,6 +28,20 @@ macro_rules! alarms {
                 }
             }
 
+            /// Whether something does not work while the alarm is raised.
+            pub const fn severity(self) -> Severity {
+                match self {
+                    $(AlarmCode::$name => $severity,)*
+                }
+            }
+
+            /// The check of `doctor` that the alarm belongs to.
+            pub const fn check(self) -> DoctorCheck {
+                match self {
+                    $(AlarmCode::$name => $check,)*
+                }
+            }
+
             /// The meaning, the effect on clients, and the remedy.
             pub const fn texts(self) -> [&'static str; 3] {
                 match self {
@@ -38,6 +55,24 @@ macro_rules! alarms {
 mod table;
 
 pub use table::AlarmCode;
+
+/// How serious an alarm is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// Everything works, but somebody should look.
+    Warning,
+    /// Something does not work.
+    Failure,
+}
+
+/// The name of a check of `doctor`, and how it relates to an alarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DoctorCheck {
+    /// The check finds the same fault without the alarm.
+    FoundBy(&'static str),
+    /// Only the alarm knows the fault, which is shown among the lines of the check.
+    ShownWith(&'static str),
+}
 
 impl AlarmCode {
     /// The alarm with this code. A gateway of a later version may report one that is unknown here.

@@ -4,7 +4,7 @@
 //! in the place of one that says `ok`.
 
 use admin::report::{Alarm, Degree, Report};
-use alarm_codes::AlarmCode;
+use alarm_codes::{AlarmCode, DoctorCheck, Severity};
 use edge_site::CENTRAL;
 
 use crate::line::{Line, Outcome};
@@ -46,51 +46,24 @@ fn insert(lines: &mut Vec<Line>, new: Line) {
 /// The line of an alarm, and whether a check finds the same fault by itself.
 fn line_of(alarm: &Alarm) -> (Line, bool) {
     let code = AlarmCode::parse(&alarm.code);
-    let found_by = code.and_then(found_by);
-    let check = found_by.unwrap_or_else(|| family(&alarm.code));
+    let (check, may_be_found) = match code.map(AlarmCode::check) {
+        Some(DoctorCheck::FoundBy(check)) => (check, true),
+        Some(DoctorCheck::ShownWith(check)) => (check, false),
+        // The alarm is one of a later version.
+        None => (alarm.code.split('.').next().unwrap_or_default(), false),
+    };
     let about = match check {
         "uplink" => uplink_of(alarm),
         "serial" => &alarm.about,
         _ => "",
     };
-    let outcome = match code.is_some_and(is_failure) {
-        true => Outcome::Fail,
-        false => Outcome::Warn,
+    let outcome = match code.map(AlarmCode::severity) {
+        Some(Severity::Failure) => Outcome::Fail,
+        Some(Severity::Warning) | None => Outcome::Warn,
     };
     let mut line = Line::new(outcome, check, alarm.text()).fix(&*alarm.fix);
     line.alarms.push(alarm.code.clone());
-    (line.about(about), found_by.is_some())
-}
-
-/// The check that finds the cause of an alarm without it.
-fn found_by(code: AlarmCode) -> Option<&'static str> {
-    use AlarmCode::*;
-    Some(match code {
-        CentralUnreachable | CentralAuth | CentralTls => "uplink",
-        StorageFull => "room",
-        StorageReadOnly => "data folder",
-        ClockUnsynced => "clock",
-        StorageVolatile => "filesystem",
-        MqttCertificate | UplinkCertificate => "certificate",
-        DevicePort => "serial",
-        SiteReferee => "referee",
-        SiteAway | SiteSingleCopy | SiteSpooling => "site",
-        _ if code.as_str().starts_with("config.") => "configuration",
-        _ => return None,
-    })
-}
-
-/// The check under which any other alarm is shown.
-fn family(code: &str) -> &str {
-    match code.split_once('.').unwrap_or((code, "")) {
-        ("central" | "uplink" | "topic" | "link", _) => "uplink",
-        ("storage", "filling" | "compacted") => "room",
-        ("storage", _) => "data folder",
-        ("accounts", _) => "files",
-        ("device", _) => "serial",
-        ("memory" | "retained", _) => "memory",
-        (family, _) => family,
-    }
+    (line.about(about), may_be_found)
 }
 
 /// The alarms of `central` name no uplink, but perhaps a topic.
@@ -99,36 +72,6 @@ fn uplink_of(alarm: &Alarm) -> &str {
         true => alarm.about.split('/').next().unwrap_or_default(),
         false => CENTRAL,
     }
-}
-
-/// Whether something does not work while the alarm is raised.
-fn is_failure(code: AlarmCode) -> bool {
-    use AlarmCode::*;
-    let of_uplinks = [
-        CentralUnreachable,
-        CentralAuth,
-        CentralTls,
-        UplinkStopped,
-        TopicParked,
-    ];
-    let of_site = [
-        SiteAway,
-        SiteReferee,
-        SiteSpool,
-        SitePort,
-        SiteRemoved,
-        SiteDuplicate,
-    ];
-    let others = [
-        MessagesDropped,
-        StorageQuarantined,
-        StorageVolatile,
-        ClockRefused,
-        ConfigRejected,
-        AccountsFile,
-    ];
-    let is_listed = of_uplinks.contains(&code) || of_site.contains(&code) || others.contains(&code);
-    is_listed || code.stops_storage() || code.as_str().starts_with("device.")
 }
 
 #[cfg(test)]
