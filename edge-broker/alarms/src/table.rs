@@ -24,6 +24,21 @@ alarms! {
     CentralRetention = "central.retention", Warning, ShownWith("uplink"),
         "Messages were sent that are so old that Kafka may delete them at once.", "None.",
         "Raise `retention.ms` there, and then run `edge-broker central retry TOPIC`.";
+    CentralLost = "central.lost", Failure, ShownWith("uplink"),
+        "A Kafka cluster lacks messages that it had acknowledged, or another cluster has taken \
+         its place.",
+        "None. Consumers upstream miss those messages.",
+        "Send them again with `edge-broker uplink resend NAME --missing`.";
+    UplinkBacklog = "uplink.backlog", Warning, ShownWith("uplink"),
+        "Messages have waited for an uplink for longer than its `backlog_age_s_max`, and the \
+         backlog does not shrink.",
+        "None; the messages wait.",
+        "Remove the cause that the alarm names, forward less, or raise the key.";
+    UplinkAbandoned = "uplink.abandoned", Failure, ShownWith("uplink"),
+        "After a change of the configuration, messages that waited for an uplink will not be \
+         sent.",
+        "None. Consumers upstream miss those messages.",
+        "Run the `edge-broker uplink resend` that the alarm names, while the log still has them.";
     UplinkMissing = "uplink.missing", Warning, ShownWith("uplink"),
         "The log keeps messages for an uplink that is not in the configuration.", "None.",
         "Put its `[[uplink]]` back, or give it up with `edge-broker uplink forget NAME`.";
@@ -48,8 +63,9 @@ alarms! {
     LettersUnseen = "letters.unseen", Warning, ShownWith("letters"),
         "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",
-        "Read them with `edge-broker tail _dead_letter`, and clear the alarm with `edge-broker \
-         central letters --seen`.";
+        "Read them with `edge-broker tail _dead_letter`. Send them again with `edge-broker uplink \
+         resend NAME --dead-letters`, and clear the alarm with `edge-broker central letters \
+         --seen`.";
     UplinkTaken = "uplink.taken", Warning, ShownWith("uplink"),
         "The broker of an MQTT uplink closes one connection after another, probably because a \
          second client uses the same id.",
