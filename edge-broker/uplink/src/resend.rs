@@ -1,0 +1,118 @@
+//! What a kind of uplink provides so that records behind its cursor can be sent again.
+//!
+//! The job that selects the records and stores its progress is the same for all kinds, and is in
+//! the package `admin`. It runs at the leader, beside live forwarding, and has one chunk in flight.
+
+use std::{ops::Range, pin::Pin, sync::Arc, sync::Mutex};
+
+use edge_site::{Record, RecordBatch, Topic, TopicPartition};
+use smol::channel::{Receiver, Sender, bounded};
+
+/// The answer of a [`Resender`]. An error says why there is none now, and the job asks again after
+/// a backoff. The job may drop the future at any time, and then drops the resender, too.
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+
+/// A committed record that the uplink's cursor has passed.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    /// Its offset in the local partition.
+    pub offset: i64,
+    /// The record. Its timestamp is corrected if the clock was wrong when it was stored.
+    pub record: Record,
+    /// The batch that holds it, or none if only the copy in `_dead_letter` is left.
+    pub batch: Option<RecordBatch>,
+}
+
+/// Records of one local partition.
+#[derive(Debug, Clone)]
+pub struct Chunk {
+    /// The local topic.
+    pub topic: Arc<Topic>,
+    /// The partition.
+    pub partition: u32,
+    /// At least one record, in the order of their offsets, which may have gaps.
+    pub records: Vec<Stored>,
+}
+
+/// What became of one record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The server has acknowledged it.
+    Delivered,
+    /// It was left out, because it would replace a newer value.
+    Superseded,
+    /// Live forwarding would leave it out as well, for example because it has expired.
+    Skipped,
+    /// The server rejects this very record, for this reason.
+    Refused(String),
+}
+
+/// Sends records again through one uplink. It is cheap to make, and connects when it has to.
+pub trait Resender: Send + Sync {
+    /// Sends the records as live forwarding would, and returns the outcomes of the first ones, at
+    /// least one. The others come again. It moves no cursor, and writes no dead letter.
+    fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>>;
+
+    /// Whether the server keeps only the last value of each key of a topic.
+    fn is_compacted<'a>(&'a mut self, _topic: &'a Topic) -> Answer<'a, bool> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
+    /// The ascending local offsets that count as delivered and that the server lacks, from the
+    /// first record that is not older than `since_ms`. None if the server cannot be read back.
+    fn missing(
+        &mut self,
+        _tp: TopicPartition,
+        _since_ms: i64,
+    ) -> Option<Answer<'_, Vec<Range<i64>>>> {
+        None
+    }
+
+    /// The gate that live forwarding passes.
+    fn gate(&self) -> Gate;
+
+    /// The filters on local MQTT topics by which the uplink chooses among the records of its
+    /// topics. None if it takes all records.
+    fn filters(&self) -> Option<Vec<String>> {
+        None
+    }
+
+    /// The local MQTT topic of a record, whatever the filters are. None if no filter could make
+    /// the uplink send it.
+    fn mqtt_topic(&self, _topic: &Topic, _stored: &Stored) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+/// Keeps new records of a compacted partition from overtaking older ones that are sent again.
+///
+/// Live forwarding passes the gate after each read. So once the gate is closed, all records that
+/// can reach the server before it opens are in the log, where the job looks for newer values.
+#[derive(Debug, Clone, Default)]
+pub struct Gate(Arc<Mutex<Option<Closure>>>);
+
+/// The partition, and a channel that is closed when the gate opens.
+type Closure = (TopicPartition, Receiver<()>);
+
+/// Opens the gate when it is dropped.
+#[derive(Debug)]
+pub struct ClosedGate {
+    _opens: Sender<()>,
+}
+
+impl Gate {
+    /// Closes the gate for one partition. It is closed for one at a time.
+    pub fn close(&self, tp: TopicPartition) -> ClosedGate {
+        let (opens, opened) = bounded(1);
+        *door::lock(&self.0) = Some((tp, opened));
+        ClosedGate { _opens: opens }
+    }
+
+    /// Waits until records of a partition that were just read may be sent. Safe to drop.
+    pub async fn pass(&self, tp: TopicPartition) {
+        let closure = door::lock(&self.0).clone();
+        if let Some((_, opened)) = closure.filter(|(closed, _)| *closed == tp) {
+            let _ = opened.recv().await;
+        }
+    }
+}
