@@ -12,7 +12,7 @@
 //! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`] |
 //! | comparing clocks with the server | [`clock`] |
 //! | counting bytes | [`Meter`] |
-//! | keeping records that are refused | [`dead_letter`] |
+//! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
 //! | running only at the leader, and surviving a panic | [`leadership`], [`Guard`] |
 //! | reporting | [`Report`], [`check`] |
 //!
@@ -31,6 +31,7 @@ pub mod leadership;
 mod meter;
 pub mod pace;
 mod report;
+pub mod resend;
 mod retry;
 mod status;
 pub mod timeout;
