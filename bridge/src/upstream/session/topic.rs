@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use uplink::Ms;
+use uplink::{Backoff, Ms};
 
 use super::partition::Partition;
 
@@ -15,7 +15,8 @@ const REFUSALS_MAX: u32 = 100;
 /// broker that closes for every message then most likely recovers while the topic is parked, and
 /// not between two messages, which would make dead letters of those before.
 const POISON_MAX_AT_FIRST: usize = 5;
-const PARK_MS_MIN: Ms = 30_000;
+/// With its jitter, the first wait is 30 s on average.
+const PARK_MS_MIN: Ms = 40_000;
 const PARK_MS_MAX: Ms = 900_000;
 
 #[derive(Default)]
@@ -139,8 +140,8 @@ impl Topic {
     }
 
     fn wait(&mut self, now: Ms) {
-        self.retry_at = Some(now + (PARK_MS_MIN << self.waits.min(5)).min(PARK_MS_MAX));
         self.waits += 1;
+        self.retry_at = Some(now + Backoff::new(PARK_MS_MIN, PARK_MS_MAX, now).wait(self.waits));
     }
 
     fn park(&mut self, now: Ms) {
