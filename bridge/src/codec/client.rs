@@ -60,6 +60,8 @@ pub(crate) struct ServerProperties {
     pub(crate) receive_maximum: Option<u16>,
     pub(crate) packet_bytes_max: Option<u32>,
     pub(crate) keep_alive_s: Option<u16>,
+    /// The broker keeps the session for this time, and not for the one that was asked for.
+    pub(crate) session_expiry_s: Option<u32>,
     pub(crate) only_qos_0: bool,
     pub(crate) refuses_retain: bool,
     pub(crate) text: Option<String>,
@@ -213,7 +215,7 @@ fn properties(packet: &mut Walk) -> Result<ServerProperties, Violation> {
     let (mut walk, mut found) = (packet.part(length as usize)?, ServerProperties::default());
     while !walk.is_empty() {
         match walk.u8()? {
-            17 => _ = walk.u32()?,
+            17 => found.session_expiry_s = Some(walk.u32()?),
             19 => found.keep_alive_s = Some(walk.u16()?),
             31 => {
                 let text = String::from_utf8_lossy(walk.binary()?);
