@@ -1,4 +1,4 @@
-//! What a kind of uplink provides so that records behind its cursor can be sent again.
+//! The part of each kind of uplink in sending records behind its cursor again.
 //!
 //! The job that selects the records and stores its progress is the same for all kinds, and is in
 //! the package `admin`. It runs at the leader, beside live forwarding, and has one chunk in flight.
@@ -34,7 +34,7 @@ pub struct Chunk {
     pub records: Vec<Stored>,
 }
 
-/// What became of one record.
+/// The result for one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The server has acknowledged it.
@@ -71,14 +71,8 @@ pub trait Resender: Send + Sync {
     /// The gate that live forwarding passes.
     fn gate(&self) -> Gate;
 
-    /// The filters on local MQTT topics by which the uplink chooses among the records of its
-    /// topics. None if it takes all records.
-    fn filters(&self) -> Option<Vec<String>> {
-        None
-    }
-
-    /// The local MQTT topic of a record, whatever the filters are. None if no filter could make
-    /// the uplink send it.
+    /// The local MQTT topic of a record, whatever the uplink's filters are. None if no filter
+    /// could make the uplink send it.
     fn mqtt_topic(&self, _topic: &Topic, _stored: &Stored) -> Option<Vec<u8>> {
         None
     }
