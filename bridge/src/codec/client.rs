@@ -64,6 +64,7 @@ pub(crate) struct ServerProperties {
     pub(crate) session_expiry_s: Option<u32>,
     pub(crate) only_qos_0: bool,
     pub(crate) refuses_retain: bool,
+    pub(crate) refuses_shared: bool,
     pub(crate) text: Option<String>,
 }
 
@@ -226,7 +227,8 @@ fn properties(packet: &mut Walk) -> Result<ServerProperties, Violation> {
             36 => found.only_qos_0 = walk.u8()? == 0,
             37 => found.refuses_retain = walk.u8()? == 0,
             39 => found.packet_bytes_max = Some(walk.u32()?).filter(|bytes| *bytes > 0),
-            40..=42 => _ = walk.u8()?,
+            40 | 41 => _ = walk.u8()?,
+            42 => found.refuses_shared = walk.u8()? == 0,
             34 => _ = walk.u16()?,
             18 | 21 | 22 | 26 | 28 => _ = walk.binary()?,
             38 => _ = (walk.binary()?, walk.binary()?),
@@ -364,6 +366,7 @@ const REASONS: &[(u8, &str)] = &[
     (0x9b, "QoS not supported"),
     (0x9c, "use another server"),
     (0x9d, "server moved"),
+    (0x9e, "shared subscriptions not supported"),
     (0x9f, "connection rate exceeded"),
     (0xa0, "maximum connect time"),
     (0xa2, "wildcard subscriptions not supported"),
