@@ -48,6 +48,14 @@ pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstrea
     Upstream { shared }
 }
 
+/// The filters of the topics here that an uplink sends, with `{site}` left as it is.
+#[doc(hidden)]
+pub fn out_filters(config: &UpstreamConfig) -> Vec<String> {
+    let lines = mapping::Mapping::new(config, "", "{site}").outs;
+    let text = |line: &mapping::Line| String::from_utf8_lossy(&line.from.filter).into_owned();
+    lines.iter().map(text).collect()
+}
+
 /// A running MQTT uplink. Cheap to clone.
 #[derive(Clone)]
 pub struct Upstream {
