@@ -19,6 +19,8 @@ pub struct Stored {
     pub offset: i64,
     /// The record. Its timestamp is corrected if the clock was wrong when it was stored.
     pub record: Record,
+    /// Its timestamp as it is stored.
+    pub stored_ms: i64,
     /// The batch that holds it, or none if only the copy in `_dead_letter` is left.
     pub batch: Option<RecordBatch>,
 }
