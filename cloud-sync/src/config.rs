@@ -66,6 +66,8 @@ settings::settings! {
         #[serde(with = "settings::number")]
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
             "sent and received; more only raises an alarm; 0 = no alarm";
+        backlog_age_s_max: u64 = 300, Int(0, 31_536_000),
+            "messages that wait longer although the server answers raise an alarm; 0 = no alarm";
         drain_jitter_s: u64 = 5, Int(0, 3600),
             "longest random wait after an outage: 200 gateways then do not come at once";
         retry_ms_min: u64 = 250, Int(10, 60_000),
