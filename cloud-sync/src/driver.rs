@@ -29,7 +29,7 @@ use smol::{
     channel::{Receiver, Sender, bounded},
     lock::Mutex as AsyncMutex,
 };
-use uplink::{Guard, Label, Meter, Report, clock::ServerClock};
+use uplink::{Guard, Label, Meter, Report, clock::ServerClock, resend::Gate};
 
 use self::perhaps_twice::Counted;
 use crate::{
@@ -68,6 +68,8 @@ pub(crate) struct Shared {
     configured: bool,
     link_bytes_max: u64,
     pub guard: Guard,
+    /// Holds new records of a partition back while older ones are sent again.
+    pub gate: Gate,
 }
 
 impl Shared {
@@ -85,6 +87,7 @@ impl Shared {
             configured: !config.bootstrap.is_empty(),
             link_bytes_max: (config.link_gb_per_month_max * 1e9) as u64,
             guard: Guard::default(),
+            gate: Gate::default(),
         }
     }
 

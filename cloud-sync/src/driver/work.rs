@@ -120,11 +120,13 @@ impl Driver {
             read_to: 0,
         };
         let (site, events) = (self.site.clone(), self.events.clone());
-        let (packer, clock) = (self.packer.clone(), self.shared.clock.clone());
+        let packer = self.packer.clone();
+        let shared = self.shared.clone();
         self.spawn(async move {
-            clock.compared().await;
+            shared.clock.compared().await;
             let (tp, number) = (request.tp, request.number);
             let outcome = read_and_pack(&site, packer.as_ref(), request, packing).await;
+            shared.gate.pass(tp).await;
             let _ = events
                 .send(Event::Read {
                     tp,
