@@ -131,7 +131,11 @@ pub(crate) const STAMP: &[u8] = b"mqtt.site_time";
 /// The names of our headers begin with this.
 const OURS: &[u8] = b"mqtt.";
 /// The headers that a record may get on its way to central, or to the dead letters.
-const OF_FORWARDER: [&[u8]; 2] = [SOURCE_HEADER.as_bytes(), ERROR_HEADER.as_bytes()];
+const OF_FORWARDER: [&[u8]; 3] = [
+    b"edge-id",
+    SOURCE_HEADER.as_bytes(),
+    ERROR_HEADER.as_bytes(),
+];
 /// Stands before the name of a user property that could be taken for ours.
 const ESCAPE: &[u8] = b"user.";
 

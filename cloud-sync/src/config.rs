@@ -75,7 +75,7 @@ settings::settings! {
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
             "longest wait between tries; a sixth of it while nobody answers";
         source_headers: bool = false, Bool,
-            "header of each message: edge-src = site/topic/partition/offset";
+            "headers of each message: edge-id, and edge-src = site/topic/partition/offset";
         status_topic: String = "edge-status".into(), Text,
             "compacted topic there in which each gateway reports itself, for edge-broker fleet; \
              \"\" = no reports";

@@ -7,14 +7,15 @@
 //! decompressing and compressing 100 MB/s is more than a link takes, and memory stays small.
 
 mod planned;
+pub(crate) mod source;
 
 use std::sync::Arc;
 
-use edge_site::{Compression, Header, Mend, Record, RecordBatch, mended_ms};
+use edge_site::{Compression, Mend, Record, RecordBatch, mended_ms};
 use kafka_wire::{BATCH_HEADER_BYTES, BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX, Merger};
 use smol::channel::{Receiver, Sender, bounded};
-use uplink::dead_letter::SOURCE_HEADER;
 
+pub(crate) use self::source::add_source;
 use crate::forwarder::types::{Chunk, Packed, ReadRequest, Unreadable};
 
 /// Weight of a merged batch before compression: what zstd usually makes a full request of.
@@ -31,7 +32,7 @@ const JOBS_MAX: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct Packing {
     pub compression: Compression,
-    /// `site/topic` for the header `edge-src`; none = no such header.
+    /// `site/topic` for the header `edge-src`; none = neither that nor `edge-id`.
     pub source: Option<String>,
     /// Corrections of stamps that a wrong clock made.
     pub mends: Arc<[Mend]>,
@@ -355,14 +356,11 @@ impl<'a> Packer<'a> {
 
     /// A record of a batch with its mended stamp, and with its source if that is wanted.
     fn as_sent(&self, batch: &RecordBatch, offset: i64, mut record: Record) -> Record {
+        if let Some(source) = &self.packing.source {
+            add_source(&mut record, source, self.request.tp, offset);
+        }
         let mends = mends_of(batch, &self.packing.mends);
         record.timestamp_ms = mended_ms(mends, offset, record.timestamp_ms);
-        if let Some(source) = &self.packing.source {
-            record.headers.push(Header {
-                key: SOURCE_HEADER.into(),
-                value: Some(format!("{source}/{}/{offset}", self.request.tp.partition).into()),
-            });
-        }
         record
     }
 

@@ -21,7 +21,7 @@ use super::{
 /// again: long enough to create it with other settings.
 const DELETED_MS: Ms = 60_000;
 
-/// Room for the header `edge-src`, which has the names of the site and of the topic.
+/// Room for `edge-id`, and for `edge-src`, which has the names of the site and of the topic.
 const SOURCE_HEADER_BYTES: i64 = 1_024;
 
 impl Accepts {

@@ -484,3 +484,21 @@ fn a_record_that_fits_only_when_it_is_compressed_goes_alone() {
     check(&packed, 1, 4, &[], 5_000);
     assert_eq!((packed.chunks.len(), packed.oversized.len()), (3, 0));
 }
+
+/// The expected value was computed with Python's hashlib.
+#[test]
+fn the_id_of_a_record_stays_the_same_in_every_version() {
+    let tp = edge_site::TopicPartition {
+        topic: edge_site::TopicId::from_u128(7),
+        partition: 3,
+    };
+    let record = Record {
+        timestamp_ms: 5,
+        value: Some("on".into()),
+        ..Record::default()
+    };
+    assert_eq!(
+        super::source::record_id(tp, 41, &record),
+        "eed7473cf10fe532f3e8b3107357cb19"
+    );
+}

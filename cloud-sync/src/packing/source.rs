@@ -1,0 +1,46 @@
+//! The headers by which consumers at central recognise a record: `edge-id` and `edge-src`.
+//!
+//! `edge-src` names a place in the log, which a new card or an older image fills with another
+//! record. `edge-id` is a hash of the place and of the record as it is stored. It needs no state, so
+//! it is the same at every gateway of a site and at each repetition. Consumers keep these ids, so
+//! the input of the hash must never change.
+
+use edge_site::{Header, Record, TopicPartition};
+use ring::digest::{Context, SHA256};
+use uplink::dead_letter::SOURCE_HEADER;
+
+/// The header that is equal only for the same record.
+pub(crate) const ID_HEADER: &str = "edge-id";
+
+/// Appends both headers to a record whose timestamp is not mended yet. `source` is `site/topic`.
+pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, offset: i64) {
+    let id = record_id(tp, offset, record);
+    let place = format!("{source}/{}/{offset}", tp.partition);
+    for (key, value) in [(ID_HEADER, id), (SOURCE_HEADER, place)] {
+        record.headers.push(Header {
+            key: key.into(),
+            value: Some(value.into()),
+        });
+    }
+}
+
+/// The first 128 bits of the hash, as hexadecimal digits.
+pub(crate) fn record_id(tp: TopicPartition, offset: i64, record: &Record) -> String {
+    let mut hash = Context::new(&SHA256);
+    hash.update(tp.topic.as_bytes());
+    for number in [tp.partition.into(), offset, record.timestamp_ms] {
+        hash.update(&number.to_be_bytes());
+    }
+    let mut add = |field: Option<&[u8]>| {
+        hash.update(&field.map_or(-1, |it| it.len() as i32).to_be_bytes());
+        hash.update(field.unwrap_or_default());
+    };
+    add(record.key.as_deref());
+    add(record.value.as_deref());
+    for header in &record.headers {
+        add(Some(header.key.as_ref()));
+        add(header.value.as_deref());
+    }
+    let first = hash.finish().as_ref().first_chunk().copied();
+    format!("{:032x}", u128::from_be_bytes(first.unwrap_or_default()))
+}
