@@ -61,6 +61,12 @@ settings::settings! {
         in_flight_max: u32 = 5, Int(1, 5),
             "requests to one broker that wait for an answer";
         #[serde(with = "settings::size")]
+        message_bytes_max: u64 = 0, Bytes(0, 1024 * MIB),
+            "a larger message counts as refused without being sent, for a server that closes the \
+             connection instead; 0 = no limit but the topic's";
+        acks_timeout_s: u64 = 15, Int(1, 600),
+            "how long a broker may wait for its replicas before it answers";
+        #[serde(with = "settings::size")]
         bytes_per_s_max: u64 = 0, Bytes(0, TIB),
             "most bytes sent in a second; 0 = no limit";
         #[serde(with = "settings::number")]

@@ -20,7 +20,8 @@ use door::pki::words::tls_error;
 use kafka_wire::{
     Bytes, BytesMut,
     protocol::{
-        ApiVersionsRequest, ProtocolError, Request, parse_response, request_frame, split_frame,
+        ApiKey, ApiVersionsRequest, ProtocolError, Request, parse_response, request_frame,
+        split_frame,
     },
 };
 use smol::{
@@ -52,6 +53,7 @@ pub(crate) struct Dialer {
     transport: Arc<uplink::Dialer>,
     login: Arc<sasl::Login>,
     idle_max: Option<Duration>,
+    acks_timeout: Duration,
 }
 
 // `CloudSync` and `Seat` promise these traits. All that a dialer changes is its kept token, TLS
@@ -116,6 +118,7 @@ impl Dialer {
             transport: Arc::new(transport.through(proxy)),
             login: Arc::new(sasl::Login::new(config)),
             idle_max: (config.idle_s_max > 0).then(|| Duration::from_secs(config.idle_s_max)),
+            acks_timeout: Duration::from_secs(config.acks_timeout_s),
         }
     }
 
@@ -233,7 +236,7 @@ impl Connection {
         let protocol = |error: ProtocolError| ConnectError::new(Stage::Protocol, &address, error);
         let lost = |error: io::Error| ConnectError::of_io(&address, &error);
         let frame = self.writer.frame(version, message).map_err(protocol)?;
-        let frame = self.exchange(&frame).await.map_err(lost)?;
+        let frame = self.exchange(M::KEY, &frame).await.map_err(lost)?;
         let (number, response) = parse_response::<M>(version, frame).map_err(protocol)?;
         if number != self.writer.correlation {
             return Err(ConnectError::new(Stage::Protocol, &address, WRONG_ANSWER));
@@ -242,13 +245,14 @@ impl Connection {
     }
 
     /// Sends a frame and waits for the next one, as long as bytes move.
-    async fn exchange(&mut self, frame: &[u8]) -> io::Result<Bytes> {
+    async fn exchange(&mut self, key: ApiKey, frame: &[u8]) -> io::Result<Bytes> {
+        let limit = self.answer_timeout(key);
         let answer = async {
             self.writer.send(frame).await?;
             self.reader.next().await
         };
         let late = async {
-            stalled(&self.traffic, ANSWER_TIMEOUT).await;
+            stalled(&self.traffic, limit).await;
             Err(io::ErrorKind::TimedOut.into())
         };
         answer.or(late).await
@@ -258,6 +262,21 @@ impl Connection {
     pub fn throttled(&self, throttle_time_ms: i32) {
         let time = Duration::from_millis(throttle_time_ms.max(0) as u64);
         self.traffic.expect_silence(time);
+    }
+
+    /// How long a leader may wait for its replicas.
+    pub fn acks_timeout_ms(&self) -> i32 {
+        self.lease.dialer.acks_timeout.as_millis() as i32
+    }
+
+    /// How long a broker may take for a request. Its own timeout ends well before that.
+    pub fn answer_timeout(&self, key: ApiKey) -> Duration {
+        match key {
+            ApiKey::Produce => {
+                ANSWER_TIMEOUT.max(self.lease.dialer.acks_timeout + ANSWER_TIMEOUT / 2)
+            }
+            _ => ANSWER_TIMEOUT,
+        }
     }
 
     /// The version to use for an API, or an error that says so.
@@ -292,7 +311,10 @@ impl Connection {
         loop {
             let frame = self.writer.frame(version, &request);
             let frame = frame.map_err(|e| odd(e.to_string()))?;
-            let frame = self.exchange(&frame).await.map_err(unanswered)?;
+            let frame = self
+                .exchange(ApiKey::ApiVersions, &frame)
+                .await
+                .map_err(unanswered)?;
             // A broker that does not know our version answers in the oldest (KIP-511).
             if version > 0 && frame.get(4..6) == Some(&UNSUPPORTED_VERSION) {
                 version = 0;

@@ -237,10 +237,16 @@ async fn watch_lead(site: Site, events: Sender<Event>) {
 }
 
 fn settings(label: &Label, config: &CentralConfig) -> Settings {
+    let message_bytes_max = match config.message_bytes_max {
+        0 => usize::MAX,
+        bytes => bytes as usize,
+    };
     Settings {
         label: label.clone(),
         in_flight_max: config.in_flight_max as usize,
-        request_bytes_max: config.request_bytes_max as usize,
+        // A request of many batches needs room for the names of their topics.
+        request_bytes_max: (config.request_bytes_max as usize).min(message_bytes_max.div_ceil(2)),
+        message_bytes_max,
         linger_ms: config.linger_ms,
         linger_ms_high: config.linger_ms_high,
         bytes_per_s_max: config.bytes_per_s_max,

@@ -19,18 +19,15 @@ use std::{
 use kafka_wire::{
     Bytes, Producer, RecordBatch,
     protocol::{
-        PartitionProduceData, ProduceRequest as WireProduce, ProduceResponse, ProtocolError,
-        TopicProduceData, parse_response,
+        ApiKey, PartitionProduceData, ProduceRequest as WireProduce, ProduceResponse,
+        ProtocolError, TopicProduceData, parse_response,
     },
 };
 use smol::{
     channel::{Receiver, Sender, bounded},
     future::FutureExt,
 };
-use uplink::{
-    Traffic,
-    timeout::{ANSWER_TIMEOUT, Patience},
-};
+use uplink::{Traffic, timeout::Patience};
 
 use crate::{
     call::{CallError, call},
@@ -48,10 +45,6 @@ use crate::{
 const VERSION_MAX: i16 = 11;
 /// All replicas in sync.
 const ACKS_ALL: i16 = -1;
-/// How long a leader may wait for them.
-const ACKS_TIMEOUT_MS: i32 = 15_000;
-// The leader's word comes before we stop waiting for it.
-const _: () = assert!(ANSWER_TIMEOUT.as_millis() as i32 > ACKS_TIMEOUT_MS + 10_000);
 /// Requests that may be unanswered on the wire; the core keeps fewer.
 const PIPELINE_MAX: usize = 16;
 /// An answer that takes longer makes us look whether its request has left at all.
@@ -99,6 +92,8 @@ struct Wire<'a> {
     /// The version of Produce.
     version: i16,
     versions: Versions,
+    acks_timeout_ms: i32,
+    answer_timeout: Duration,
     events: &'a Sender<Event>,
     traffic: Arc<Traffic>,
     /// The newest request that was written whole.
@@ -138,6 +133,8 @@ async fn serve(
             link,
             version: connection.version::<WireProduce>(VERSION_MAX)?,
             versions: connection.versions.clone(),
+            acks_timeout_ms: connection.acks_timeout_ms(),
+            answer_timeout: connection.answer_timeout(ApiKey::Produce),
             events,
             traffic: connection.traffic.clone(),
             written: AtomicU64::new(0),
@@ -195,7 +192,7 @@ impl Wire<'_> {
     fn frame_produce(&self, request: ProduceRequest, to: &mut FrameWriter) -> io::Result<Framed> {
         let topic_and_partition = |part: &Part| (part.central_topic.clone(), part.tp.partition);
         let parts = request.parts.iter().map(topic_and_partition).collect();
-        let frame = to.frame(self.version, &encode(request.parts));
+        let frame = to.frame(self.version, &encode(request.parts, self.acks_timeout_ms));
         let frame = frame.map_err(|e| invalid(&e))?;
         Ok((request.number, Answer::Produced(parts), frame.into()))
     }
@@ -279,7 +276,7 @@ pub(crate) async fn append(
     );
     let request = WireProduce {
         transactional_id: producer.map(|it| it.id().clone()),
-        ..message([(topic.into(), data)])
+        ..message([(topic.into(), data)], leader.acks_timeout_ms())
     };
     let code = |answer: &ProduceResponse| {
         let mut answers = answer.responses.iter().flat_map(|t| &t.partition_responses);
@@ -292,12 +289,13 @@ pub(crate) async fn append(
 }
 
 /// One Produce message; the codec patches offsets and producer fields in its copy.
-fn encode(parts: Vec<Part>) -> WireProduce {
-    message(parts.into_iter().map(|part| {
+fn encode(parts: Vec<Part>, timeout_ms: i32) -> WireProduce {
+    let parts = parts.into_iter().map(|part| {
         let partition = part.tp.partition as i32;
         let data = data(partition, part.batch, part.identity, part.base_sequence);
         (part.central_topic, data)
-    }))
+    });
+    message(parts, timeout_ms)
 }
 
 fn data(
@@ -319,7 +317,10 @@ fn data(
 }
 
 /// A message in which each topic stands once.
-fn message(parts: impl IntoIterator<Item = (Arc<str>, PartitionProduceData)>) -> WireProduce {
+fn message(
+    parts: impl IntoIterator<Item = (Arc<str>, PartitionProduceData)>,
+    timeout_ms: i32,
+) -> WireProduce {
     let mut topics: BTreeMap<Arc<str>, Vec<PartitionProduceData>> = BTreeMap::new();
     for (topic, data) in parts {
         topics.entry(topic).or_default().push(data);
@@ -334,7 +335,7 @@ fn message(parts: impl IntoIterator<Item = (Arc<str>, PartitionProduceData)>) ->
     WireProduce {
         transactional_id: None,
         acks: ACKS_ALL,
-        timeout_ms: ACKS_TIMEOUT_MS,
+        timeout_ms,
         topic_data: topics.collect(),
     }
 }
@@ -374,7 +375,7 @@ impl Wire<'_> {
                 told = written;
                 let _ = self.events.send(Event::Left(self.link, written)).await;
             }
-            if patience.quiet_on(&self.traffic, Instant::now()) >= ANSWER_TIMEOUT {
+            if patience.quiet_on(&self.traffic, Instant::now()) >= self.answer_timeout {
                 return io::ErrorKind::TimedOut.into();
             }
         }

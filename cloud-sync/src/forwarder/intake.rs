@@ -11,7 +11,7 @@ use super::{
     partition::{Held, Letters},
     sequence::Rewind,
     topic::Limits,
-    types::{Chunk, Ms, Note, Output, Packed, ReadOutcome, Unreadable},
+    types::{Chunk, Ms, Note, Output, Packed, ReadOutcome, Settings, Unreadable},
 };
 use crate::config::OnRejected;
 
@@ -67,8 +67,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes the records of a planned batch. If some have been deleted since, it is another batch,
-    /// and the first one is looked for at central before the rest is sent.
+    /// Takes the records of a planned batch. If some have been deleted since, or it has become too
+    /// large, it is looked for at central before the rest is sent.
     fn take_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
@@ -82,7 +82,10 @@ impl Forwarder {
         };
         let planned = (held.chunk.from, held.chunk.next, held.records);
         match <[Chunk; 1]>::try_from(packed.chunks) {
-            Ok([chunk]) if (chunk.from, chunk.next, chunk.records()) == planned => {
+            Ok([chunk])
+                if (chunk.from, chunk.next, chunk.records()) == planned
+                    && chunk.bytes() <= self.settings.message_bytes_max =>
+            {
                 (held.chunk, held.since) = (chunk, now);
             }
             _ => self.rewind(tp, Rewind::Reread),
@@ -124,7 +127,8 @@ impl Forwarder {
         }
         partition.due = partition.unread() > 0;
         let letters = packed.oversized.into_iter();
-        let letters = letters.map(|(offset, bytes)| (offset, oversized_reason(bytes, limit)));
+        let letters =
+            letters.map(|(offset, bytes)| (offset, oversized_reason(bytes, limit, &self.settings)));
         // Before progress is looked at: what is left out of the chunks is nowhere yet.
         self.refuse_records(tp, letters.collect(), false, now);
         self.note_progress(tp);
@@ -160,7 +164,7 @@ impl Forwarder {
             return false;
         }
         let oversized = packed.oversized.first().map(|(offset, bytes)| {
-            let why = oversized_reason(*bytes, limit);
+            let why = oversized_reason(*bytes, limit, &self.settings);
             (*offset, format!("record {}@{offset}: {why}", tp.partition))
         });
         let unreadable = packed.unreadable.first();
@@ -351,7 +355,11 @@ impl Forwarder {
     }
 }
 
-fn oversized_reason(bytes: usize, limit: usize) -> String {
+fn oversized_reason(bytes: usize, limit: usize, settings: &Settings) -> String {
+    if limit == settings.message_bytes_max {
+        let key = settings.label.key("message_bytes_max");
+        return format!("record of {bytes} bytes exceeds {key}: {limit}");
+    }
     format!("record of {bytes} bytes exceeds central's max.message.bytes: {limit}")
 }
 

@@ -155,9 +155,12 @@ impl Forwarder {
     /// Asks for a read of one partition, if it wants one; its bytes.
     fn read_partition(&mut self, tp: TopicPartition, now: Ms) -> Option<usize> {
         let topic = self.topics.get(&tp.topic)?;
-        let (batch_bytes_max, fallback_codec) = (topic.batch_bytes_max(), topic.fallback_codec);
+        let batch_bytes_max = topic.batch_bytes_max().min(self.settings.message_bytes_max);
+        let fallback_codec = topic.fallback_codec;
         let (batch_bytes, link_bytes_max) = self.batch_bytes(tp);
-        let taken_bytes_max = topic.taken_bytes_max(now).min(link_bytes_max);
+        let taken_bytes_max = topic
+            .taken_bytes_max(now)
+            .min(link_bytes_max.min(batch_bytes_max));
         let chunk_bytes_max = taken_bytes_max.min(batch_bytes);
         let number = self.next_number();
         let partition = self.partitions.get_mut(&tp).filter(|p| p.may_read(now))?;

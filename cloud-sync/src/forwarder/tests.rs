@@ -36,6 +36,7 @@ fn settings() -> Settings {
         in_flight_max: 5,
         request_bytes_max: 10_000,
         linger_ms: 500,
+        message_bytes_max: usize::MAX,
         linger_ms_high: 20,
         bytes_per_s_max: 0,
         drain_jitter_ms: 0,

@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     pub label: Label,
     pub in_flight_max: usize,
     pub request_bytes_max: usize,
+    /// No batch is larger, whatever its topic takes.
+    pub message_bytes_max: usize,
     pub linger_ms: Ms,
     pub linger_ms_high: Ms,
     pub bytes_per_s_max: u64,

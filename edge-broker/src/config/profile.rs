@@ -27,6 +27,9 @@ fn lay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     set(uplink, "create_topics", false.into(), is_given);
     // Azure drops a connection that has been idle for 240 s.
     set(uplink, "idle_s_max", 180.into(), is_given);
+    // It closes the connection above 1,046,528 bytes, which include the head of the request.
+    set(uplink, "message_bytes_max", 1_046_000.into(), is_given);
+    set(uplink, "acks_timeout_s", 60.into(), is_given);
     set(uplink, "tls.enabled", true.into(), is_given);
     set(uplink, "sasl.mechanism", "PLAIN".into(), is_given);
     let mechanism = uplink.get("sasl").and_then(|sasl| sasl.get("mechanism"));

@@ -126,6 +126,7 @@ pub(super) fn settings(chance: &mut Chance) -> Settings {
         in_flight_max: 1 + chance.below(5) as usize,
         request_bytes_max: 600 + chance.below(3000) as usize,
         linger_ms: chance.below(3) * 300,
+        message_bytes_max: usize::MAX,
         linger_ms_high: 20,
         bytes_per_s_max: if chance.one_in(6) { 30_000 } else { 0 },
         drain_jitter_ms: chance.below(2000),
