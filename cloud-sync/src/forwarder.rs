@@ -219,10 +219,12 @@ impl Forwarder {
             self.dirty = true;
             return self.settle(tp);
         };
-        if (known.stable_end, known.start) != (marks.stable_end, marks.start)
+        if (known.start, known.stable_end, known.committed_end)
+            != (marks.start, marks.stable_end, marks.committed_end)
             && let Some(partition) = self.partitions.get_mut(&tp)
         {
             partition.stable_end = marks.stable_end;
+            partition.committed_end = marks.committed_end;
             partition.start = marks.start;
             self.dirty = true;
         }

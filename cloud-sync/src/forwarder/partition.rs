@@ -40,6 +40,7 @@ pub(crate) struct Partition {
     pub start: i64,
     /// Records of an open transaction, and all behind them, are not there yet for central.
     pub stable_end: i64,
+    pub committed_end: i64,
     pub forwarded: i64,
     pub read_pos: i64,
     pub reading: Option<Reading>,
@@ -197,6 +198,7 @@ impl Partition {
             tp,
             start: marks.start,
             stable_end: marks.stable_end,
+            committed_end: marks.committed_end,
             forwarded,
             read_pos: forwarded,
             reading: None,
@@ -237,7 +239,7 @@ impl Partition {
 
     /// Offsets committed here and not acknowledged there.
     pub fn waiting(&self) -> u64 {
-        uplink::records_between(self.forwarded.max(self.start), self.stable_end)
+        uplink::records_between(self.forwarded.max(self.start), self.committed_end)
     }
 
     /// Offsets not read yet.

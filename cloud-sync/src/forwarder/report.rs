@@ -201,7 +201,10 @@ impl Forwarder {
             topic: topic.local.name.clone(),
             central_topic: topic.central_name().to_owned(),
             state,
-            reason: refusal.map(|refusal| refusal.reason.clone()).or(held_up),
+            reason: refusal
+                .map(|refusal| refusal.reason.clone())
+                .or(held_up)
+                .or_else(|| partitions.iter().find_map(|p| p.open_transaction())),
             parked_ms: refusal.map(|refusal| now.saturating_sub(refusal.since)),
             retry_in_ms: refusal.and_then(|r| Some(r.retry_at?.saturating_sub(now))),
             waiting_records,
@@ -211,5 +214,18 @@ impl Forwarder {
                 .map(|p| (p.tp.partition, p.forwarded))
                 .collect(),
         }
+    }
+}
+
+impl Partition {
+    /// Says so if all records that wait are in an open transaction, or behind one.
+    fn open_transaction(&self) -> Option<String> {
+        (!self.has_work() && self.committed_end > self.stable_end).then(|| {
+            format!(
+                "partition {} waits for an open transaction at offset {}, until its producer ends \
+                 it or it times out",
+                self.tp.partition, self.stable_end
+            )
+        })
     }
 }

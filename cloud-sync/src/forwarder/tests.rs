@@ -828,7 +828,7 @@ fn it_parks_its_topic_with_the_offsets_where_the_operator_wants_that() {
 }
 
 #[test]
-fn records_of_an_open_transaction_do_not_wait_for_central_before_it_ends() {
+fn records_of_an_open_transaction_count_as_waiting_and_are_not_sent_before_it_ends() {
     let mut bench = Bench::new();
     let marks = Marks {
         committed_end: 9,
@@ -837,7 +837,7 @@ fn records_of_an_open_transaction_do_not_wait_for_central_before_it_ends() {
     };
     bench.core.handle_marks(tp(1, 0), marks);
     bench.pass(1_000);
-    assert_eq!((bench.core.waiting_records(), bench.sent.len()), (0, 0));
+    assert_eq!((bench.core.waiting_records(), bench.sent.len()), (9, 0));
     bench.commit(tp(1, 0), 10);
     bench.pass(1_000);
     assert_eq!((bench.core.waiting_records(), bench.sent.len()), (10, 1));
