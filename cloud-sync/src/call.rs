@@ -1,18 +1,19 @@
 //! One request whose answer carries a code, put again while the broker is busy.
 //!
-//! For transactions, and for reading from central. The forwarder's requests do not go through here:
-//! its core judges every code.
+//! The forwarder's batches and inquiries do not go through here: its core judges every code.
 
 use std::time::Duration;
 
 use kafka_wire::protocol::{ApiKey, ErrorCode, Request};
+use uplink::Backoff;
 
 use crate::{connection::Connection, error::ConnectError};
 
-/// Pause after the first answer of a busy broker; each further one is twice as long.
-const PAUSE_MS_MIN: u64 = 5;
-/// After so many pauses, 2.6 s together, being busy counts as the answer.
-const PAUSES_MAX: u32 = 9;
+/// The shortest and the longest pause before a busy broker is asked again.
+const PAUSE_MS_MIN: u64 = 7;
+const PAUSE_MS_MAX: u64 = 700;
+/// After so many pauses, about 3 s together, being busy counts as the answer.
+const PAUSES_MAX: u32 = 11;
 
 /// Why a broker did not do as it was asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub(crate) enum CallError {
     Connect(ConnectError),
     /// The broker answered this request with this code.
     Refused(ApiKey, ErrorCode),
+    /// Central lacks the topic, and does not create it. The text says why.
+    NotCreated(String),
 }
 
 impl From<ConnectError> for CallError {
@@ -30,14 +33,20 @@ impl From<ConnectError> for CallError {
 }
 
 impl CallError {
+    /// The code of the refusal, or the one that Kafka has for such a failure.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Connect(_) => ErrorCode::NETWORK_EXCEPTION,
+            Self::Refused(_, code) => *code,
+            Self::NotCreated(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        }
+    }
+
     /// Another broker has to be asked, or the same one a little later: a cluster that never had
     /// transactions names a coordinator before that one knows it.
     pub fn is_moved(&self) -> bool {
-        let Self::Refused(_, code) = self else {
-            return false;
-        };
         matches!(
-            *code,
+            self.code(),
             ErrorCode::NOT_COORDINATOR
                 | ErrorCode::NOT_LEADER_OR_FOLLOWER
                 | ErrorCode::UNKNOWN_TOPIC_ID
@@ -66,9 +75,15 @@ pub(crate) async fn call<M: Request>(
         if !is_busy(code) || pauses == PAUSES_MAX {
             return Err(refused(code));
         }
-        smol::Timer::after(Duration::from_millis(PAUSE_MS_MIN << pauses)).await;
         pauses += 1;
+        pause(PAUSE_MS_MIN, PAUSE_MS_MAX, pauses).await;
     }
+}
+
+/// The wait after so many failures in a row.
+pub(crate) fn pause(ms_min: u64, ms_max: u64, failures: u32) -> smol::Timer {
+    let ms = Backoff::new(ms_min, ms_max, fastrand::u64(..)).wait(failures);
+    smol::Timer::after(Duration::from_millis(ms))
 }
 
 /// Whether the same broker may soon do it: it ends a transaction, takes over a part of another one,

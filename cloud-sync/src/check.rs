@@ -4,25 +4,28 @@
 
 mod topic;
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use door::background;
 use edge_site::TopicConfig;
-use kafka_wire::protocol::{CreatableTopic, CreateTopicsRequest, ErrorCode, InitProducerIdRequest};
+use kafka_wire::protocol::ErrorCode;
 use uplink::{
     Label, Meter,
     check::{Check, Outcome, Step},
 };
 
-use self::topic::{Creation, TopicCheck};
+use self::topic::TopicCheck;
 use crate::{
-    call::{CallError, call},
+    call::CallError,
     config::{CentralConfig, Delivery, split_host_port},
     connection::{Connection, Dialer},
-    control::turns::Address,
+    control::{self, turns::Address},
     describe::{Cluster, Grants, describe},
     error::{ConnectError, Stage},
-    forwarder::outcome::forbids_idempotence,
+    forwarder::{
+        outcome::forbids_idempotence,
+        types::{CreateAnswer, NewTopic},
+    },
     mapping::TopicTemplate,
     status::Guarantee,
 };
@@ -31,7 +34,6 @@ use crate::{
 const DIALS_MAX: usize = 8;
 /// Topics in one question about creating them.
 const CREATIONS_MAX: usize = 100;
-const CREATE_TIMEOUT_MS: i32 = 20_000;
 /// The name of a step.
 const PRODUCER_ID: &str = "producer id";
 
@@ -148,13 +150,14 @@ impl Checker<'_> {
         let mut brokers = self.brokers(&cluster).await;
         let producer = self.producer_id(any, &grants).await?;
         let can_send = !brokers.is_empty() && producer != Outcome::Failed;
-        let controller = brokers.get_mut(&cluster.controller).unwrap_or(any);
-        let mut creations = self.creations(controller, &cluster, &topics).await?;
+        let controller = brokers.iter_mut().find(|it| it.0 == cluster.controller);
+        let controller = controller.map_or(&mut *any, |it| &mut it.1);
+        let creations = self.creations(controller, &cluster, &topics).await?;
         let mut checks = Vec::new();
         for (name, local) in &topics {
             let central = cluster.topics.get(name).cloned().unwrap_or_default();
             let mut check = TopicCheck::new(self.config, &self.label, &grants, local, name);
-            check.judge(&central, creations.remove(name));
+            check.judge(&central, creations.iter().find(|it| it.name == *name));
             checks.push((check.is_blocked(), check.lacks_read));
             self.check.steps.extend(check.steps);
         }
@@ -187,21 +190,21 @@ impl Checker<'_> {
     }
 
     /// Connects to each broker at the address that it advertises; returns those that answer.
-    async fn brokers(&mut self, cluster: &Cluster) -> HashMap<i32, Connection> {
+    async fn brokers(&mut self, cluster: &Cluster) -> Vec<(i32, Connection)> {
         if cluster.brokers.is_empty() {
             let step = Step::failed("brokers", "the cluster names no brokers");
             self.check
                 .push(step.fix("look at the brokers and their logs"));
         }
         let addresses: Vec<_> = cluster.brokers.values().cloned().collect();
-        let mut connections = HashMap::new();
+        let mut connections = Vec::new();
         for (node, dialed) in cluster.brokers.keys().zip(self.dial_all(&addresses).await) {
             let name = format!("broker {node}");
             match dialed {
                 Ok(connection) => {
                     let detail = format!("answers at its advertised {}", connection.address);
                     self.check.push(Step::ok(name, detail));
-                    connections.insert(*node, connection);
+                    connections.push((*node, connection));
                 }
                 Err(error) => {
                     let step = Step::of_error(name, &error.advertised(), &self.label);
@@ -219,14 +222,11 @@ impl Checker<'_> {
         any: &mut Connection,
         grants: &Grants,
     ) -> Result<Outcome, ConnectError> {
-        let request = InitProducerIdRequest::default()
-            .with_transaction_timeout_ms(i32::MAX)
-            .with_producer_id(-1)
-            .with_producer_epoch(-1);
-        let step = match call(any, 4, &request, |answer| answer.error_code).await {
+        let step = match control::producer_id(any, None).await {
             Ok(_) => Step::ok(PRODUCER_ID, "the cluster allows idempotent producers"),
             Err(CallError::Connect(error)) => return Err(error),
-            Err(CallError::Refused(_, code)) => {
+            Err(refusal) => {
+                let code = refusal.code();
                 let fixes = grants.for_producer_id(code);
                 fixes.into_iter().fold(without_producer_id(code), Step::fix)
             }
@@ -242,24 +242,20 @@ impl Checker<'_> {
         controller: &mut Connection,
         cluster: &Cluster,
         topics: &[(String, &CheckedTopic)],
-    ) -> Result<HashMap<String, Creation>, ConnectError> {
-        let mut creations = HashMap::new();
-        let version = controller.versions.pick::<CreateTopicsRequest>(7);
-        let Some(version) = version.filter(|_| self.config.create_topics) else {
-            return Ok(creations);
-        };
-        let is_absent = |(name, _): &&(String, _)| {
+    ) -> Result<Vec<CreateAnswer>, ConnectError> {
+        let mut absent = Vec::new();
+        for (name, local) in topics.iter().filter(|_| self.config.create_topics) {
             let error = cluster.topics.get(name).map(|topic| topic.error());
-            error == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-        };
-        let absent: Vec<_> = topics.iter().filter(is_absent).collect();
-        for some in absent.chunks(CREATIONS_MAX) {
-            let request = validation(some, version);
-            for topic in controller.call(version, &request).await?.topics {
-                let code = ErrorCode(topic.error_code);
-                let message = topic.error_message.map(|text| text.to_string());
-                creations.insert(topic.name.to_string(), Creation { code, message });
+            if error == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
+                absent.push(NewTopic {
+                    partitions: local.partitions,
+                    ..NewTopic::single(name, local.config.cleanup_policy, &[])
+                });
             }
+        }
+        let mut creations = Vec::new();
+        for some in absent.chunks(CREATIONS_MAX) {
+            creations.extend(control::validate(controller, some, cluster.brokers.len()).await?);
         }
         Ok(creations)
     }
@@ -299,21 +295,6 @@ fn without_producer_id(code: ErrorCode) -> Step {
         )
         .fix("look at the brokers and their logs, and check again"),
     }
-}
-
-/// A CreateTopics that creates nothing.
-fn validation(topics: &[&(String, &CheckedTopic)], version: i16) -> CreateTopicsRequest {
-    let creatable = |(name, local): &&(String, &CheckedTopic)| {
-        CreatableTopic::default()
-            .with_name(name.clone().into())
-            .with_num_partitions(local.partitions as i32)
-            // Before version 4 the cluster's default cannot be asked for.
-            .with_replication_factor(if version >= 4 { -1 } else { 1 })
-    };
-    CreateTopicsRequest::default()
-        .with_topics(topics.iter().map(creatable).collect())
-        .with_timeout_ms(CREATE_TIMEOUT_MS)
-        .with_validate_only(true)
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ use edge_site::{
 use kafka_wire::Bytes;
 use kafka_wire::protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
+use smol::Task;
 use smol::future::FutureExt;
-use smol::{Task, Timer};
 use uplink::clock::{Dates, ServerClock};
 use uplink::{Guard, leadership};
 
@@ -30,7 +30,7 @@ pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
 use crate::{
     CentralConfig,
-    call::CallError,
+    call::{CallError, pause},
     config::CommandsConfig,
     connection::{Connection, Dialer},
     fetch::{self, FIRST, Partition, Polled},
@@ -75,7 +75,7 @@ struct Shared {
     config: CommandsConfig,
     encoder: Encoder,
     /// The shortest and the longest wait after a failure.
-    retry: (Duration, Duration),
+    retry_ms: (u64, u64),
     counts: Mutex<CommandCounts>,
     failure: Mutex<Option<TopicFailure>>,
     guard: Guard,
@@ -104,9 +104,7 @@ impl Commands {
             clock,
             config: config.commands.clone(),
             encoder,
-            retry: [config.retry_ms_min, config.retry_ms_max]
-                .map(Duration::from_millis)
-                .into(),
+            retry_ms: (config.retry_ms_min, config.retry_ms_max),
             counts: Mutex::default(),
             failure: Mutex::default(),
             guard: Guard::default(),
@@ -145,7 +143,7 @@ impl Commands {
 
 impl Shared {
     async fn run(&self) {
-        let mut pause = self.retry.0;
+        let mut failures = 0;
         loop {
             leadership::gained(&self.site).await;
             let lost = async {
@@ -154,12 +152,8 @@ impl Shared {
             };
             let Err(failure) = Box::pin(self.follow()).or(lost).await;
             let is_first = std::mem::replace(&mut *lock(&self.failure), failure).is_none();
-            pause = if is_first {
-                self.retry.0
-            } else {
-                (pause * 2).min(self.retry.1)
-            };
-            Timer::after(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
+            failures = if is_first { 1 } else { failures + 1 };
+            pause(self.retry_ms.0, self.retry_ms.1, failures).await;
         }
     }
 

@@ -7,28 +7,31 @@ mod configs;
 mod create;
 pub(crate) mod turns;
 
+use std::time::Duration;
+
 use door::background::BoxFuture;
 use kafka_wire::protocol::{
-    InitProducerIdRequest, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    InitProducerIdRequest, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponsePartition,
 };
 
-pub(crate) use self::configs::{setting, settings};
+pub(crate) use self::{configs::settings, create::validate};
 use crate::{
+    call::{CallError, call},
     config::split_host_port,
     connection::{Connection, Dialer},
     control::turns::{Address, Turns},
     error::{ConnectError, Stage},
     forwarder::{
-        outcome::{NOT_CONTROLLER, UNSUPPORTED_VERSION},
+        outcome::NOT_CONTROLLER,
         types::{Broker, Control, ControlAnswer, Identity, Leader, Metadata, TopicMetadata},
     },
 };
 
 /// The connection for questions.
 pub(crate) struct ControlLink {
-    turns: Turns,
-    connection: Option<(Address, Connection)>,
+    pub turns: Turns,
+    pub connection: Option<(Address, Connection)>,
 }
 
 impl ControlLink {
@@ -97,9 +100,11 @@ impl ControlLink {
     }
 
     /// Connects to the first that answers; tells what came furthest if none does.
-    async fn dial(&self, dialer: &Dialer) -> Result<(Address, Connection), ConnectError> {
+    async fn dial(&mut self, dialer: &Dialer) -> Result<(Address, Connection), ConnectError> {
         let mut failure: Option<ConnectError> = None;
         for at in self.turns.order() {
+            // It has failed until it answers, since a deadline may end the wait for one that hangs.
+            self.turns.handle_failure(&at);
             match dialer.dial(&at.0, at.1).await {
                 Ok(connection) => return Ok((at, connection)),
                 Err(error) => {
@@ -126,7 +131,11 @@ async fn put(
 ) -> Result<ControlAnswer, ConnectError> {
     match question {
         Control::Metadata { topics, .. } => metadata(to, topics).await,
-        Control::InitProducerId => producer_id(to).await,
+        Control::InitProducerId => match producer_id(to, None).await {
+            Ok(identity) => Ok(ControlAnswer::ProducerId(Ok(identity))),
+            Err(CallError::Connect(error)) => Err(error),
+            Err(refusal) => Ok(ControlAnswer::ProducerId(Err(refusal.code().0))),
+        },
         Control::CreateTopics { topics } => create::create(to, topics, brokers)
             .await
             .map(ControlAnswer::Created),
@@ -136,18 +145,25 @@ async fn put(
     }
 }
 
-pub(crate) async fn metadata(
+/// Asks for the brokers and these topics, and creates none.
+pub(crate) async fn ask_metadata(
     to: &mut Connection,
     topics: &[String],
-) -> Result<ControlAnswer, ConnectError> {
+    with_rights: bool,
+) -> Result<MetadataResponse, ConnectError> {
     let version = to.version::<MetadataRequest>(12)?;
     let named = topics
         .iter()
         .map(|name| MetadataRequestTopic::default().with_name(Some(name.clone().into())));
     let request = MetadataRequest::default()
         .with_topics(Some(named.collect()))
-        .with_allow_auto_topic_creation(false);
-    let answer = to.call(version, &request).await?;
+        .with_allow_auto_topic_creation(false)
+        .with_include_topic_authorized_operations(with_rights && version >= 8);
+    to.call(version, &request).await
+}
+
+async fn metadata(to: &mut Connection, topics: &[String]) -> Result<ControlAnswer, ConnectError> {
+    let answer = ask_metadata(to, topics, false).await?;
     // Top-level errors are rare (version 13 on); a cluster without brokers cannot be used.
     if answer.brokers.is_empty() {
         let reason = "the cluster names no brokers".to_owned();
@@ -196,22 +212,21 @@ fn missing(partition: &MetadataResponsePartition, alive: &[i32]) -> Vec<i32> {
     replicas.filter(|node| !serves(node)).collect()
 }
 
-async fn producer_id(to: &mut Connection) -> Result<ControlAnswer, ConnectError> {
-    let Some(version) = to.versions.pick::<InitProducerIdRequest>(4) else {
-        return Ok(ControlAnswer::ProducerId(Err(UNSUPPORTED_VERSION)));
-    };
+/// Asks for a producer id. For transactions, it takes their id and their longest duration.
+pub(crate) async fn producer_id(
+    to: &mut Connection,
+    transactions: Option<(&KafkaString, Duration)>,
+) -> Result<Identity, CallError> {
     let request = InitProducerIdRequest::default()
-        .with_transaction_timeout_ms(i32::MAX)
+        .with_transactional_id(transactions.map(|it| it.0.clone()))
+        .with_transaction_timeout_ms(transactions.map_or(i32::MAX, |it| it.1.as_millis() as i32))
         .with_producer_id(-1)
         .with_producer_epoch(-1);
-    let answer = to.call(version, &request).await?;
-    Ok(ControlAnswer::ProducerId(match answer.error_code {
-        0 => Ok(Identity {
-            producer_id: answer.producer_id,
-            epoch: answer.producer_epoch,
-        }),
-        code => Err(code),
-    }))
+    let given = call(to, 4, &request, |answer| answer.error_code).await?;
+    Ok(Identity {
+        producer_id: given.producer_id,
+        epoch: given.producer_epoch,
+    })
 }
 
 #[cfg(test)]

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use kafka_wire::protocol::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic, EndTxnRequest,
-    ErrorCode, FindCoordinatorRequest, InitProducerIdRequest, KafkaString,
+    ErrorCode, FindCoordinatorRequest, KafkaString,
 };
 
 use crate::{
     call::{CallError, call},
     connection::Connection,
-    control::turns::Address,
+    control::{producer_id, turns::Address},
     forwarder::types::Identity,
 };
 
@@ -54,16 +54,7 @@ impl TransactionalProducer {
         transaction_max: Duration,
     ) -> Result<Self, CallError> {
         let id = KafkaString::from(id.to_owned());
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(id.clone()))
-            .with_transaction_timeout_ms(transaction_max.as_millis() as i32)
-            .with_producer_id(-1)
-            .with_producer_epoch(-1);
-        let given = call(&mut coordinator, 4, &request, |answer| answer.error_code).await?;
-        let identity = Identity {
-            producer_id: given.producer_id,
-            epoch: given.producer_epoch,
-        };
+        let identity = producer_id(&mut coordinator, Some((&id, transaction_max))).await?;
         Ok(Self {
             id,
             identity,

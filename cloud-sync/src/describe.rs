@@ -4,10 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use kafka_wire::protocol::{
-    DescribeAclsRequest, ErrorCode, KafkaUuid, MetadataRequest, MetadataRequestTopic,
-    MetadataResponseTopic,
-};
+use kafka_wire::protocol::{DescribeAclsRequest, ErrorCode, KafkaUuid, MetadataResponseTopic};
 
 use crate::{
     config::CentralConfig,
@@ -116,14 +113,7 @@ async fn add_metadata(
     topics: &[String],
     cluster: &mut Cluster,
 ) -> Result<(), ConnectError> {
-    let version = any.version::<MetadataRequest>(12)?;
-    let named =
-        |name: &String| MetadataRequestTopic::default().with_name(Some(name.clone().into()));
-    let request = MetadataRequest::default()
-        .with_topics(Some(topics.iter().map(named).collect()))
-        .with_allow_auto_topic_creation(false)
-        .with_include_topic_authorized_operations(version >= 8);
-    let answer = any.call(version, &request).await?;
+    let answer = control::ask_metadata(any, topics, true).await?;
     cluster.controller = answer.controller_id;
     for broker in &answer.brokers {
         let address = (broker.host.to_string(), broker.port as u16);

@@ -19,6 +19,7 @@
 
 mod call;
 mod check;
+mod client;
 mod commands;
 mod config;
 mod connection;

@@ -14,29 +14,29 @@
 //! gateways of a pair.
 
 mod error;
-mod search;
 mod value;
 
 use std::{sync::Arc, time::Duration};
 
 use door::within;
 use edge_site::{
-    Compression, Record, RecordBatch,
+    CleanupPolicy, Compression, Record, RecordBatch,
     referee::{Line, Question},
 };
-use kafka_wire::{BatchBuilder, protocol::KafkaUuid};
-use smol::{future::try_zip, lock::Mutex};
+use kafka_wire::{BatchBuilder, protocol::ErrorCode};
+use smol::{future::zip, lock::Mutex};
 
 pub use self::error::SeatError;
-use self::search::{Place, check_policy};
+use self::error::check_policy;
 use crate::{
     call::CallError,
+    client::{Client, Leader},
     config::CentralConfig,
-    connection::{Connection, Dialer},
+    connection::Dialer,
     control::{self, turns::Address},
-    coordinator::TransactionalProducer,
-    error::ConnectError,
-    fetch::{catch_up::catch_up, table::Table},
+    coordinator::{self, TransactionalProducer},
+    fetch::{Partition, catch_up::catch_up, table::Table},
+    forwarder::types::NewTopic,
     producer::append,
 };
 
@@ -44,6 +44,10 @@ use crate::{
 /// another one after partitions are added.
 const TOPIC: &str = "edge-site";
 const PARTITION: i32 = 0;
+/// Brokers that shall have the topic, whatever the cluster's default is: a line that is lost may
+/// name two.
+const COPIES: i16 = 3;
+const POLICY: &str = "cleanup.policy";
 /// How long a question may take.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Pause before a broker is searched that has given its part to another one, or not yet got it.
@@ -54,7 +58,6 @@ const MOVED_PAUSE: Duration = Duration::from_millis(50);
 /// All calls end within the deadline. Dropping one midway is safe; as after an error, nothing is
 /// known then. What they send is not in the figures of the link: a few kilobytes each.
 pub struct Seat {
-    bootstrap: Vec<String>,
     creates_topics: bool,
     dialer: Dialer,
     /// The site, as text.
@@ -66,40 +69,43 @@ pub struct Seat {
 
 /// Knowledge that one question leaves to the next.
 struct Kept {
+    /// It has no connection but that of the last question.
+    client: Client,
     /// Taken out by each question, and put back if it succeeded.
-    place: Option<Place>,
-    /// The connection of the last read, to the leader of `place`.
-    reader: Option<Connection>,
-    /// As far as the topic of that id was read.
+    coordinator: Option<Address>,
+    /// The partition, and its records as far as they were read.
+    partition: Option<Partition>,
     table: Table,
-    topic_id: KafkaUuid,
-    searches: usize,
+}
+
+/// The brokers that have a say in the line.
+struct Place {
+    leader: Leader,
+    coordinator: Address,
 }
 
 /// The right to write, until somebody else takes it.
 struct Taken {
     place: Place,
     producer: TransactionalProducer,
-    leader: Connection,
 }
 
 impl Seat {
     /// Connects to nothing yet.
     pub fn new(config: &CentralConfig, site_id: u128) -> Self {
         let key = site_id.to_string();
+        let dialer = Dialer::new(uplink::Label::central(), config, Arc::default());
         Self {
-            bootstrap: config.bootstrap.clone(),
             creates_topics: config.create_topics,
-            dialer: Dialer::new(uplink::Label::central(), config, Arc::default()),
             transactional_id: format!("edge.{key}.seat"),
             deadline: DEADLINE,
             kept: Mutex::new(Kept {
-                place: None,
-                reader: None,
+                client: Client::new(dialer.clone(), &config.bootstrap),
+                coordinator: None,
+                partition: None,
                 table: Table::new(&key),
-                topic_id: KafkaUuid::default(),
-                searches: 0,
             }),
+            dialer,
             key,
         }
     }
@@ -136,24 +142,21 @@ impl Seat {
 
     async fn try_read(&self) -> Result<Line, SeatError> {
         let kept = &mut *self.kept.lock().await;
-        if !self.read_again(kept).await {
-            let place = self.place(kept).await?;
-            let mut leader = self.dial(&place.leader).await?;
-            catch_up(&mut kept.table, &place.partition, &mut leader).await?;
-            (kept.place, kept.reader) = (Some(place), Some(leader));
+        // If the connection of the last question is dead, time is left for a new one.
+        let is_read = kept.coordinator.is_some()
+            && within(self.deadline / 4, self.read_on(kept)).await == Some(Ok(()));
+        if !is_read {
+            kept.client.close();
+            self.read_on(kept).await?;
         }
         self.line(&kept.table)
     }
 
-    /// Reads on the connection of the last read. If that fails, time is left for a new one.
-    async fn read_again(&self, kept: &mut Kept) -> bool {
-        let (Some(place), Some(mut reader)) = (&kept.place, kept.reader.take()) else {
-            return false;
-        };
-        let read = catch_up(&mut kept.table, &place.partition, &mut reader);
-        let read = within(self.deadline / 4, read).await;
-        kept.reader = matches!(read, Some(Ok(()))).then_some(reader);
-        kept.reader.is_some()
+    async fn read_on(&self, kept: &mut Kept) -> Result<(), CallError> {
+        let mut place = self.place(kept).await?;
+        kept.catch_up(&mut place.leader).await?;
+        kept.keep(place);
+        Ok(())
     }
 
     async fn try_ask(&self, question: Question) -> Result<Line, SeatError> {
@@ -167,74 +170,81 @@ impl Seat {
         if next != line {
             taken.write(self.record(next)).await?;
         }
-        kept.place = Some(taken.place);
+        kept.keep(taken.place);
         Ok(next)
     }
 
     async fn try_probe(&self) -> Result<(), SeatError> {
         let kept = &mut *self.kept.lock().await;
-        kept.place = None; // somebody may have changed something at central
+        kept.coordinator = None; // somebody may have changed something at central
         let mut taken = self.take(kept).await?;
         self.line(&kept.table)?;
-        let policy = control::setting(&mut taken.leader, &[TOPIC.into()], "cleanup.policy").await?;
-        check_policy(policy.iter().find_map(|(_, policy)| policy.as_deref()))?;
+        let leader = &mut taken.place.leader.connection;
+        let told = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
+        let policy = told.get(TOPIC).and_then(|it| it.get(POLICY));
+        check_policy(policy.map(String::as_str))?;
         taken.begin().await?;
         taken.producer.abort().await?;
-        kept.place = Some(taken.place);
+        kept.keep(taken.place);
         Ok(())
     }
 
     /// From now on nobody else's question changes the line, and the table has it.
     async fn take(&self, kept: &mut Kept) -> Result<Taken, SeatError> {
         loop {
-            let place = self.place(kept).await?;
-            match self.take_at(&place, &mut kept.table).await {
-                Ok((producer, leader)) => {
-                    return Ok(Taken {
-                        place,
-                        producer,
-                        leader,
-                    });
-                }
-                Err(error) if error.is_moved() => {
-                    smol::Timer::after(MOVED_PAUSE).await;
-                }
-                Err(error) => return Err(error.into()),
-            }
+            match Box::pin(self.try_take(kept)).await {
+                Err(error) if error.is_moved() => smol::Timer::after(MOVED_PAUSE).await,
+                outcome => return Ok(outcome?),
+            };
         }
     }
 
-    async fn take_at(
-        &self,
-        place: &Place,
-        table: &mut Table,
-    ) -> Result<(TransactionalProducer, Connection), CallError> {
-        let both = try_zip(self.dial(&place.coordinator), self.dial(&place.leader));
-        let (coordinator, mut leader) = both.await?;
+    /// The coordinator of the last question is asked while the leader is found, to save time.
+    async fn try_take(&self, kept: &mut Kept) -> Result<Taken, CallError> {
+        kept.client.close();
+        let known = kept.coordinator.clone();
+        let early = async { Some(self.take_over(known.as_ref()?).await) };
+        let (place, early) = zip(self.place(kept), early).await;
+        let mut place = place?;
+        let producer = match early.filter(|_| known.as_ref() == Some(&place.coordinator)) {
+            Some(producer) => producer?,
+            None => self.take_over(&place.coordinator).await?,
+        };
+        kept.catch_up(&mut place.leader).await?;
+        Ok(Taken { place, producer })
+    }
+
+    async fn take_over(&self, (host, port): &Address) -> Result<TransactionalProducer, CallError> {
+        let coordinator = self.dialer.dial(host, *port).await?;
         let id = &self.transactional_id;
-        let producer = TransactionalProducer::take_over(coordinator, id, self.deadline * 2).await?;
-        catch_up(table, &place.partition, &mut leader).await?;
-        Ok((producer, leader))
+        TransactionalProducer::take_over(coordinator, id, self.deadline * 2).await
     }
 
-    /// The brokers to ask. A question that fails leaves none to the next one, which searches anew.
-    async fn place(&self, kept: &mut Kept) -> Result<Place, SeatError> {
-        if let Some(place) = kept.place.take() {
-            return Ok(place);
-        }
-        kept.reader = None;
-        let number = kept.searches;
-        kept.searches += 1;
-        let place = Box::pin(self.search(number)).await?;
-        if place.partition.topic_id != kept.topic_id {
-            kept.topic_id = place.partition.topic_id;
+    /// Finds the brokers, and creates a missing topic. Nothing that was learned of another topic or
+    /// cluster counts, even if that had the same address and as many records.
+    async fn place(&self, kept: &mut Kept) -> Result<Place, CallError> {
+        let mut known = kept.coordinator.take();
+        let new = self.creates_topics.then(new_topic);
+        let found = kept.client.leader(TOPIC, PARTITION as u32, new.as_ref());
+        let mut leader = found.await.map_err(|error| match error.code() {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if new.is_none() => CallError::NotCreated(
+                format!("central has no topic {TOPIC}, and central.create_topics is false"),
+            ),
+            _ => error,
+        })?;
+        if kept.partition.as_ref() != Some(&leader.partition) {
+            kept.partition = Some(leader.partition.clone());
             kept.table.clear();
+            known = None;
         }
-        Ok(place)
-    }
-
-    async fn dial(&self, (host, port): &Address) -> Result<Connection, ConnectError> {
-        Box::pin(self.dialer.dial(host, *port)).await
+        let coordinator = match known {
+            Some(address) => address,
+            None => coordinator::find(&mut leader.connection, &self.transactional_id).await?,
+        };
+        Ok(Place {
+            leader,
+            coordinator,
+        })
     }
 
     fn line(&self, table: &Table) -> Result<Line, SeatError> {
@@ -280,6 +290,25 @@ impl Seat {
     }
 }
 
+fn new_topic() -> NewTopic {
+    NewTopic {
+        copies: Some(COPIES),
+        ..NewTopic::single(TOPIC, CleanupPolicy::Compact, &[])
+    }
+}
+
+impl Kept {
+    async fn catch_up(&mut self, leader: &mut Leader) -> Result<(), CallError> {
+        catch_up(&mut self.table, &leader.partition, &mut leader.connection).await
+    }
+
+    fn keep(&mut self, place: Place) {
+        self.client.close();
+        self.client.keep(place.leader);
+        self.coordinator = Some(place.coordinator);
+    }
+}
+
 impl Taken {
     async fn begin(&mut self) -> Result<(), SeatError> {
         let partitions = vec![(TOPIC.to_owned(), vec![PARTITION])];
@@ -288,13 +317,8 @@ impl Taken {
 
     async fn write(&mut self, batch: RecordBatch) -> Result<(), SeatError> {
         self.begin().await?;
-        append(
-            &mut self.leader,
-            Some(&self.producer),
-            (TOPIC, PARTITION),
-            batch,
-        )
-        .await?;
+        let leader = &mut self.place.leader.connection;
+        append(leader, Some(&self.producer), (TOPIC, PARTITION), batch).await?;
         Ok(self.producer.commit().await?)
     }
 }

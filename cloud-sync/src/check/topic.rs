@@ -10,6 +10,7 @@ use super::CheckedTopic;
 use crate::{
     config::CentralConfig,
     describe::{CentralTopic, Grants, Operation},
+    forwarder::types::CreateAnswer,
 };
 
 /// The rights that the gateway uses on a topic that exists.
@@ -18,13 +19,6 @@ const RIGHTS: [Operation; 3] = [
     Operation::Read,
     Operation::DescribeConfigs,
 ];
-
-/// Central's answer to the question whether it would create a topic.
-#[derive(Debug, Clone)]
-pub(super) struct Creation {
-    pub code: ErrorCode,
-    pub message: Option<String>,
-}
 
 /// The steps of one topic: a line about it as a whole, and one for each thing that is in the way.
 pub(super) struct TopicCheck<'a> {
@@ -62,7 +56,7 @@ impl<'a> TopicCheck<'a> {
         self.steps.iter().any(|it| it.outcome == Outcome::Failed)
     }
 
-    pub fn judge(&mut self, central: &CentralTopic, creation: Option<Creation>) {
+    pub fn judge(&mut self, central: &CentralTopic, creation: Option<&CreateAnswer>) {
         match central.error() {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => self.unauthorized(),
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
@@ -106,10 +100,10 @@ impl<'a> TopicCheck<'a> {
         self.add(Outcome::Failed, "the user has no right to it", [&fix]);
     }
 
-    fn absent(&mut self, creation: Option<Creation>) {
+    fn absent(&mut self, creation: Option<&CreateAnswer>) {
         let partitions = self.local.partitions;
         let create = self.topic_command("create", partitions);
-        let Some(Creation { code, message }) = creation else {
+        let Some(answer) = creation else {
             let why = match self.config.create_topics {
                 true => "it offers no CreateTopics".to_owned(),
                 false => format!("{} is false", self.label.key("create_topics")),
@@ -117,7 +111,7 @@ impl<'a> TopicCheck<'a> {
             let detail = format!("central does not have it, and {why}");
             return self.add(Outcome::Failed, detail, [&create]);
         };
-        match code {
+        match ErrorCode(answer.error_code) {
             ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => {
                 let detail = format!("not there yet; will be created with {}", many(partitions));
                 self.add(Outcome::Ok, detail, [""; 0]);
@@ -127,8 +121,9 @@ impl<'a> TopicCheck<'a> {
                 let detail = "central does not have it, and the user lacks Create";
                 self.add(Outcome::Failed, detail, [&grant, &format!("or: {create}")]);
             }
-            _ => {
-                let said = message.map(|text| format!(": {text}")).unwrap_or_default();
+            code => {
+                let said = answer.error_message.as_ref();
+                let said = said.map(|text| format!(": {text}")).unwrap_or_default();
                 let detail = format!("central does not have it, and refuses to create it: {code}");
                 self.add(Outcome::Failed, detail + &said, [&create]);
             }

@@ -42,22 +42,6 @@ fn limits_in(settings: &Settings) -> Option<TopicLimits> {
     })
 }
 
-/// One setting of each topic; none where it could not be learned.
-pub(crate) async fn setting(
-    to: &mut Connection,
-    topics: &[String],
-    key: &str,
-) -> Result<Vec<(String, Option<String>)>, ConnectError> {
-    let told = settings(to, topics, &[key]).await?;
-    let of = |name: &String| {
-        (
-            name.clone(),
-            told.get(name).and_then(|it| it.get(key)).cloned(),
-        )
-    };
-    Ok(topics.iter().map(of).collect())
-}
-
 /// Some settings of each topic, as far as central tells them.
 pub(crate) async fn settings(
     to: &mut Connection,

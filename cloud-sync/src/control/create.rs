@@ -18,6 +18,7 @@ use crate::{
     },
 };
 
+const VERSION_MAX: i16 = 7;
 const TIMEOUT_MS: i32 = 20_000;
 /// Cluster's own default for partitions' copies; brokers from 2.4 on know it.
 const DEFAULT_REPLICATION: i16 = -1;
@@ -33,11 +34,11 @@ pub(super) async fn create(
     topics: &[NewTopic],
     brokers: usize,
 ) -> Result<Vec<CreateAnswer>, ConnectError> {
-    let version = to.version::<CreateTopicsRequest>(7)?;
+    let version = to.version::<CreateTopicsRequest>(VERSION_MAX)?;
     let basic = |topic: &NewTopic| basic(topic, replication(topic, version, brokers));
     let mut defaults = BTreeMap::new();
     if version >= VERSION_WITH_SETTINGS && topics.iter().any(|topic| topic.accepts.is_some()) {
-        defaults = settings_in(call(to, version, topics.iter().map(basic).collect(), true).await?);
+        defaults = settings_in(dry_run(to, version, topics, brokers).await?);
     }
     let (mut wanted, mut fallbacks) = (Vec::new(), BTreeMap::new());
     for topic in topics {
@@ -57,6 +58,28 @@ pub(super) async fn create(
     }
     let answers = answers_in(call(to, version, wanted, false).await?);
     fall_back(to, version, answers, fallbacks).await
+}
+
+/// Asks whether central would create the topics. There is no answer if it lacks the request.
+pub(crate) async fn validate(
+    to: &mut Connection,
+    topics: &[NewTopic],
+    brokers: usize,
+) -> Result<Vec<CreateAnswer>, ConnectError> {
+    let Some(version) = to.versions.pick::<CreateTopicsRequest>(VERSION_MAX) else {
+        return Ok(Vec::new());
+    };
+    Ok(answers_in(dry_run(to, version, topics, brokers).await?))
+}
+
+async fn dry_run(
+    to: &mut Connection,
+    version: i16,
+    topics: &[NewTopic],
+    brokers: usize,
+) -> Result<CreateTopicsResponse, ConnectError> {
+    let basic = |topic| basic(topic, replication(topic, version, brokers));
+    call(to, version, topics.iter().map(basic).collect(), true).await
 }
 
 /// Creates the topics whose overrides central has refused without them. Most records then pass,

@@ -48,11 +48,16 @@ impl Turns {
 
     /// A broker answered.
     pub fn handle_answer(&mut self, at: &Address, answer: &ControlAnswer) {
-        self.first = self.place(at);
+        self.handle_success(at);
         if let ControlAnswer::Metadata(metadata) = answer {
             self.known.clone_from(&metadata.brokers);
             self.controller = metadata.controller;
         }
+    }
+
+    /// A broker did as it was asked: it goes first.
+    pub fn handle_success(&mut self, at: &Address) {
+        self.first = self.place(at);
     }
 
     /// A connection failed: another broker goes first. Going back to one that hangs would cost its

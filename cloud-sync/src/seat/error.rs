@@ -14,6 +14,8 @@ use crate::{
     forwarder::outcome::{concerns_brokers, for_now},
 };
 
+const CREATE_IT: &str = "create it there, with one partition and cleanup.policy=compact";
+
 /// Why a question to the referee has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SeatError {
@@ -65,6 +67,7 @@ impl From<CallError> for SeatError {
     fn from(error: CallError) -> Self {
         let (api, code) = match error {
             CallError::Connect(error) => return Self::Connect(error),
+            CallError::NotCreated(why) => return Self::refused(why, CREATE_IT),
             CallError::Refused(api, code) => (api, code),
         };
         match code {
@@ -91,5 +94,17 @@ impl From<CallError> for SeatError {
             _ if concerns_brokers(code.0) => Self::ForNow(for_now(code.0, TOPIC, 0, None)),
             _ => Self::ForNow(format!("central refuses {api:?}: {code}")),
         }
+    }
+}
+
+/// A topic that is not compacted forgets the line of a site where nothing changes for long.
+pub(super) fn check_policy(policy: Option<&str>) -> Result<(), SeatError> {
+    match policy {
+        // Central need not tell it to everybody.
+        None | Some("compact") => Ok(()),
+        Some(other) => Err(SeatError::refused(
+            format!("central would forget who goes on alone: {TOPIC} has cleanup.policy={other}"),
+            "set cleanup.policy=compact for this topic there",
+        )),
     }
 }

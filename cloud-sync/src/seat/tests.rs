@@ -1,13 +1,8 @@
-//! The line as text, the search for its place, and refusals that name their remedy.
+//! The line as text, and refusals that name their remedy.
 
 use kafka_wire::protocol::{ApiKey, ErrorCode};
 
 use super::*;
-use crate::remote_topic::first_partition as locate;
-use crate::{
-    call::CallError,
-    forwarder::types::{Broker, Leader, Metadata, TopicMetadata},
-};
 
 #[test]
 fn a_line_is_read_as_it_was_written() {
@@ -57,39 +52,6 @@ fn a_line_older_than_the_question_is_no_answer() {
     let error = Seat::new(&CentralConfig::default(), 7).forgotten(3, 9);
     assert!(error.to_string().contains("change 3"), "{error}");
     assert!(error.hint().ends_with("the key 7 and the value v1 9 both"));
-}
-
-fn metadata(error_code: i16, node: Option<i32>) -> Metadata {
-    let leader = Leader {
-        partition: 0,
-        node,
-        in_sync: 1,
-        missing: Vec::new(),
-    };
-    Metadata {
-        brokers: vec![Broker {
-            node: 4,
-            host: "b4".into(),
-            port: 9092,
-        }],
-        controller: None,
-        topics: vec![TopicMetadata {
-            name: TOPIC.into(),
-            id: KafkaUuid::default(),
-            error_code,
-            leaders: vec![leader],
-        }],
-    }
-}
-
-#[test]
-fn the_leader_is_found_by_the_first_partition() {
-    let found = locate(&metadata(0, Some(4))).map(|(leader, _)| leader);
-    assert_eq!(found, Ok(("b4".into(), 9092)));
-    let lacking = |code, node| locate(&metadata(code, node)).map(drop);
-    assert_eq!(lacking(0, None), Err(ErrorCode::LEADER_NOT_AVAILABLE.0));
-    assert_eq!(lacking(0, Some(5)), Err(ErrorCode::LEADER_NOT_AVAILABLE.0));
-    assert_eq!(lacking(29, None), Err(29));
 }
 
 #[test]

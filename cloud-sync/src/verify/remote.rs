@@ -1,10 +1,6 @@
 //! Reads central's side of a comparison, over a link that may break and with leaders that move.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use kafka_wire::{
     RecordBatch,
@@ -14,10 +10,10 @@ use uplink::{Label, Meter};
 
 use super::{compare::Digest, digest::Digester, findings::Problem};
 use crate::{
-    call::CallError,
+    call::{CallError, pause},
+    client::{Client, Leader},
     config::CentralConfig,
-    connection::{Connection, Dialer},
-    control::ControlLink,
+    connection::Dialer,
     describe::{CentralTopic, Cluster, Grants, Operation, describe},
     error::ConnectError,
     fetch::{self, Partition},
@@ -25,9 +21,10 @@ use crate::{
 
 /// The bytes of one Fetch. A link of 256 kbit/s carries them in 8 s.
 const FETCH_BYTES_MAX: usize = 256 << 10;
-/// A request is repeated so often, with pauses of 15 s in all.
+/// A request is repeated so often, with pauses of about 15 s in all.
 const RETRIES_MAX: u32 = 5;
-const PAUSE_MS_MIN: u64 = 500;
+const PAUSE_MS_MIN: u64 = 700;
+const PAUSE_MS_MAX: u64 = 10_000;
 /// Answers without a record in a row, although the partition goes on.
 const EMPTY_FETCHES_MAX: u32 = 20;
 
@@ -35,11 +32,10 @@ const EMPTY_FETCHES_MAX: u32 = 20;
 pub(super) struct Remote<'a> {
     config: &'a CentralConfig,
     label: Label,
-    dialer: Dialer,
+    client: Client,
     cluster: Cluster,
-    leaders: HashMap<i32, Connection>,
     /// Brokers that were given up, so that their other partitions fail at once.
-    given_up: HashMap<i32, Problem>,
+    given_up: Vec<(i32, Problem)>,
     grants: Option<Grants>,
     /// The bytes of all batches so far.
     pub fetched_bytes: u64,
@@ -50,27 +46,24 @@ impl<'a> Remote<'a> {
         let label = Label::kafka(name);
         Self {
             config,
-            dialer: Dialer::new(label.clone(), config, meter),
+            client: Client::new(Dialer::new(label.clone(), config, meter), &config.bootstrap),
             label,
             cluster: Cluster::default(),
-            leaders: HashMap::new(),
-            given_up: HashMap::new(),
+            given_up: Vec::new(),
             grants: None,
             fetched_bytes: 0,
         }
     }
 
-    /// Learns, or learns anew, the brokers and these topics.
+    /// Learns the settings of these topics, and our rights.
     pub async fn describe(&mut self, topics: &[String]) -> Result<(), Problem> {
-        let mut control = ControlLink::new(&self.config.bootstrap);
         let asked = async {
-            let any = control.connection(&self.dialer).await?;
+            let any = self.client.any().await?;
             let cluster = describe(any, topics).await?;
             Ok::<_, ConnectError>((cluster, Grants::learn(any, self.config).await?))
         };
         let (cluster, grants) = asked.await.map_err(|error| self.unreachable(&error))?;
-        self.cluster.brokers = cluster.brokers;
-        self.cluster.topics.extend(cluster.topics);
+        self.cluster = cluster;
         self.grants = Some(grants);
         Ok(())
     }
@@ -99,10 +92,12 @@ impl<'a> Remote<'a> {
     pub async fn offset(&mut self, partition: &Partition, time_ms: i64) -> Result<i64, Problem> {
         let mut failures = 0;
         loop {
-            let asked =
-                async { fetch::offset(self.leader(partition).await?, partition, time_ms).await };
-            match asked.await {
-                Ok(offset) => return Ok(offset),
+            let mut leader = self.leader(partition, &mut failures).await?;
+            match fetch::offset(&mut leader.connection, partition, time_ms).await {
+                Ok(offset) => {
+                    self.client.keep(leader);
+                    return Ok(offset);
+                }
                 Err(error) => self.recover(partition, &error, &mut failures).await?,
             }
         }
@@ -115,12 +110,10 @@ impl<'a> Remote<'a> {
     ) -> Result<Vec<RecordBatch>, Problem> {
         let mut failures = 0;
         loop {
-            let asked = async {
-                let leader = self.leader(partition).await?;
-                fetch::fetch(leader, partition, from, FETCH_BYTES_MAX).await
-            };
-            match asked.await {
+            let mut leader = self.leader(partition, &mut failures).await?;
+            match fetch::fetch(&mut leader.connection, partition, from, FETCH_BYTES_MAX).await {
                 Ok(fetched) => {
+                    self.client.keep(leader);
                     self.fetched_bytes += fetched.bytes as u64;
                     return Ok(fetched.batches);
                 }
@@ -129,60 +122,50 @@ impl<'a> Remote<'a> {
         }
     }
 
+    async fn leader(&mut self, of: &Partition, failures: &mut u32) -> Result<Leader, Problem> {
+        loop {
+            let node = self.node(of);
+            if let Some((_, problem)) = self.given_up.iter().find(|it| it.0 == node) {
+                return Err(problem.clone());
+            }
+            match self.client.leader(&of.topic, of.index as u32, None).await {
+                Ok(leader) => return Ok(leader),
+                Err(error) => self.recover(of, &error, failures).await?,
+            }
+        }
+    }
+
+    /// The broker that led a partition when it was described; -1 = none.
     fn node(&self, partition: &Partition) -> i32 {
         let topic = self.cluster.topics.get(&partition.topic);
         let found = topic.and_then(|topic| topic.partitions.get(&partition.index));
         found.map_or(-1, |(leader, _)| *leader)
     }
 
-    async fn leader(&mut self, partition: &Partition) -> Result<&mut Connection, CallError> {
-        let node = self.node(partition);
-        let leaderless = CallError::Refused(ApiKey::Metadata, ErrorCode::LEADER_NOT_AVAILABLE);
-        let connection = match self.leaders.remove(&node) {
-            Some(connection) => connection,
-            None => {
-                let known = self.cluster.brokers.get(&node);
-                let known = known.filter(|_| !self.given_up.contains_key(&node));
-                let (host, port) = known.ok_or(leaderless)?;
-                let dialed = Box::pin(self.dialer.dial(host, *port)).await;
-                dialed.map_err(ConnectError::advertised)?
-            }
-        };
-        Ok(self.leaders.entry(node).or_insert(connection))
-    }
-
-    /// Prepares another try after an error, or gives up.
+    /// Waits for another try after an error, or gives up.
     async fn recover(
         &mut self,
         partition: &Partition,
         error: &CallError,
         failures: &mut u32,
     ) -> Result<(), Problem> {
-        let node = self.node(partition);
-        if let Some(problem) = self.given_up.get(&node) {
-            return Err(problem.clone());
+        if error.code().retriable() && *failures < RETRIES_MAX {
+            *failures += 1;
+            self.client.close();
+            pause(PAUSE_MS_MIN, PAUSE_MS_MAX, *failures).await;
+            return Ok(());
         }
         let problem = self.problem(&partition.topic, error);
-        if matches!(error, CallError::Refused(_, code) if !code.retriable()) {
-            return Err(problem);
+        if let ErrorCode::NETWORK_EXCEPTION | ErrorCode::LEADER_NOT_AVAILABLE = error.code() {
+            self.given_up.push((self.node(partition), problem.clone()));
         }
-        self.leaders.remove(&node);
-        if *failures == RETRIES_MAX {
-            if node < 0 || matches!(error, CallError::Connect(_)) {
-                self.given_up.insert(node, problem.clone());
-            }
-            return Err(problem);
-        }
-        smol::Timer::after(Duration::from_millis(PAUSE_MS_MIN << *failures)).await;
-        *failures += 1;
-        // If this fails too, the next try goes to the leader that is known.
-        let _ = Box::pin(self.describe(std::slice::from_ref(&partition.topic))).await;
-        Ok(())
+        Err(problem)
     }
 
     fn problem(&self, topic: &str, error: &CallError) -> Problem {
         match error {
             CallError::Connect(error) => self.unreachable(error),
+            CallError::NotCreated(why) => Problem::new(why, self.run_check()),
             CallError::Refused(_, ErrorCode::TOPIC_AUTHORIZATION_FAILED) => self.lacks_read(topic),
             CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE) => Problem::new(
                 "central removed records while they were being read",

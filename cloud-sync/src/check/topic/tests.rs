@@ -34,13 +34,12 @@ fn worst(change: impl FnOnce(&mut CentralTopic), creation: Option<ErrorCode>) ->
     };
     let local = CheckedTopic::new("t", 2, TopicConfig::default());
     let mut check = TopicCheck::new(&config, &label, &grants, &local, "s.t");
-    check.judge(
-        &central,
-        creation.map(|code| Creation {
-            code,
-            message: None,
-        }),
-    );
+    let creation = creation.map(|code| CreateAnswer {
+        name: "s.t".into(),
+        error_code: code.0,
+        error_message: None,
+    });
+    check.judge(&central, creation.as_ref());
     let step = check.steps.iter().max_by_key(|it| it.outcome).unwrap();
     format!(
         "{:?}: {}; {}",

@@ -1,0 +1,211 @@
+//! The Kafka client of all but the forwarder, whose core keeps its own metadata and pipelines.
+//!
+//! It hands out a connection to the leader of a partition, and the caller gives that back after a
+//! success. So an error, or a future that is dropped, closes the connection. Each new connection
+//! comes with new metadata, because the leader, the topic or the whole cluster may have changed.
+
+use std::time::Duration;
+
+use door::background::BoxFuture;
+use kafka_wire::protocol::{ApiKey, ErrorCode};
+
+use crate::{
+    call::CallError,
+    connection::{Connection, Dialer},
+    control::{ControlLink, turns::Address},
+    error::ConnectError,
+    fetch::Partition,
+    forwarder::{
+        outcome::{
+            LEADER_NOT_AVAILABLE, NONE, TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION,
+            not_created,
+        },
+        types::{Control, ControlAnswer, Metadata, NewTopic},
+    },
+};
+
+/// A new topic is asked for so often, with this pause, until it has a leader.
+const LEADER_TRIES: usize = 30;
+const LEADER_PAUSE: Duration = Duration::from_millis(100);
+
+/// The connections to one cluster.
+pub(crate) struct Client {
+    pub dialer: Dialer,
+    control: ControlLink,
+    /// The brokers, and the topic that was asked for last.
+    metadata: Metadata,
+    /// Connections that were given back, at most one for each broker.
+    idle: Vec<(Address, Connection)>,
+}
+
+/// A connection to the broker that leads a partition.
+pub(crate) struct Leader {
+    pub connection: Connection,
+    pub partition: Partition,
+    /// The number of partitions of its topic.
+    pub partitions: usize,
+    at: Address,
+}
+
+impl Client {
+    /// Connects to nothing yet.
+    pub fn new(dialer: Dialer, bootstrap: &[String]) -> Self {
+        Self {
+            dialer,
+            control: ControlLink::new(bootstrap),
+            metadata: Metadata::default(),
+            idle: Vec::new(),
+        }
+    }
+
+    /// A connection to whichever broker answers.
+    pub async fn any(&mut self) -> Result<&mut Connection, ConnectError> {
+        self.control.connection(&self.dialer).await
+    }
+
+    /// The leader of a partition. If central lacks the topic, it is created as `new` says.
+    pub fn leader<'a>(
+        &'a mut self,
+        topic: &'a str,
+        index: u32,
+        new: Option<&'a NewTopic>,
+    ) -> BoxFuture<'a, Result<Leader, CallError>> {
+        Box::pin(async move {
+            let known = locate(&self.metadata, topic, index).ok().map(|it| it.0);
+            if !self.idle.iter().any(|(at, _)| Some(at) == known.as_ref()) {
+                self.look_up(topic, index, new).await?;
+            }
+            let refused = |code| CallError::Refused(ApiKey::Metadata, ErrorCode(code));
+            let (at, partition) = locate(&self.metadata, topic, index).map_err(refused)?;
+            let connection = match self.idle.iter().position(|it| it.0 == at) {
+                Some(place) => self.idle.remove(place).1,
+                None => (self.dialer.dial(&at.0, at.1).await).map_err(ConnectError::advertised)?,
+            };
+            Ok(Leader {
+                connection,
+                partition,
+                partitions: self.metadata.topics.iter().map(|it| it.leaders.len()).sum(),
+                at,
+            })
+        })
+    }
+
+    /// Takes a connection back that has worked. Its broker is the first to be asked from now on.
+    pub fn keep(&mut self, leader: Leader) {
+        self.control.turns.handle_success(&leader.at);
+        self.idle.push((leader.at, leader.connection));
+    }
+
+    /// Closes all connections that it has.
+    pub fn close(&mut self) {
+        self.control.connection = None;
+        self.idle.clear();
+    }
+
+    async fn look_up(
+        &mut self,
+        topic: &str,
+        index: u32,
+        new: Option<&NewTopic>,
+    ) -> Result<(), CallError> {
+        let question = Control::Metadata {
+            topics: vec![topic.to_owned()],
+            elsewhere: false,
+            silent: Vec::new(),
+        };
+        for tries in 0..=LEADER_TRIES {
+            self.ask(&question).await?;
+            match (locate(&self.metadata, topic, index), new) {
+                (Err(_), _) if tries > 0 => {}
+                (Err(UNKNOWN_TOPIC_OR_PARTITION), Some(new)) => {
+                    let topics = vec![new.clone()];
+                    self.ask(&Control::CreateTopics { topics }).await?;
+                }
+                _ => break,
+            }
+            smol::Timer::after(LEADER_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Asks any broker for metadata or for a topic, on an idle connection if there is one.
+    async fn ask(&mut self, question: &Control) -> Result<(), CallError> {
+        let control = &mut self.control;
+        control.connection = control.connection.take().or_else(|| self.idle.pop());
+        let answer = control.ask(&self.dialer, question).await;
+        if let Some((at, connection)) = control.connection.take() {
+            // A broker that is cut off from its cluster keeps naming a leader that does not work.
+            control.turns.handle_failure(&at);
+            self.idle.retain(|it| it.0 != at);
+            self.idle.push((at, connection));
+        }
+        match answer {
+            ControlAnswer::Failed(error) => return Err(error.into()),
+            ControlAnswer::Metadata(metadata) => self.metadata = metadata,
+            ControlAnswer::Created(answers) => {
+                // Another gateway may have been quicker.
+                let exists = |code| [NONE, TOPIC_ALREADY_EXISTS].contains(&code);
+                if let Some(it) = answers.iter().find(|it| !exists(it.error_code)) {
+                    let why = not_created(it.error_code, it.error_message.as_deref(), &it.name);
+                    return Err(CallError::NotCreated(why));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// The leader of a partition, or the code that says why there is none.
+fn locate(metadata: &Metadata, topic: &str, index: u32) -> Result<(Address, Partition), i16> {
+    let topic = metadata.topics.iter().find(|it| it.name == topic);
+    let topic = topic.ok_or(UNKNOWN_TOPIC_OR_PARTITION)?;
+    if topic.error_code != NONE {
+        return Err(topic.error_code);
+    }
+    let leader = topic.leaders.iter().find(|it| it.partition == index);
+    let node = leader.ok_or(UNKNOWN_TOPIC_OR_PARTITION)?.node;
+    let broker = metadata.brokers.iter().find(|it| Some(it.node) == node);
+    let broker = broker.ok_or(LEADER_NOT_AVAILABLE)?;
+    let partition = Partition {
+        topic: topic.name.clone(),
+        topic_id: topic.id,
+        index: index as i32,
+    };
+    Ok(((broker.host.clone(), broker.port), partition))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::forwarder::types::{self, Broker, TopicMetadata};
+
+    #[test]
+    fn a_leader_is_a_broker_that_the_cluster_names() {
+        let found = |error_code, node, index| {
+            let mut metadata = Metadata::default();
+            metadata.brokers.push(Broker {
+                node: 4,
+                host: "b4".into(),
+                port: 9092,
+            });
+            metadata.topics.push(TopicMetadata {
+                name: "t".into(),
+                id: Default::default(),
+                error_code,
+                leaders: vec![types::Leader {
+                    partition: 0,
+                    node,
+                    in_sync: 1,
+                    missing: Vec::new(),
+                }],
+            });
+            locate(&metadata, "t", index).map(|it| it.0)
+        };
+        assert_eq!(found(0, Some(4), 0), Ok(("b4".into(), 9092)));
+        assert_eq!(found(0, Some(4), 1), Err(UNKNOWN_TOPIC_OR_PARTITION));
+        assert_eq!(found(0, None, 0), Err(LEADER_NOT_AVAILABLE));
+        assert_eq!(found(0, Some(5), 0), Err(LEADER_NOT_AVAILABLE));
+        assert_eq!(found(29, None, 0), Err(29));
+    }
+}
