@@ -152,14 +152,18 @@ pub(crate) async fn ask_metadata(
     with_rights: bool,
 ) -> Result<MetadataResponse, ConnectError> {
     let version = to.version::<MetadataRequest>(12)?;
+    let mut request = metadata_request(topics);
+    request.include_topic_authorized_operations = with_rights && version >= 8;
+    to.call(version, &request).await
+}
+
+pub(crate) fn metadata_request(topics: &[String]) -> MetadataRequest {
     let named = topics
         .iter()
         .map(|name| MetadataRequestTopic::default().with_name(Some(name.clone().into())));
-    let request = MetadataRequest::default()
+    MetadataRequest::default()
         .with_topics(Some(named.collect()))
         .with_allow_auto_topic_creation(false)
-        .with_include_topic_authorized_operations(with_rights && version >= 8);
-    to.call(version, &request).await
 }
 
 async fn metadata(to: &mut Connection, topics: &[String]) -> Result<ControlAnswer, ConnectError> {

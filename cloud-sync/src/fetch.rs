@@ -33,7 +33,7 @@ const FETCH_WAIT_MS_MAX: i32 = 500;
 const READ_COMMITTED: i8 = 1;
 
 /// A partition of one topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Partition {
     pub topic: String,
     /// Another one after the topic was deleted and created; nil where the cluster has none.
@@ -70,15 +70,8 @@ pub(crate) async fn offset(
     partition: &Partition,
     timestamp_ms: i64,
 ) -> Result<i64, CallError> {
-    let asked = ListOffsetsPartition::default()
-        .with_partition_index(partition.index)
-        .with_timestamp(timestamp_ms);
-    let topic = ListOffsetsTopic::default()
-        .with_name(partition.topic.clone().into())
-        .with_partitions(vec![asked]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(-1)
-        .with_topics(vec![topic]);
+    let topics = vec![(partition.topic.clone(), vec![partition.index])];
+    let request = offsets_request(topics, timestamp_ms);
     let answers = |answer: &ListOffsetsResponse| {
         let partition = answer.topics.first()?.partitions.first()?;
         Some((partition.error_code, partition.offset))
@@ -86,6 +79,23 @@ pub(crate) async fn offset(
     let code = |answer: &_| answers(answer).map_or(NO_ANSWER, |(code, _)| code);
     let answer = call(leader, 7, &request, code).await?;
     Ok(answers(&answer).map_or(0, |(_, offset)| offset))
+}
+
+/// A ListOffsets for these partitions of each topic.
+pub(crate) fn offsets_request(
+    topics: Vec<(String, Vec<i32>)>,
+    timestamp_ms: i64,
+) -> ListOffsetsRequest {
+    let partition = |index| {
+        let partition = ListOffsetsPartition::default().with_partition_index(index);
+        partition.with_timestamp(timestamp_ms)
+    };
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        let topic = ListOffsetsTopic::default().with_name(name.into());
+        topic.with_partitions(partitions.into_iter().map(partition).collect())
+    });
+    let request = ListOffsetsRequest::default().with_replica_id(-1);
+    request.with_topics(topics.collect())
 }
 
 /// Batches from an offset on: at most `bytes_max`, or one batch if that is larger.
@@ -167,7 +177,8 @@ async fn ask(
     Ok(first(&answer).cloned().unwrap_or_default())
 }
 
-fn request(partition: &Partition, from: i64, bytes_max: usize) -> FetchRequest {
+/// A Fetch for one partition.
+pub(crate) fn request(partition: &Partition, from: i64, bytes_max: usize) -> FetchRequest {
     let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX);
     let asked = FetchPartition::default()
         .with_partition(partition.index)

@@ -7,26 +7,22 @@ use std::collections::BTreeMap;
 use kafka_wire::{
     BatchHeader, Bytes,
     protocol::{
-        DescribeProducersRequest, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
-        ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ProtocolError,
+        DescribeProducersRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ProtocolError,
         describe_producers_request::TopicRequest, parse_response,
     },
 };
 
 use crate::{
     connection::{FrameWriter, Versions},
+    fetch::{self, END, Partition},
     forwarder::{
         outcome::{NO_ANSWER, UNSUPPORTED_FOR_MESSAGE_FORMAT},
         types::{Finding, Identity, Inquiry, Question, Seen, Subject},
     },
 };
 
-/// The time that asks ListOffsets for the offset after the last record that all replicas have.
-const END: i64 = -1;
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;
-/// A new leader may wait so long for the records that its predecessor had committed.
-const FETCH_WAIT_MS_MAX: i32 = 500;
 /// The base offset and the length, which stand before the bytes that a batch's length counts.
 const LENGTH_PREFIX_BYTES: usize = 12;
 /// The format of batches that have a producer.
@@ -54,9 +50,18 @@ pub(super) fn frame(
     }
     let frame = match inquiry.question {
         Question::Producers => writer.frame(version, &describe_producers(topics)),
-        Question::End => writer.frame(version, &list_offsets(topics)),
+        Question::End => writer.frame(
+            version,
+            &fetch::offsets_request(Vec::from_iter(topics), END),
+        ),
         Question::Batches { from, bytes_max } => {
-            writer.frame(version, &fetch(topics, from, bytes_max as i32))
+            let partition = inquiry.subjects.first().map(|subject| Partition {
+                topic: subject.central_topic.to_string(),
+                index: subject.tp.partition as i32,
+                ..Partition::default()
+            });
+            let request = fetch::request(&partition.unwrap_or_default(), from, bytes_max);
+            writer.frame(version, &request)
         }
     };
     frame.map(Bytes::from)
@@ -71,37 +76,6 @@ fn describe_producers(topics: Topics) -> DescribeProducersRequest {
         topic.with_partition_indexes(partitions)
     });
     DescribeProducersRequest::default().with_topics(topics.collect())
-}
-
-fn list_offsets(topics: Topics) -> ListOffsetsRequest {
-    let end = |index| {
-        let partition = ListOffsetsPartition::default().with_partition_index(index);
-        partition.with_timestamp(END)
-    };
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        let topic = ListOffsetsTopic::default().with_name(name.into());
-        topic.with_partitions(partitions.into_iter().map(end).collect())
-    });
-    let request = ListOffsetsRequest::default().with_replica_id(-1);
-    request.with_topics(topics.collect())
-}
-
-fn fetch(topics: Topics, from: i64, bytes_max: i32) -> FetchRequest {
-    let partition = |index| {
-        FetchPartition::default()
-            .with_partition(index)
-            .with_fetch_offset(from)
-            .with_partition_max_bytes(bytes_max)
-    };
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        let topic = FetchTopic::default().with_topic(name.into());
-        topic.with_partitions(partitions.into_iter().map(partition).collect())
-    });
-    FetchRequest::default()
-        .with_max_wait_ms(FETCH_WAIT_MS_MAX)
-        .with_min_bytes(1)
-        .with_max_bytes(bytes_max)
-        .with_topics(topics.collect())
 }
 
 /// The correlation id of an answer, its `throttle_time_ms`, and a finding for each subject.
