@@ -17,6 +17,8 @@ mod admission;
 pub mod background;
 mod certificate;
 #[doc(hidden)]
+pub mod ciphers;
+#[doc(hidden)]
 pub mod date;
 pub mod departures;
 mod escape;

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use door::ciphers::has_aes;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
@@ -72,16 +73,6 @@ fn provider() -> Arc<CryptoProvider> {
         cipher_suites: suites,
         ..default_provider()
     })
-}
-
-/// Whether the processor has instructions for AES. Raspberry Pi 1 to 4 have none.
-fn has_aes() -> bool {
-    #[cfg(target_arch = "aarch64")]
-    return std::arch::is_aarch64_feature_detected!("aes");
-    #[cfg(target_arch = "x86_64")]
-    return std::arch::is_x86_feature_detected!("aes");
-    #[cfg(not(any(target_arch = "aarch64", target_arch = "x86_64")))]
-    false
 }
 
 /// Takes every key whose holder signs the handshake with it.

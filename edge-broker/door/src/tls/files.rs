@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::crypto::ring::Ticketer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 
 use crate::certificate::{not_after, server_names};
 use crate::pki::{self, Identity, TlsVersion, Trust};
-use crate::{Stamp, certificates};
+use crate::{Stamp, certificates, ciphers};
 
 /// The most that encryption adds to a record: the nonce and the tag of AES-GCM in TLS 1.2.
 const CIPHER_BYTES: usize = 24;
@@ -108,11 +108,12 @@ impl TlsFiles {
             Some(trust) => trust.for_clients(self.client_required)?,
             None => WebPkiClientVerifier::no_client_auth(),
         };
-        let mut config = ServerConfig::builder_with_provider(default_provider().into())
+        let mut config = ServerConfig::builder_with_provider(ciphers::provider())
             .with_protocol_versions(self.version_min.and_later())
             .ok()?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(identity.into_resolver());
+        config.ignore_client_order = !ciphers::has_aes();
         // A client that comes again shows a ticket and saves both sides most of the work. Tickets
         // take no memory here, and none outlives the files that it was given under.
         config.ticketer = Ticketer::new().ok()?;
