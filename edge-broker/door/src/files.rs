@@ -6,6 +6,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::process::{getegid, getgroups};
+
 /// A bundle of all public authorities has a twentieth of this.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
@@ -36,12 +39,47 @@ pub fn read_secret(path: &str) -> Result<String, String> {
 pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
     let found = fs::metadata(path).map_err(|error| cannot_read(path, &error))?;
     let mode = found.mode() & 0o777;
-    if mode & 0o077 != 0 && !found.is_dir() && !is_credential(path, &found) {
-        return Err(format!(
-            "others may read it (mode {mode:o}), chmod 600 it: {path}"
-        ));
+    if is_private(path, &found) {
+        return read_small(path);
     }
-    read_small(path)
+    let remedy = match is_mounted_read_only(path) {
+        true => {
+            "and it is mounted read-only; chmod 600 it at its source, or in Kubernetes set \
+                 defaultMode: 0440 and an fsGroup"
+        }
+        false => "chmod 600 it",
+    };
+    Err(format!(
+        "others may read it (mode {mode:o}), {remedy}: {path}"
+    ))
+}
+
+/// Whether a file with a secret would be refused because others may read it.
+#[doc(hidden)]
+pub fn is_exposed(path: &str) -> bool {
+    fs::metadata(path).is_ok_and(|found| !is_private(path, &found))
+}
+
+fn is_private(path: &str, found: &Metadata) -> bool {
+    let is_shared = found.mode() & 0o077 != 0 && !found.is_dir();
+    !is_shared || is_credential(path, found) || is_for_our_group(path, found)
+}
+
+/// Whether a file was handed to this process through one of its groups, which may only read it.
+///
+/// Kubernetes does so with `fsGroup`. A secret then belongs to root, and the token of a service
+/// account belongs to the pod's user, on a read-only mount.
+fn is_for_our_group(path: &str, found: &Metadata) -> bool {
+    let mut groups = getgroups().unwrap_or_default();
+    groups.push(getegid());
+    let is_ours = groups.iter().any(|group| group.as_raw() == found.gid());
+    // Root's files have the group root without anybody choosing it.
+    let is_from_root = found.uid() == 0 && found.gid() != 0;
+    found.mode() & 0o037 == 0 && is_ours && (is_from_root || is_mounted_read_only(path))
+}
+
+fn is_mounted_read_only(path: &str) -> bool {
+    statvfs(path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY))
 }
 
 /// Whether a file is as `LoadCredential=` leaves it. From version 254 on, systemd keeps the file

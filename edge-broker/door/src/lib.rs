@@ -54,6 +54,8 @@ pub use address::{parse_address, resolve};
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
+#[doc(hidden)]
+pub use files::is_exposed;
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
 pub use guests::{Guests, Seat};
 pub use layers::{Layers, Opened};
