@@ -1,4 +1,4 @@
-//! The address of a broker, as in `mqtts://broker.example.com:8883`.
+//! The address of a broker, as in `mqtts://broker.example.com:8883` or `wss://example.com/mqtt`.
 
 use std::fmt;
 
@@ -8,6 +8,8 @@ pub(super) struct Address {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) has_tls: bool,
+    /// For a WebSocket: its path and query as they were written, which may be empty.
+    pub(super) websocket: Option<String>,
 }
 
 const EXAMPLE: &str = "as in \"mqtts://broker.example.com:8883\"";
@@ -18,14 +20,28 @@ impl Address {
         if url.contains('@') {
             return Err("must not contain a login: set user and password_file instead".into());
         }
-        let wrong = |what| format!("{what}, {EXAMPLE}: {url:?}");
-        let (has_tls, default_port, rest) = match url.split_once("://") {
-            Some(("mqtt", rest)) => (false, 1883, rest),
-            Some(("mqtts", rest)) => (true, 8883, rest),
-            Some(("ws" | "wss", _)) => return Err(wrong("needs a TCP port, not WebSocket")),
-            _ => return Err(wrong("must begin with mqtt:// or mqtts://")),
+        let shown = url.split('?').next().unwrap_or_default();
+        let wrong = |what| format!("{what}, {EXAMPLE}: {shown:?}");
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let (has_tls, default_port) = match scheme {
+            "mqtt" => (false, 1883),
+            "mqtts" => (true, 8883),
+            "ws" => (false, 80),
+            "wss" => (true, 443),
+            _ => return Err(wrong("must begin with mqtt://, mqtts://, ws:// or wss://")),
         };
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
+        let (rest, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let websocket = scheme.starts_with("ws").then(|| path.to_owned());
+        if websocket.is_none() && !matches!(path, "" | "/") {
+            return Err(wrong(
+                "needs wss:// or ws:// for a WebSocket, or else no path",
+            ));
+        }
+        if !path.bytes().all(|it| it.is_ascii_graphic() && it != b'#') {
+            return Err(format!(
+                "needs its path percent-encoded, as in %20 for a space: {shown:?}"
+            ));
+        }
         let parsed = match rest.contains(':') && !rest.ends_with(']') {
             true => door::parse_address(rest),
             false => door::parse_address(&format!("{rest}:{default_port}")),
@@ -33,12 +49,12 @@ impl Address {
         let whole = parsed
             .ok()
             .filter(|(host, port)| !host.is_empty() && *port > 0);
-        let (host, port) =
-            whole.ok_or_else(|| wrong("needs a host, a port above 0 and no path"))?;
+        let (host, port) = whole.ok_or_else(|| wrong("needs a host and a port above 0"))?;
         Ok(Address {
             host,
             port,
             has_tls,
+            websocket,
         })
     }
 }

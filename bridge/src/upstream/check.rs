@@ -93,7 +93,10 @@ impl Checker<'_> {
         };
         let (dialect, id) = (probe.dialect, self.client_id());
         if !probe.dialed.is_private && !self.settings.config.password_file.is_empty() {
-            let fix = format!("use mqtts:// in {}", self.settings.label.address_key());
+            let fix = format!(
+                "use mqtts:// or wss:// in {}",
+                self.settings.label.address_key()
+            );
             let step = Step::warning("password", "everybody on the way can read it");
             self.check.push(step.fix(fix));
         }

@@ -16,8 +16,8 @@ settings::settings! {
     /// The MQTT keys of one `[[uplink]]` section.
     pub struct UpstreamConfig {
         mqtt: Vec<String> = Vec::new(), Texts,
-            "the broker, as \"mqtts://broker.example.com:8883\", or with mqtt:// for no TLS; the \
-             addresses of a list are tried in turn";
+            "the broker, as \"mqtts://broker.example.com:8883\", or \"wss://…/mqtt\" for a \
+             WebSocket; mqtt:// and ws:// have no TLS; the addresses of a list are tried in turn";
         #[serde(with = "settings::text")]
         profile: Profile = Profile::None, Choice(Profile::NAMES),
             "aws-iot | azure-iot-hub | azure-event-grid = the limits of that service are the \
@@ -107,7 +107,7 @@ settings::settings! {
 }
 
 settings::settings! {
-    /// `[uplink.tls]` of an MQTT uplink. It applies to the addresses with `mqtts://`.
+    /// `[uplink.tls]` of an MQTT uplink. It applies to the addresses with `mqtts://` or `wss://`.
     pub struct UpstreamTls {
         ca_file: String = String::new(), Text,
             r#"certificates to trust (PEM); "" = those of the system"#;

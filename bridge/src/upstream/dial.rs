@@ -1,8 +1,11 @@
 //! Opens the socket to a broker and reads the login, for the uplink and for its check.
 
+mod websocket;
+
 use std::io;
 use std::sync::Arc;
 
+use door::pki::words::tls_error;
 use door::wall_ms;
 use uplink::{
     ConnectError, Dialed, Dialer, FileProblem, Label, Meter, Proxy, Stage, TlsOptions,
@@ -24,10 +27,13 @@ pub(super) struct Endpoint {
     pub(super) dialer: Dialer,
 }
 
-pub(super) fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
+pub(super) fn tls_options(config: &UpstreamConfig, address: Option<&Address>) -> TlsOptions {
+    let is_mqtt_on_443 = address.is_some_and(|it| it.port == 443 && it.websocket.is_none());
     let tls = config.tls.clone();
     let alpn = match tls.alpn.is_empty() {
-        true if config.profile == Profile::AwsIot && port == 443 => vec!["x-amzn-mqtt-ca".into()],
+        true if config.profile == Profile::AwsIot && is_mqtt_on_443 => {
+            vec!["x-amzn-mqtt-ca".into()]
+        }
         true => Vec::new(),
         false => vec![tls.alpn],
     };
@@ -45,7 +51,7 @@ pub(super) fn tls_options(config: &UpstreamConfig, port: u16) -> TlsOptions {
 
 /// Everything that is wrong with the files that the keys name. It reads them, and blocks for that.
 pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
-    let mut problems = check_tls_files(label, &tls_options(config, 0));
+    let mut problems = check_tls_files(label, &tls_options(config, None));
     let passwords = [
         ("password_file", &config.password_file),
         (Proxy::PASSWORD_FILE, &config.proxy_password_file),
@@ -71,7 +77,7 @@ pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
 /// client's certificate only after the handshake.
 pub(super) fn stage_of(error: &io::Error) -> Stage {
     match error.kind() {
-        io::ErrorKind::InvalidData => Stage::Tls,
+        _ if tls_error(error).is_some() => Stage::Tls,
         io::ErrorKind::TimedOut
         | io::ErrorKind::HostUnreachable
         | io::ErrorKind::NetworkUnreachable => Stage::Request,
@@ -87,7 +93,7 @@ impl Endpoint {
         let endpoint = |address: &Address| {
             let tls = address
                 .has_tls
-                .then(|| tls_options(&settings.config, address.port));
+                .then(|| tls_options(&settings.config, Some(address)));
             let dialer = Dialer::new(settings.label.clone(), tls, meter.clone());
             Endpoint {
                 address: address.clone(),
@@ -102,6 +108,7 @@ impl Endpoint {
             .dialer
             .dial(&self.address.host, self.address.port)
             .await?;
+        let dialed = websocket::open(settings, &self.address, dialed).await?;
         Ok((dialed, self.login(settings).await?))
     }
 

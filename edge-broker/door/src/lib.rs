@@ -74,4 +74,6 @@ pub use system::{lock, wall_ms};
 pub use tls::{Tls, TlsFiles};
 pub use trie::{Trie, filter_matches, filters_overlap};
 pub use unix::bind_unix;
+#[doc(hidden)]
+pub use websocket::client::{UpgradeError, open_websocket};
 pub use within::within;

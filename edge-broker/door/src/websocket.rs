@@ -3,9 +3,11 @@
 //! ```text
 //!  socket or TLS ─▶ upgrade: one request of HTTP ─▶ frames ─▶ the bytes of MQTT
 //! ```
-//! The server's side only, without extensions. Payloads are taken out of their frames where they
-//! were read, so neither the length of a frame nor that of a message takes memory.
+//! Listeners have the server's side and the MQTT uplink the `client`'s, both without extensions.
+//! Payloads are taken out of their frames where they were read, so neither the length of a frame
+//! nor that of a message takes memory.
 
+pub(crate) mod client;
 mod frames;
 mod upgrade;
 
@@ -15,10 +17,10 @@ use std::task::{Context, Poll, ready};
 
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use self::frames::{BINARY, CLOSE, Frames, PONG, frame};
+use self::frames::{BINARY, CLOSE, Frames, PONG, Role, frame, masked_frame};
 pub(crate) use self::upgrade::refusal;
 use self::upgrade::{Welcome, answer};
-use crate::{Refused, Stream, linger};
+use crate::{Refused, Stream, linger, random};
 
 /// The request of HTTP may not be larger. Browsers send the cookies of the host along.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -26,6 +28,9 @@ const REQUEST_END: &[u8] = b"\r\n\r\n";
 
 /// Payload of one frame that we send.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;
+/// The same as a client. Some brokers see nothing of a frame until it is whole, and on a slow link
+/// they would take a large one for silence.
+const CLIENT_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 /// Reads in one turn that may bring nothing but pings, before other tasks get theirs.
 const READS_MAX: usize = 16;
@@ -44,7 +49,8 @@ pub(crate) async fn accept(mut stream: Stream) -> Option<Result<(Stream, bool), 
             is_for_others,
         }) => {
             stream.write_all(response.as_bytes()).await.ok()?;
-            Some(Ok((Stream::layer(WebSocket::new(stream)), is_for_others)))
+            let socket = WebSocket::new(stream, Role::Server);
+            Some(Ok((Stream::layer(socket), is_for_others)))
         }
         Err((response, what)) => {
             linger(&mut stream, response.as_bytes()).await;
@@ -82,21 +88,21 @@ async fn read_request(stream: &mut Stream) -> Result<Option<String>, Refused> {
 
 /// A WebSocket after its request, as a stream of the bytes in its frames.
 #[derive(Debug)]
-struct WebSocket {
-    stream: Stream,
+struct WebSocket<S> {
+    stream: S,
     frames: Frames,
-    /// A frame on its way to the client, and how much of it has left.
+    /// A frame on its way to the other side, and how much of it has left.
     out: Vec<u8>,
     sent: usize,
     /// Our last frame is in `out`, or has left.
     has_closed: bool,
 }
 
-impl WebSocket {
-    fn new(stream: Stream) -> WebSocket {
+impl<S: AsyncWrite + Unpin> WebSocket<S> {
+    fn new(stream: S, role: Role) -> Self {
         WebSocket {
             stream,
-            frames: Frames::default(),
+            frames: Frames::new(role),
             out: Vec::new(),
             sent: 0,
             has_closed: false,
@@ -116,21 +122,38 @@ impl WebSocket {
             // A quiet connection holds no buffer.
             (self.out, self.sent) = (Vec::new(), 0);
             match (self.frames.take_ping(), self.frames.closed()) {
-                (Some(ping), _) if !self.has_closed => self.out = frame(PONG, &ping),
-                (_, Some(code)) if !self.has_closed => self.close(code),
+                (Some(ping), _) if !self.has_closed => self.out = self.frame(PONG, &ping)?,
+                (_, Some(code)) if !self.has_closed => self.close(code)?,
                 _ => return Poll::Ready(Ok(())),
             }
         }
     }
 
     /// Says good-bye, behind what is on its way.
-    fn close(&mut self, code: u16) {
-        self.out.extend(frame(CLOSE, &code.to_be_bytes()));
+    fn close(&mut self, code: u16) -> io::Result<()> {
+        self.out.extend(self.frame(CLOSE, &code.to_be_bytes())?);
         self.has_closed = true;
+        Ok(())
+    }
+
+    fn frame(&self, kind: u8, payload: &[u8]) -> io::Result<Vec<u8>> {
+        Ok(match self.frames.role() {
+            Role::Server => frame(kind, payload),
+            Role::Client => masked_frame(kind, payload, random()?),
+        })
+    }
+
+    /// Sends answers if they can leave now. A client reads on after a failed write, because the
+    /// broker's last packet may say why it has closed the connection.
+    fn try_answer(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        match (self.poll_send(cx), self.frames.role()) {
+            (Poll::Ready(sent), Role::Server) => sent,
+            _ => Ok(()),
+        }
     }
 }
 
-impl AsyncRead for WebSocket {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for WebSocket<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -138,8 +161,7 @@ impl AsyncRead for WebSocket {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         for _ in 0..READS_MAX {
-            // Answers leave when they can; a client that does not read them is read all the same.
-            let _ = this.poll_send(cx)?;
+            this.try_answer(cx)?;
             if this.frames.closed().is_some() {
                 return Poll::Ready(Ok(0));
             }
@@ -152,7 +174,7 @@ impl AsyncRead for WebSocket {
                 Ok(count) => return Poll::Ready(Ok(count)),
                 Err(what) => {
                     log::debug!("a WebSocket is closed: {what}");
-                    let _ = this.poll_send(cx)?;
+                    this.try_answer(cx)?;
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, what)));
                 }
             }
@@ -162,7 +184,7 @@ impl AsyncRead for WebSocket {
     }
 }
 
-impl AsyncWrite for WebSocket {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WebSocket<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -173,8 +195,12 @@ impl AsyncWrite for WebSocket {
         if this.has_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let payload = &bytes[..bytes.len().min(PAYLOAD_BYTES_MAX)];
-        this.out = frame(BINARY, payload);
+        let bytes_max = match this.frames.role() {
+            Role::Server => PAYLOAD_BYTES_MAX,
+            Role::Client => CLIENT_PAYLOAD_BYTES_MAX,
+        };
+        let payload = &bytes[..bytes.len().min(bytes_max)];
+        this.out = this.frame(BINARY, payload)?;
         Poll::Ready(Ok(payload.len()))
     }
 
@@ -187,7 +213,7 @@ impl AsyncWrite for WebSocket {
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if !this.has_closed {
-            this.close(frames::NORMAL);
+            this.close(frames::NORMAL)?;
         }
         ready!(this.poll_send(cx))?;
         Pin::new(&mut this.stream).poll_close(cx)

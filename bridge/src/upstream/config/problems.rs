@@ -168,7 +168,7 @@ impl UpstreamConfig {
         if !has_tls && self.tls != UpstreamTls::default() {
             found.add(
                 "mqtt",
-                "has no address with TLS, but keys of tls are set: write mqtts://",
+                "has no address with TLS, but keys of tls are set: write mqtts:// or wss://",
             );
         }
     }
@@ -180,7 +180,7 @@ impl UpstreamConfig {
             (true, false) => found.add("tls.key_file", "needs tls.cert_file: set that, too"),
             _ => {}
         }
-        if let Some((key, why)) = tls_options(self, 0).contradiction() {
+        if let Some((key, why)) = tls_options(self, None).contradiction() {
             found.add(&format!("tls.{key}"), why);
         }
         if tls.alpn.len() > 255 {

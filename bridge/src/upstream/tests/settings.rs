@@ -85,7 +85,9 @@ fn an_address_has_a_scheme_and_may_leave_out_its_port() {
     for url in [
         "a:1883",
         "tcp://a",
-        "wss://a",
+        "wss://a/b c?token=secret",
+        "ws://a/\r\nb:c",
+        "ws:///mqtt",
         "mqtt://",
         "mqtt://a:0",
         "mqtt://a/b",

@@ -1,4 +1,4 @@
-//! Frames of a WebSocket (RFC 6455 §5), as a server reads and writes them. Pure.
+//! Frames of a WebSocket (RFC 6455 §5), as either side reads and writes them. Pure.
 //!
 //! ```text
 //!  read:   [head a b c][head d][head e f  ─▶  a b c d e f     in place; the rest of a frame later
@@ -23,9 +23,18 @@ const HEAD_BYTES_MAX: usize = 14;
 /// The largest payload of a ping, a pong and a good-bye (§5.5).
 const CONTROL_BYTES_MAX: u8 = 125;
 
-/// The frames of a client, as far as they were read.
+/// Our side of a WebSocket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    #[default]
+    Server,
+    Client,
+}
+
+/// The frames of the other side, as far as they were read.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
+    role: Role,
     head: [u8; HEAD_BYTES_MAX],
     head_bytes: usize,
     /// The head is whole: payload follows.
@@ -42,9 +51,20 @@ pub(super) struct Frames {
 }
 
 impl Frames {
+    pub fn new(role: Role) -> Frames {
+        Frames {
+            role,
+            ..Frames::default()
+        }
+    }
+
+    pub fn role(&self) -> Role {
+        self.role
+    }
+
     /// Takes payload out of its frames, to the front of `bytes`; says how much there is.
     ///
-    /// After a mistake, or the good-bye of the client, [`closed`](Self::closed) says the reason.
+    /// After a mistake, or the other side's good-bye, [`closed`](Self::closed) says the reason.
     pub fn read(&mut self, bytes: &mut [u8]) -> Result<usize, &'static str> {
         let (mut at, mut kept) = (0, 0);
         while at < bytes.len() && self.closed.is_none() {
@@ -54,7 +74,9 @@ impl Frames {
             } else {
                 let rest = (bytes.len() - at) as u64;
                 let part = at..at + self.left.min(rest) as usize;
-                self.unmask(&mut bytes[part.clone()]);
+                if self.role == Role::Server {
+                    self.unmask(&mut bytes[part.clone()]);
+                }
                 self.left -= part.len() as u64;
                 at = part.end;
                 match self.kind() {
@@ -100,7 +122,8 @@ impl Frames {
             _ => 0,
         };
         let mask_at = 2 + length_bytes;
-        if self.head_bytes < mask_at + 4 {
+        let mask_bytes = if self.role == Role::Server { 4 } else { 0 };
+        if self.head_bytes < mask_at + mask_bytes {
             return Ok(());
         }
         let long = &self.head[2..mask_at];
@@ -140,8 +163,14 @@ impl Frames {
 
     fn check_length(&mut self) -> Result<(), Fault> {
         let (second, is_control) = (self.head[1], self.kind() >= CLOSE);
-        if second & 0x80 == 0 {
-            return Err((PROTOCOL_ERROR, "a client has to mask its frames"));
+        match (self.role, second & 0x80 != 0) {
+            (Role::Server, false) => {
+                return Err((PROTOCOL_ERROR, "a client has to mask its frames"));
+            }
+            (Role::Client, true) => {
+                return Err((PROTOCOL_ERROR, "a server must not mask its frames"));
+            }
+            _ => {}
         }
         if is_control && second & 0x7f > CONTROL_BYTES_MAX {
             return Err((PROTOCOL_ERROR, "a ping or a good-bye is too long"));
@@ -158,14 +187,7 @@ impl Frames {
         let mut mask: [u8; 4] = std::array::from_fn(|at| self.head[2 + at]);
         mask.rotate_left(self.mask_at);
         self.mask_at = (self.mask_at + bytes.len()) % 4;
-        let mut fours = bytes.chunks_exact_mut(4);
-        for four in &mut fours {
-            four.iter_mut()
-                .zip(mask)
-                .for_each(|(byte, mask)| *byte ^= mask);
-        }
-        let rest = fours.into_remainder().iter_mut();
-        rest.zip(mask).for_each(|(byte, mask)| *byte ^= mask);
+        apply_mask(bytes, mask);
     }
 
     fn end_frame(&mut self) {
@@ -179,12 +201,12 @@ impl Frames {
     }
 }
 
-/// A mistake of the client: the reason of the good-bye, and words for the log.
+/// A mistake of the other side: the reason of the good-bye, and words for the log.
 type Fault = (u16, &'static str);
 
 /// One whole frame of a server, which are not masked.
 pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
-    let mut frame = Vec::with_capacity(payload.len() + 10);
+    let mut frame = Vec::with_capacity(payload.len() + HEAD_BYTES_MAX);
     frame.push(0x80 | kind);
     match payload.len() {
         length @ 0..126 => frame.push(length as u8),
@@ -199,6 +221,29 @@ pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
     }
     frame.extend_from_slice(payload);
     frame
+}
+
+/// One whole frame of a client.
+pub(super) fn masked_frame(kind: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
+    let mut frame = frame(kind, payload);
+    let head_bytes = frame.len() - payload.len();
+    frame[1] |= 0x80;
+    frame.truncate(head_bytes);
+    frame.extend_from_slice(&mask);
+    frame.extend_from_slice(payload);
+    apply_mask(&mut frame[head_bytes + mask.len()..], mask);
+    frame
+}
+
+fn apply_mask(bytes: &mut [u8], mask: [u8; 4]) {
+    let mut fours = bytes.chunks_exact_mut(4);
+    for four in &mut fours {
+        four.iter_mut()
+            .zip(mask)
+            .for_each(|(byte, mask)| *byte ^= mask);
+    }
+    let rest = fours.into_remainder().iter_mut();
+    rest.zip(mask).for_each(|(byte, mask)| *byte ^= mask);
 }
 
 #[cfg(test)]

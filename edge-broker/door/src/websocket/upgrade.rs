@@ -81,7 +81,7 @@ pub(crate) fn refusal(status: &str, what: &str) -> String {
 }
 
 /// Shows that the request was read by somebody who knows WebSockets (§4.2.2).
-fn proof(key: &str) -> String {
+pub(super) fn proof(key: &str) -> String {
     let text = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     BASE64.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
 }

@@ -1,0 +1,116 @@
+//! Opens the WebSocket of an address with `ws://` or `wss://`, behind the proxy and TLS.
+
+use std::io;
+
+use door::{UpgradeError, open_websocket};
+use smol::future::FutureExt;
+use uplink::timeout::{ANSWER_TIMEOUT, stalled};
+use uplink::{ConnectError, Dialed, Stage, plain_words};
+
+use super::stage_of;
+use crate::upstream::address::Address;
+use crate::upstream::config::{Profile, UpstreamConfig};
+use crate::upstream::settings::Settings;
+
+/// The path and query to ask for, if the address is that of a WebSocket.
+fn path(config: &UpstreamConfig, address: &Address) -> Option<String> {
+    let written = address.websocket.as_ref()?;
+    let default = match config.profile {
+        _ if written.starts_with('/') => "",
+        Profile::AzureIotHub => "/$iothub/websocket",
+        _ => "/mqtt",
+    };
+    Some(format!("{default}{written}"))
+}
+
+/// The header `Host`. Servers compare it with the name of TLS, and want a port only if it is not
+/// that of the scheme.
+fn host(config: &UpstreamConfig, address: &Address) -> String {
+    let mut named = address.clone();
+    if address.has_tls && !config.tls.server_name.is_empty() {
+        named.host.clone_from(&config.tls.server_name);
+    }
+    let whole = named.to_string();
+    let usual_port = if address.has_tls { ":443" } else { ":80" };
+    whole.strip_suffix(usual_port).unwrap_or(&whole).to_owned()
+}
+
+/// Puts a connection into a WebSocket if its address asks for one.
+pub(super) async fn open(
+    settings: &Settings,
+    address: &Address,
+    mut dialed: Dialed,
+) -> Result<Dialed, ConnectError> {
+    let Some(path) = path(&settings.config, address) else {
+        return Ok(dialed);
+    };
+    let host = host(&settings.config, address);
+    let late = async {
+        stalled(&dialed.traffic, ANSWER_TIMEOUT).await;
+        Err(UpgradeError::Io(io::ErrorKind::TimedOut.into()))
+    };
+    let opened = open_websocket(dialed.stream, &host, &path).or(late).await;
+    dialed.stream = Box::new(opened.map_err(|error| {
+        let (stage, why) = explain(&error, &settings.label.address_key());
+        let path = path.split('?').next().unwrap_or_default();
+        let reason = format!("no WebSocket at {path}: {why}");
+        ConnectError::new(stage, &address.to_string(), reason)
+    })?);
+    Ok(dialed)
+}
+
+fn explain(error: &UpgradeError, key: &str) -> (Stage, String) {
+    let no_listener = |why: &str| {
+        let remedy = format!("{key} must name a WebSocket listener, with wss:// if that has TLS");
+        (Stage::Protocol, format!("{why}; {remedy}"))
+    };
+    match error {
+        UpgradeError::Invalid(why) => no_listener(why),
+        UpgradeError::Io(error) => match stage_of(error) {
+            Stage::Broken => no_listener(&plain_words(error)),
+            stage => (stage, plain_words(error)),
+        },
+        UpgradeError::Status(status) => {
+            let why = format!("the server answers with HTTP status {status}");
+            match status {
+                401 | 403 => (Stage::Sasl, why),
+                429 | 500.. => (Stage::Refused, why),
+                _ => {
+                    let remedy = format!("check the path in {key}, which is /ws at RabbitMQ");
+                    (Stage::Refused, format!("{why}; {remedy}"))
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_and_path_follow_from_the_address_and_the_profile() {
+        for (url, profile, expected) in [
+            ("wss://a", Profile::AzureEventGrid, "a /mqtt"),
+            (
+                "wss://a:443?b=c",
+                Profile::AzureIotHub,
+                "a /$iothub/websocket?b=c",
+            ),
+            ("wss://a:80/", Profile::None, "a:80 /"),
+            (
+                "ws://[::1]:8080/ws?a=b:c",
+                Profile::None,
+                "[::1]:8080 /ws?a=b:c",
+            ),
+        ] {
+            let config = UpstreamConfig {
+                profile,
+                ..UpstreamConfig::default()
+            };
+            let address = Address::parse(url).unwrap();
+            let path = path(&config, &address).unwrap();
+            assert_eq!(format!("{} {path}", host(&config, &address)), expected);
+        }
+    }
+}
