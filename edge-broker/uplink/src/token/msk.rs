@@ -58,18 +58,14 @@ impl Signer {
 }
 
 impl Keys {
-    /// Reads a shared credentials file, the JSON of `aws sts` or of `aws configure
-    /// export-credentials`, or the CSV that the console offers for download.
+    /// Reads a shared credentials file, the CSV that the console offers for download, or the JSON
+    /// of `aws sts`, `aws sso`, `aws configure export-credentials` or AWS IoT's credentials provider.
     fn parse(text: &str, profile: &str) -> Result<Keys, String> {
         let mut keys = Keys::default();
         let json: Value = serde_json::from_str(text).unwrap_or_default();
-        let object = ["Credentials", "AccessKey"].map(|name| &json[name]);
-        let object = object.into_iter().chain([&json]).find_map(Value::as_object);
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-        if let Some(fields) = object {
-            for (name, value) in fields {
-                keys.set(name, value.as_str().unwrap_or_default());
-            }
+        if json.is_object() {
+            keys.read_object(&json);
         } else if let Some(names) = lines.next().filter(|line| line.contains("key ID,")) {
             for (name, value) in names.split(',').zip(lines.next().unwrap_or("").split(',')) {
                 keys.set(name, value);
@@ -83,6 +79,16 @@ impl Keys {
             ));
         }
         Ok(keys)
+    }
+
+    /// Each service has another name for the object around the keys, so all objects are read.
+    fn read_object(&mut self, json: &Value) {
+        for (name, value) in json.as_object().into_iter().flatten() {
+            match value.as_str() {
+                Some(text) => self.set(name, text),
+                None => self.read_object(value),
+            }
+        }
     }
 
     fn read_section(&mut self, text: &str, profile: &str) {
@@ -159,6 +165,8 @@ mod tests {
             "[profile edge]\nAWS_ACCESS_KEY_ID=ID\nexport AWS_SECRET_ACCESS_KEY=\"a/b=\"",
             r#"{"Version": 1, "AccessKeyId": "ID", "SecretAccessKey": "a/b="}"#,
             r#"{"Credentials": {"AccessKeyId": "ID", "SecretAccessKey": "a/b="}}"#,
+            r#"{"credentials": {"accessKeyId": "ID", "secretAccessKey": "a/b="}}"#,
+            r#"{"roleCredentials": {"accessKeyId": "ID", "secretAccessKey": "a/b="}}"#,
             "Access key ID,Secret access key\r\nID,a/b=\r\n",
         ] {
             let keys = Keys::parse(text, "edge").unwrap();
