@@ -25,6 +25,8 @@ settings::settings! {
             "file with the client's secret; only its owner may read it (chmod 600)";
         scope: String = String::new(), Text,
             r#"scopes to ask for, with spaces between them; "" = the server's default"#;
+        token_parameters: Vec<String> = Vec::new(), Texts,
+            r#"further parameters of the request to token_url, as in ["audience=kafka"]"#;
         aws_credentials_file: String = String::new(), Text,
             "for Amazon MSK with IAM: file with access keys, as ~/.aws/credentials (chmod 600)";
         aws_profile: String = "default".into(), Text, "the section of that file";
@@ -122,6 +124,7 @@ impl SaslConfig {
             ("client_id", server, self.client_id.is_empty()),
             ("secret_file", server, self.secret_file.is_empty()),
             ("scope", server, self.scope.is_empty()),
+            ("token_parameters", server, self.token_parameters.is_empty()),
             ("aws_profile", aws, self.aws_profile == "default"),
             ("aws_region", aws, self.aws_region.is_empty()),
             ("extensions", None, self.extensions.is_empty()),
@@ -196,12 +199,33 @@ impl SaslConfig {
                 "is empty: name a file that holds the secret, mode 0600",
             );
         }
+        if let Some(at) = self
+            .token_parameters
+            .iter()
+            .position(|it| !is_parameter(it))
+        {
+            let why = format!(
+                "needs NAME=VALUE as item {}, as in \"audience=kafka\", and none of the names {}",
+                at + 1,
+                OWN_PARAMETERS.join(", ")
+            );
+            return wrong("token_parameters", why);
+        }
+        client.parameters.clone_from(&self.token_parameters);
         client.ca_file.clone_from(&self.token_ca_file);
         client.client_id.clone_from(&self.client_id);
         client.secret_file.clone_from(&self.secret_file);
         client.scope.clone_from(&self.scope);
         Ok(client)
     }
+}
+
+/// The parameters of a token request that follow from other keys.
+const OWN_PARAMETERS: [&str; 4] = ["grant_type", "client_id", "client_secret", "scope"];
+
+fn is_parameter(text: &str) -> bool {
+    let name = text.split_once('=').map_or("", |(name, _)| name);
+    !name.is_empty() && !name.contains(' ') && !OWN_PARAMETERS.contains(&name)
 }
 
 /// The grammar of RFC 7628, in which the name `auth` is taken.

@@ -31,6 +31,8 @@ pub struct ClientCredentials {
     pub secret_file: String,
     /// The scopes to ask for, with spaces between them.
     pub scope: String,
+    /// Further parameters of the request, each as `NAME=VALUE` and not yet encoded.
+    pub parameters: Vec<String>,
 }
 
 impl ClientCredentials {
@@ -47,6 +49,7 @@ impl ClientCredentials {
             client_id,
             secret_file,
             scope,
+            parameters: Vec::new(),
         })
     }
 
@@ -100,6 +103,10 @@ impl ClientCredentials {
         let mut body = "grant_type=client_credentials".to_owned();
         if !scope.is_empty() {
             body += &format!("&scope={scope}");
+        }
+        for (name, value) in self.parameters.iter().filter_map(|it| it.split_once('=')) {
+            let name = percent_encode(name.as_bytes());
+            body += &format!("&{name}={}", percent_encode(value.as_bytes()));
         }
         if is_in_body {
             body += &format!("&client_id={id}&client_secret={secret}");
