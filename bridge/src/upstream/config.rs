@@ -8,6 +8,7 @@ mod problems;
 use door::pki::TlsVersion;
 
 pub use self::problems::Problem;
+use crate::codec::topic::shared;
 
 const MIB: i64 = 1 << 20;
 const TIB: i64 = 1 << 40;
@@ -154,13 +155,31 @@ settings::settings! {
     pub struct InConfig {
         filter: String = "#".into(), Text,
             "the uplink subscribes to remote_prefix + filter; the first line that matches a \
-             message decides; \"\" = the one topic remote_prefix";
+             message decides; \"\" = the one topic remote_prefix; $share/GROUP/ before either of \
+             the two = a shared subscription";
         remote_prefix: String = String::new(), Text,
             "is cut from the topic; may contain {site}";
         local_prefix: String = String::new(), Text,
             "is put before the rest; may contain {site}";
         qos: u8 = 1, Int(0, 1),
             "1 = at least once | 0 = the broker need not keep messages while the link is down";
+    }
+}
+
+impl InConfig {
+    /// The group of a shared subscription, and the line without `$share/GROUP/`. Messages come
+    /// under their own topics, so that line is the one to match them.
+    pub(super) fn split_group(&self) -> (Option<&str>, InConfig) {
+        let mut plain = self.clone();
+        if let Some((group, rest)) = shared(&self.remote_prefix) {
+            plain.remote_prefix = rest.into();
+            (Some(group), plain)
+        } else if let Some((group, rest)) = shared(&self.filter) {
+            plain.filter = rest.into();
+            (Some(group), plain)
+        } else {
+            (None, plain)
+        }
     }
 }
 

@@ -34,6 +34,8 @@ pub(super) struct Line {
     pub(super) qos: QoS,
     /// For an `in` line: the first `out` line whose messages the broker could send back by it.
     pub(super) echoes: Option<usize>,
+    /// For an `in` line: the group with which it shares its subscription.
+    pub(super) group: Option<String>,
 }
 
 /// The topics of a line, here or at the broker.
@@ -54,11 +56,16 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
+    pub(super) fn is_shared(&self) -> bool {
+        self.filter.starts_with(b"$share/")
+    }
+
     pub(super) fn request(&self, retain_handling: RetainHandling) -> SubscribeFilter {
         SubscribeFilter {
             filter: self.filter.clone(),
             qos: self.qos,
-            no_local: true,
+            // No Local is a protocol error in a shared subscription.
+            no_local: !self.is_shared(),
             retain_as_published: true,
             retain_handling,
         }
@@ -91,16 +98,29 @@ impl Line {
             template,
             qos,
             echoes: None,
+            group: None,
         }
     }
 
     fn r#in(config: &InConfig, site: &str) -> Line {
+        let (group, config) = config.split_group();
         Line {
             from: Side::new(&config.remote_prefix, &config.filter, site),
             to: Side::new(&config.local_prefix, &config.filter, site),
             template: None,
             qos: QoS::from_bits(config.qos.min(1)).unwrap_or_default(),
             echoes: None,
+            group: group.map(|group| with_site(group, site)),
+        }
+    }
+
+    /// The filter that an `in` line subscribes to.
+    fn subscribed(&self) -> Bytes {
+        match &self.group {
+            Some(group) => [b"$share/", group.as_bytes(), b"/", &self.from.filter]
+                .concat()
+                .into(),
+            None => self.from.filter.clone(),
         }
     }
 
@@ -169,7 +189,7 @@ impl Mapping {
         let mut all: Vec<Subscription> = Vec::new();
         for (number, line) in self.ins.iter().enumerate() {
             let hub = self.hub.as_ref().filter(|_| !is_native(&line.from.filter));
-            let filter = hub.map_or_else(|| line.from.filter.clone(), IotHub::filter);
+            let filter = hub.map_or_else(|| line.subscribed(), IotHub::filter);
             match all.iter_mut().find(|known| known.filter == filter) {
                 Some(known) => known.qos = known.qos.max(line.qos),
                 None => all.push(Subscription {

@@ -6,7 +6,7 @@ use door::check_filter;
 use routes::TopicTemplate;
 use settings::{Outside, Piece, pieces};
 
-use super::{MqttVersion, Profile, UpstreamConfig, UpstreamTls};
+use super::{InConfig, MqttVersion, Profile, UpstreamConfig, UpstreamTls};
 use crate::codec::text::is_accepted;
 use crate::upstream::address::Address;
 use crate::upstream::dial::tls_options;
@@ -284,26 +284,53 @@ impl UpstreamConfig {
         for (number, one) in self.r#in.iter().enumerate() {
             let line = format!("in[{number}].");
             found.add_outside(&line, &one.outside());
+            let one = self.check_group(found, &line, one);
             found.check_source(&line, &one.filter, ("remote_prefix", &one.remote_prefix));
             found.check_target(&line, &one.filter, ("local_prefix", &one.local_prefix));
         }
     }
 
+    /// Checks the group of a shared subscription, and returns the line without it.
+    fn check_group(&self, found: &mut Found, line: &str, one: &InConfig) -> InConfig {
+        let (group, plain) = one.split_group();
+        let Some(group) = group else { return plain };
+        let (key, text) = match plain.filter == one.filter {
+            true => (format!("{line}remote_prefix"), &one.remote_prefix),
+            false => (format!("{line}filter"), &one.filter),
+        };
+        found.check_text(&key, group);
+        if group.is_empty() || group.contains(['+', '#']) || text.matches('/').count() < 2 {
+            found.add(
+                &key,
+                format!("needs the name of a group, as in $share/GROUP/: {text:?}"),
+            );
+        } else if self.profile == Profile::AzureIotHub {
+            let why = "cannot be shared at IoT Hub";
+            found.add(
+                &key,
+                format!("{why}: leave out $share/GROUP/ from {text:?}"),
+            );
+        }
+        plain
+    }
+
     /// Finds `in` lines that would bring back what an `out` line sends, where the keys rule out
-    /// both ways of telling the broker not to.
+    /// both ways of telling the broker not to. Neither works for a shared subscription.
     fn check_echoes(&self, found: &mut Found) {
         let limits = Limits::of(self);
-        if limits.version != MqttVersion::V311 || limits.try_private {
-            return;
-        }
+        let is_plain = limits.version == MqttVersion::V311 && !limits.try_private;
         for (number, line) in Mapping::new(self, "", SITE).ins.iter().enumerate() {
             let Some(out) = line.echoes else { continue };
+            let other_way = match line.group {
+                Some(_) => "leave out $share/GROUP/",
+                None if is_plain => "set version = \"5\" or try_private = true",
+                None => continue,
+            };
             let one = &self.r#in[number];
             let filter = format!("{}{}", one.remote_prefix, one.filter);
             let reason = format!(
                 "would loop: the broker would send the messages of out[{out}] back by {filter:?}. \
-                 Give the two lines different topics there, or set version = \"5\" or try_private \
-                 = true"
+                 Give the two lines different topics there, or {other_way}"
             );
             found.add(&format!("in[{number}].filter"), reason);
         }

@@ -224,3 +224,26 @@ fn a_sas_token_signs_the_device_and_the_time() {
          sig=5fJk4s5%2BRu7fyIXw3qza16cZk3R33XQ%2BXiihGEPHVC0%3D&se=1800000000"
     );
 }
+
+#[test]
+fn a_shared_subscription_needs_a_group_and_topics_that_are_not_sent() {
+    for filter in [
+        "$share/#",
+        "$share//a",
+        "$share/+/a",
+        "$share/g",
+        "$share/g/",
+    ] {
+        wrong("in[0].filter", |it| it.r#in = vec![r#in(filter, "", "")]);
+    }
+    wrong("in[0].remote_prefix", |it| {
+        it.r#in = vec![r#in("a", "", "$share/g")]
+    });
+    wrong("out[0].filter", |it| {
+        it.out = vec![out("$share/g/a", "", "")]
+    });
+    wrong("in[0].filter", |it| {
+        it.out = vec![out("a/#", "", "")];
+        it.r#in = vec![r#in("$share/g/a/b", "", "")];
+    });
+}
