@@ -10,12 +10,15 @@ use bytes::Bytes;
 use ring::hmac;
 use uplink::url::{percent_decode, percent_encode as encode};
 
+use super::config::OutConfig;
 use crate::codec::packet::{Publish, PublishProperties};
 
 /// The property that holds the MQTT topic.
 const TOPIC: &[u8] = b"mqtt-topic";
 /// The system property for the content type.
 const CONTENT_TYPE: &[u8] = b"$.ct";
+/// The system property for the content encoding.
+const CONTENT_ENCODING: &[u8] = b"$.ce";
 /// The topic of a message from the cloud that names none.
 const DEFAULT_TOPIC: &[u8] = b"devicebound";
 
@@ -23,6 +26,41 @@ const DEFAULT_TOPIC: &[u8] = b"devicebound";
 pub(super) struct IotHub {
     events: String,
     devicebound: String,
+}
+
+/// The content type and encoding that an `out` line gives to messages without their own.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) r#type: Option<Bytes>,
+    encoding: Option<Bytes>,
+}
+
+impl Content {
+    pub(super) fn of(line: &OutConfig) -> Content {
+        let set = |text: &String| (!text.is_empty()).then(|| text.clone().into());
+        Content {
+            r#type: set(&line.content_type),
+            encoding: set(&line.content_encoding),
+        }
+    }
+
+    /// Adds both to a topic for events, unless it has them.
+    fn add_to(&self, topic: &mut String, own: &PublishProperties) {
+        let user = |name: &[u8]| own.user.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
+        let own_type = own.content_type.as_deref().or(user(CONTENT_TYPE));
+        let marked = (own.payload_format == Some(1)).then_some(&b"utf-8"[..]);
+        let own_encoding = user(CONTENT_ENCODING).or(marked);
+        for (name, value) in [
+            ("$.ct=", own_type.or(self.r#type.as_deref())),
+            ("$.ce=", own_encoding.or(self.encoding.as_deref())),
+        ] {
+            let is_named = |pair: &str| percent_decode(pair.as_bytes()).starts_with(name);
+            if let Some(value) = value.filter(|_| !topic.split(['/', '&']).any(is_named)) {
+                let separator = if topic.ends_with('/') { "" } else { "&" };
+                *topic += &format!("{separator}{name}{}", encode(value));
+            }
+        }
+    }
 }
 
 /// Whether a topic or filter is already one of the hub's own, and so is used as it is.
@@ -51,9 +89,16 @@ impl IotHub {
         format!("{}#", self.devicebound).into()
     }
 
-    /// Moves the topic, the content type and the user properties into the topic for events.
-    pub(super) fn wrap(&self, publish: &mut Publish) {
+    /// Moves the topic, the content type and encoding, and the user properties into the topic for
+    /// events. A topic that is one for events already gets only the type and encoding.
+    pub(super) fn wrap(&self, publish: &mut Publish, content: &Content) {
+        let properties = publish.properties.take().unwrap_or_default();
         if is_native(&publish.topic) {
+            if publish.topic.starts_with(self.events.as_bytes()) {
+                let mut topic = String::from_utf8_lossy(&publish.topic).into_owned();
+                content.add_to(&mut topic, &properties);
+                publish.topic = topic.into();
+            }
             return;
         }
         let mut topic = format!(
@@ -62,11 +107,8 @@ impl IotHub {
             encode(TOPIC),
             encode(&publish.topic)
         );
-        let properties = publish.properties.take().unwrap_or_default();
-        if let Some(content_type) = &properties.content_type {
-            topic += &format!("&$.ct={}", encode(content_type));
-        }
-        // A client must not set the hub's system properties, or another topic.
+        content.add_to(&mut topic, &properties);
+        // A client must not set the hub's other system properties, or another topic.
         let is_free = |name: &[u8]| !name.is_empty() && !name.starts_with(b"$") && name != TOPIC;
         for (name, value) in properties.user.iter().filter(|(name, _)| is_free(name)) {
             topic += &format!("&{}={}", encode(name), encode(value));

@@ -5,7 +5,7 @@ use door::{filter_matches, filters_overlap};
 use routes::TopicTemplate;
 
 use super::config::{InConfig, OutConfig, Profile, UpstreamConfig, with_site};
-use super::iot_hub::{IotHub, is_native};
+use super::iot_hub::{Content, IotHub, is_native};
 use crate::codec::packet::{Publish, QoS, RetainHandling, SubscribeFilter};
 use crate::message::Message;
 
@@ -31,6 +31,7 @@ pub(super) struct Line {
     pub(super) from: Side,
     pub(super) to: Side,
     template: Option<TopicTemplate>,
+    content: Content,
     pub(super) qos: QoS,
     /// For an `in` line: the first `out` line whose messages the broker could send back by it.
     pub(super) echoes: Option<usize>,
@@ -96,6 +97,7 @@ impl Line {
             from,
             to,
             template,
+            content: Content::of(config),
             qos,
             echoes: None,
             group: None,
@@ -108,6 +110,7 @@ impl Line {
             from: Side::new(&config.remote_prefix, &config.filter, site),
             to: Side::new(&config.local_prefix, &config.filter, site),
             template: None,
+            content: Content::default(),
             qos: QoS::from_bits(config.qos.min(1)).unwrap_or_default(),
             echoes: None,
             group: group.map(|group| with_site(group, site)),
@@ -222,17 +225,22 @@ impl Mapping {
         if let Some(properties) = &mut publish.properties {
             properties.keep_accepted();
         }
-        if self.hub.is_none() {
-            self.add_site(&mut publish);
+        if let Some(hub) = &self.hub {
+            hub.wrap(&mut publish, &line.content);
+            return publish;
         }
-        self.wrap(&mut publish);
+        self.add_site(&mut publish);
+        if let Some(content_type) = &line.content.r#type {
+            let own = &mut publish.properties.get_or_insert_default().content_type;
+            own.get_or_insert_with(|| content_type.clone());
+        }
         publish
     }
 
     /// Puts a message into the form that the service demands, if it demands one.
     pub(super) fn wrap(&self, publish: &mut Publish) {
         if let Some(hub) = &self.hub {
-            hub.wrap(publish);
+            hub.wrap(publish, &Content::default());
         }
     }
 

@@ -6,7 +6,7 @@ use door::check_filter;
 use routes::TopicTemplate;
 use settings::{Outside, Piece, pieces};
 
-use super::{InConfig, MqttVersion, Profile, UpstreamConfig, UpstreamTls};
+use super::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
 use crate::codec::text::is_accepted;
 use crate::upstream::address::Address;
 use crate::upstream::dial::tls_options;
@@ -261,6 +261,7 @@ impl UpstreamConfig {
         for (number, out) in self.out.iter().enumerate() {
             let line = format!("out[{number}].");
             found.add_outside(&line, &out.outside());
+            self.check_content(found, &line, out);
             found.check_source(&line, &out.filter, ("local_prefix", &out.local_prefix));
             if out.remote_topic.is_empty() {
                 found.check_target(&line, &out.filter, ("remote_prefix", &out.remote_prefix));
@@ -287,6 +288,19 @@ impl UpstreamConfig {
             let one = self.check_group(found, &line, one);
             found.check_source(&line, &one.filter, ("remote_prefix", &one.remote_prefix));
             found.check_target(&line, &one.filter, ("local_prefix", &one.local_prefix));
+        }
+    }
+
+    fn check_content(&self, found: &mut Found, line: &str, out: &OutConfig) {
+        found.check_text(&format!("{line}content_type"), &out.content_type);
+        let key = format!("{line}content_encoding");
+        match &*out.content_encoding.to_ascii_lowercase() {
+            "" => {}
+            _ if self.profile != Profile::AzureIotHub => {
+                found.add(&key, "is only for profile = \"azure-iot-hub\": remove it");
+            }
+            "utf-8" | "utf-16" | "utf-32" => {}
+            other => found.add(&key, format!("must be utf-8, utf-16 or utf-32: {other:?}")),
         }
     }
 
