@@ -206,8 +206,7 @@ fn build(label: &Label, config: &TlsOptions) -> Result<ClientConfig, String> {
     let (servers, known) = config.servers(label).map_err(|(_, why)| why)?;
     let first = |faults: Faults| faults.into_iter().next().unwrap_or_default().1;
     let identity = config.identity(label).map_err(first)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(door::ciphers::provider())
         .with_protocol_versions(config.version_min.and_later())
         .map_err(|error| describe(&error))?
         .dangerous()
