@@ -50,7 +50,7 @@ mod websocket;
 mod within;
 
 pub use access::{check_filter, fits, may, may_subscribe};
-pub use address::{parse_address, resolve};
+pub use address::*;
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
