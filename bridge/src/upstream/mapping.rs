@@ -206,10 +206,14 @@ impl Mapping {
         all
     }
 
+    /// Whether the messages of a sender may go out.
+    pub(super) fn sends_from(&self, sender: &[u8]) -> bool {
+        !sender.starts_with(SENDER_PREFIX.as_bytes()) || self.relay && sender != self.sender
+    }
+
     /// The line that sends a message of this topic and this sender, if one does.
     pub(super) fn out_line(&self, topic: &[u8], sender: &[u8]) -> Option<&Line> {
-        let came_in = sender.starts_with(SENDER_PREFIX.as_bytes());
-        if came_in && (!self.relay || sender == self.sender) {
+        if !self.sends_from(sender) {
             return None;
         }
         self.outs
