@@ -35,29 +35,30 @@ pub(super) async fn create(
     brokers: usize,
 ) -> Result<Vec<CreateAnswer>, ConnectError> {
     let version = to.version::<CreateTopicsRequest>(VERSION_MAX)?;
-    let basic = |topic: &NewTopic| basic(topic, replication(topic, version, brokers));
     let mut defaults = BTreeMap::new();
     if version >= VERSION_WITH_SETTINGS && topics.iter().any(|topic| topic.accepts.is_some()) {
         defaults = settings_in(dry_run(to, version, topics, brokers).await?);
     }
-    let (mut wanted, mut fallbacks) = (Vec::new(), BTreeMap::new());
+    let mut wanted = Vec::new();
     for topic in topics {
         let mut more = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
-        more.extend(
-            topic
-                .settings
-                .iter()
-                .map(|&(key, value)| (key, value.to_owned())),
-        );
-        if !more.is_empty() {
-            fallbacks.insert(topic.name.clone(), basic(topic));
-        }
-        let mut creatable = basic(topic);
+        more.extend(topic.settings.iter().map(|it| (it.0, it.1.to_owned())));
+        let mut creatable = basic(topic, replication(topic, version, brokers));
+        let needed = creatable.configs.len();
         creatable.configs.extend(more.into_iter().map(config));
-        wanted.push(creatable);
+        wanted.push((creatable, needed));
     }
-    let answers = answers_in(call(to, version, wanted, false).await?);
-    fall_back(to, version, answers, fallbacks).await
+    let all = wanted.iter().map(|it| it.0.clone()).collect();
+    let mut answers = answers_in(call(to, version, all, false).await?);
+    wanted.retain(|(topic, needed)| {
+        topic.configs.len() > *needed && refusal(&answers, topic).is_some()
+    });
+    if !wanted.is_empty() {
+        answers.retain(|it| !wanted.iter().any(|one| one.0.name.as_str() == it.name));
+        let allowed = without_refused(to, version, wanted).await?;
+        answers.extend(answers_in(call(to, version, allowed, false).await?));
+    }
+    Ok(answers)
 }
 
 /// Asks whether central would create the topics. There is no answer if it lacks the request.
@@ -82,34 +83,44 @@ async fn dry_run(
     call(to, version, topics.iter().map(basic).collect(), true).await
 }
 
-/// Creates the topics whose overrides central has refused without them. Most records then pass,
-/// and the others become dead letters.
-async fn fall_back(
+/// The topics without the settings that central refuses in a dry run of each. A topic comes with
+/// the number of its first settings, which it keeps in any case.
+async fn without_refused(
     to: &mut Connection,
     version: i16,
-    mut answers: Vec<CreateAnswer>,
-    mut fallbacks: BTreeMap<String, CreatableTopic>,
-) -> Result<Vec<CreateAnswer>, ConnectError> {
-    let mut again = Vec::new();
-    answers.retain(|answer| {
-        let code = answer.error_code;
-        let is_refused = [INVALID_CONFIG, INVALID_REQUEST, POLICY_VIOLATION].contains(&code);
-        let Some(basic) = fallbacks.remove(&answer.name).filter(|_| is_refused) else {
-            return true;
-        };
-        let (name, code) = (&answer.name, ErrorCode(code));
-        let said = answer.error_message.as_deref().unwrap_or("no reason given");
-        log::warn!(
-            "central refuses the settings that all records of {name} need: {code} ({said}); the \
-             topic is created with the cluster's defaults"
-        );
-        again.push(basic);
-        false
-    });
-    if !again.is_empty() {
-        answers.extend(answers_in(call(to, version, again, false).await?));
+    mut topics: Vec<(CreatableTopic, usize)>,
+) -> Result<Vec<CreatableTopic>, ConnectError> {
+    loop {
+        let mut trials = Vec::new();
+        for (topic, kept) in topics.iter().filter(|it| it.0.configs.len() > it.1) {
+            let mut trial = topic.clone();
+            trial.configs.truncate(kept + 1);
+            trials.push(trial);
+        }
+        if trials.is_empty() {
+            return Ok(topics.into_iter().map(|it| it.0).collect());
+        }
+        let answers = answers_in(call(to, version, trials, true).await?);
+        for (topic, kept) in topics.iter_mut().filter(|it| it.0.configs.len() > it.1) {
+            let Some(answer) = refusal(&answers, topic) else {
+                *kept += 1;
+                continue;
+            };
+            log::warn!(
+                "central refuses the setting {} for {}: {} ({}); the cluster's default applies",
+                topic.configs.remove(*kept).name.as_str(),
+                answer.name,
+                ErrorCode(answer.error_code),
+                answer.error_message.as_deref().unwrap_or("no reason given"),
+            );
+        }
     }
-    Ok(answers)
+}
+
+/// The answer for a topic, if it may be about its settings.
+fn refusal<'a>(answers: &'a [CreateAnswer], topic: &CreatableTopic) -> Option<&'a CreateAnswer> {
+    let answer = answers.iter().find(|it| it.name == topic.name.as_str());
+    answer.filter(|it| [INVALID_CONFIG, INVALID_REQUEST, POLICY_VIOLATION].contains(&it.error_code))
 }
 
 async fn call(
