@@ -16,9 +16,10 @@ use crate::{
 /// Topics in one request, so that its answer stays small.
 const TOPICS_MAX: usize = 100;
 /// The settings that are asked for.
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
     "cleanup.policy",
     "max.message.bytes",
+    "message.timestamp.type",
     "min.insync.replicas",
     "retention.bytes",
     "retention.ms",
@@ -81,6 +82,11 @@ impl CentralTopic {
     /// A setting that is a number.
     pub fn number(&self, key: &str) -> Option<i64> {
         self.settings.get(key)?.parse().ok()
+    }
+
+    /// Whether central replaces the timestamps of records with its own time.
+    pub fn restamps(&self) -> Option<bool> {
+        Some(self.settings.get("message.timestamp.type")? == "LogAppendTime")
     }
 
     /// Whether `cleanup.policy` includes `compact` or `delete`.

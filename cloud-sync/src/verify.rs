@@ -19,9 +19,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::wall_ms;
+use door::{background::BoxFuture, wall_ms};
 use edge_site::{Cursor, Site, Topic, TopicPartition};
-use uplink::Meter;
+use uplink::{Label, Meter};
 
 pub use self::findings::{Counts, Findings, PartitionReport, Problem, Progress, Runs, Verified};
 use self::{
@@ -29,9 +29,9 @@ use self::{
     digest::Digester,
     local::{Letters, LocalReader},
     remote::{Remote, RemoteReader},
-    survey::Job,
+    survey::{AHEAD_MS, Job},
 };
-use crate::{config::CentralConfig, mapping::TopicTemplate};
+use crate::{client::Client, config::CentralConfig, connection::Dialer, mapping::TopicTemplate};
 
 /// The local records that are kept on each side of the last match. They take about 15 MB.
 const REACH: usize = 32_768;
@@ -52,6 +52,8 @@ pub struct Selection {
     /// Also looks for all waiting records, and moves the marks over those that central has. The
     /// uplink must not be running.
     pub adopt: bool,
+    /// One partition, whose report then names all missing offsets.
+    pub(crate) partition: Option<u32>,
 }
 
 /// Verifies the Kafka uplink that has this configuration and this cursor.
@@ -64,23 +66,33 @@ pub async fn verify(
     selection: &Selection,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Verified, Problem> {
-    if !cursor.is_ready() {
-        let message = "the uplink has not begun to forward";
-        return Err(Problem::new(message, "to see why: edge-broker status"));
-    }
     let meter = LinkMeter(Arc::default(), cursor.clone());
+    let dialer = Dialer::new(Label::kafka(cursor.name()), config, meter.0.clone());
+    let mut client = Client::new(dialer, &config.bootstrap);
+    let mut verified = run(config, site, cursor, selection, &mut client, progress).await?;
+    let link = meter.0.status(wall_ms());
+    verified.link_bytes = link.sent_bytes + link.received_bytes;
+    Ok(verified)
+}
+
+/// The same as [`verify`], on the connections of a client.
+pub(crate) fn run<'a>(
+    config: &'a CentralConfig,
+    site: &'a Site,
+    cursor: &'a Cursor,
+    selection: &'a Selection,
+    client: &'a mut Client,
+    progress: &'a (dyn Fn(Progress) + Sync),
+) -> BoxFuture<'a, Result<Verified, Problem>> {
     let mut run = Run {
         config,
         site,
         cursor,
         selection,
-        remote: Remote::new(config, cursor.name(), meter.0.clone()),
+        remote: Remote::new(config, client),
         progress: Pacer::new(progress),
     };
-    let mut verified = Box::pin(run.all()).await?;
-    let link = meter.0.status(wall_ms());
-    verified.link_bytes = link.sent_bytes + link.received_bytes;
-    Ok(verified)
+    Box::pin(async move { run.all().await })
 }
 
 /// Counts the bytes of a run towards the uplink's month, also if the run is cut short.
@@ -168,6 +180,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn all(&mut self) -> Result<Verified, Problem> {
+        if !self.cursor.is_ready() {
+            let message = "the uplink has not begun to forward";
+            return Err(Problem::new(message, "to see why: edge-broker status"));
+        }
         let surveyed = self.survey().await?;
         let jobs: Vec<_> = surveyed.iter().filter_map(|it| it.1.as_ref()).collect();
         self.progress.announce(&jobs);
@@ -212,7 +228,8 @@ impl Run<'_> {
     /// Finds the partitions that have records in the period, and their offsets.
     async fn survey(&mut self) -> Result<Vec<Surveyed>, Problem> {
         let topics = self.topics();
-        let partitions = marks(self.cursor, &topics);
+        let mut partitions = marks(self.cursor, &topics);
+        partitions.retain(|it| self.selection.partition.is_none_or(|index| index == it.1));
         let names: Vec<_> = topics.iter().map(|(_, name)| name.clone()).collect();
         self.remote.describe(&names).await?;
         let (mut surveyed, of) = (Vec::new(), partitions.len());
@@ -233,28 +250,44 @@ impl Run<'_> {
         Ok(surveyed)
     }
 
-    /// Compares a partition. If its very first records are missing, their timestamps at central may
-    /// be older than here, so it is compared once more from further back.
+    /// Compares a partition. It does so once more if its size rules out that records have expired.
+    /// If its very first records are missing, their timestamps at central may be older than here,
+    /// so it is compared from further back.
     async fn partition(&mut self, job: Job, letters: &mut Letters) -> Result<Findings, Problem> {
-        let Some(job) = &self.renew(job).await? else {
+        let Some(job) = &mut self.renew(job).await? else {
             return Ok(Findings::default());
         };
         let letters = letters.take(job.tp)?;
-        let from = job.central.start;
-        let mut findings = self.compare(job, job.scope(from, letters.clone())).await?;
-        if let Some(from) = job.look_back(&findings) {
-            findings = self.compare(job, job.scope(from, letters)).await?;
+        let mut from = job.central.start;
+        let mut looks = AHEAD_MS.into_iter();
+        let mut findings = 'compare: loop {
+            let (findings, bytes) = self.compare(job, job.scope(from, letters.clone())).await?;
+            if findings.counts.expired > 0 && job.rules_out_size(bytes) {
+                continue;
+            }
+            for ahead_ms in looks.by_ref() {
+                let earlier = self.look_back(job, &findings, ahead_ms).await?;
+                if let Some(earlier) = earlier.filter(|it| *it < from) {
+                    from = earlier;
+                    continue 'compare;
+                }
+            }
+            break findings;
+        };
+        if self.selection.partition.is_none() {
+            findings.missing_offsets.truncate(REPORTED_RANGES_MAX);
         }
-        findings.missing_offsets.truncate(REPORTED_RANGES_MAX);
         findings.twice_offsets.truncate(REPORTED_RANGES_MAX);
         findings.copies_at_central.truncate(REPORTED_RANGES_MAX);
         Ok(findings)
     }
 
-    async fn compare(&mut self, job: &Job, scope: Scope) -> Result<Findings, Problem> {
+    /// The findings, and the size of what was compared at central.
+    async fn compare(&mut self, job: &Job, scope: Scope) -> Result<(Findings, u64), Problem> {
         let digester = Digester::new(&self.site.name(), &job.topic.name, job.tp.partition);
         let offsets = job.earlier_from(scope.central.start)..job.local.end;
-        let mut local = LocalReader::new(self.site, job.tp, offsets, digester.clone());
+        let with_ids = self.config.source_headers.then_some(job.tp);
+        let mut local = LocalReader::new(self.site, job.tp, offsets, digester.local(with_ids));
         let mut central = RemoteReader::new(job.partition.clone(), job.central.end, digester);
         let mut comparison = Comparison::new(scope);
         for step in 0_u64.. {
@@ -265,6 +298,7 @@ impl Run<'_> {
                     let bytes = self.remote.fetched_bytes;
                     self.progress.offer_read(from - job.central.start, bytes);
                 }
+                Need::Rewind(to) => local.rewind(to),
                 Need::Nothing => break,
             }
             if step % STEPS_PER_TURN == 0 {
@@ -273,7 +307,7 @@ impl Run<'_> {
         }
         let mut findings = comparison.finish();
         findings.counts.not_compared += local.undecodable;
-        Ok(findings)
+        Ok((findings, central.stored_bytes))
     }
 }
 

@@ -3,7 +3,7 @@
 //! Central has other offsets, and may have records of other producers in between. So a [`Window`]
 //! slides over the local records, and each record of central is looked up in it, in this order:
 //!
-//! 1. by its header `edge-src`, which names the local offset;
+//! 1. by its header `edge-src`, which names the local offset, if `edge-id` agrees;
 //! 2. by its content (key, value and headers) and its timestamp;
 //! 3. by its content alone, because timestamps are corrected on the way or set by central.
 //!
@@ -13,6 +13,9 @@
 //!
 //! If more records are missing in a row than the window holds, central is read to its end in vain.
 //! The window then moves on, and central is read again from the last match.
+//!
+//! Records that were sent again lie anywhere at central. So further *rounds* compare only what is
+//! left on both sides: the absent records and the dead letters, with the spare records of central.
 
 mod compaction;
 mod earlier;
@@ -21,7 +24,7 @@ mod tally;
 mod tests;
 mod window;
 
-use std::ops::Range;
+use std::{mem::take, ops::Range};
 
 use self::{
     earlier::{Earlier, Sample},
@@ -33,6 +36,9 @@ use super::findings::{Findings, Runs};
 /// Central is read again at most this many times over, so that the cost stays linear.
 const REREADS_MAX: i64 = 3;
 
+/// Each round after the first finds one more series of records that were sent again.
+const ROUNDS_MAX: u32 = 16;
+
 /// A record, reduced to what is compared.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Digest {
@@ -40,13 +46,15 @@ pub(super) struct Digest {
     pub timestamp_ms: i64,
     /// Central replaced the timestamp (`LogAppendTime`).
     pub is_restamped: bool,
-    /// A hash of key, value and headers, without this site's `edge-src`.
+    /// A hash of key, value and headers, without `edge-id` and this site's `edge-src`.
     pub content: u64,
     /// A hash of the key.
     pub key: u64,
     pub is_tombstone: bool,
     /// The local offset that this site's `edge-src` names.
     pub source: Option<i64>,
+    /// A hash of the `edge-id` that it has at central, or would get; 0 = none.
+    pub id: u32,
 }
 
 impl Digest {
@@ -85,6 +93,8 @@ pub(super) enum Need {
     Local,
     /// The first record of central from this offset on.
     Central(i64),
+    /// Nothing now, but the local records begin again, at this offset.
+    Rewind(i64),
     /// Nothing: call [`Comparison::finish`].
     Nothing,
 }
@@ -127,6 +137,13 @@ pub(super) struct Comparison {
     /// Records of central since the last certain match.
     since_certain: usize,
     has_seen_source: bool,
+    /// The offsets at central of records that may yet turn out to be an absent one.
+    spare: Runs,
+    /// The rounds before this one.
+    rounds: u32,
+    /// The local records that have entered the window in this round, and those that were found.
+    sought: usize,
+    found: usize,
 }
 
 impl Comparison {
@@ -153,6 +170,10 @@ impl Comparison {
             first_certain: None,
             since_certain: usize::MAX,
             has_seen_source: false,
+            spare: Runs::default(),
+            rounds: 0,
+            sought: 0,
+            found: 0,
             scope,
         }
     }
@@ -162,13 +183,21 @@ impl Comparison {
         loop {
             if self.has_all_central {
                 let is_done = self.has_all_local || self.local_next >= self.scope.mark;
-                return if is_done { Need::Nothing } else { Need::Local };
+                return if is_done {
+                    self.end_round()
+                } else {
+                    Need::Local
+                };
             }
             if !self.has_all_local && self.window.len() < 2 * self.scope.reach {
                 return Need::Local;
             }
             match self.held {
-                None => return Need::Central(self.pass.next),
+                None if self.rounds == 0 => return Need::Central(self.pass.next),
+                None => match self.spare.next_from(self.pass.next) {
+                    Some(offset) => return Need::Central(offset),
+                    None => self.end_pass(),
+                },
                 Some(record) if self.is_expired_before(&record) => self.evict(),
                 Some(record) => {
                     self.held = None;
@@ -188,9 +217,15 @@ impl Comparison {
             return self.earlier.add(&record);
         }
         self.local_next = record.offset + 1;
-        if self.scope.letters.contains(record.offset) {
-            return self.tally.count_letter();
+        if self.rounds > 0 {
+            self.has_all_local = self.tally.absent.next_from(self.local_next).is_none();
+            if !self.tally.absent.contains(record.offset) {
+                return;
+            }
+        } else if self.scope.letters.contains(record.offset) {
+            return self.tally.count_letter(record.offset);
         }
+        self.sought += 1;
         let is_too_old = self.window.len() == 0 && record.timestamp_ms < self.pass.floor_ms;
         self.window.push(record);
         if is_too_old || self.has_all_central {
@@ -207,13 +242,35 @@ impl Comparison {
     }
 
     /// The result, once nothing more is needed.
-    pub fn finish(mut self) -> Findings {
-        if !self.has_all_local {
-            self.tally
-                .count_unread(self.local_next..self.scope.local.end);
+    pub fn finish(self) -> Findings {
+        self.tally.finish()
+    }
+
+    /// Begins another round if some absent record has not yet met all spare ones.
+    fn end_round(&mut self) -> Need {
+        let is_first = self.rounds == 0;
+        if is_first {
+            let unread = self.local_next..self.scope.local.end;
+            self.tally.has_unknown_past |= self.pass.read_before > self.scope.central.start;
+            (self.tally).end_first_round(Some(unread).filter(|_| !self.has_all_local));
         }
-        let was_reread = self.pass.read_before > self.scope.central.start;
-        self.tally.finish(was_reread)
+        let has_moved = self.sought >= 2 * self.scope.reach;
+        let may_find_more = match is_first {
+            true => has_moved || !self.scope.letters.ranges().is_empty(),
+            false => has_moved && self.found > 0 && self.rounds < ROUNDS_MAX,
+        };
+        let first = self.tally.absent.next_from(0);
+        let goes_on = may_find_more && self.tally.has_doubt() && !self.spare.ranges().is_empty();
+        let Some(first) = first.filter(|_| goes_on) else {
+            return Need::Nothing;
+        };
+        *self = Self {
+            tally: take(&mut self.tally),
+            spare: take(&mut self.spare),
+            rounds: self.rounds + 1,
+            ..Self::new(take(&mut self.scope))
+        };
+        Need::Rewind(first)
     }
 
     /// Whether the whole window is older than central's first record, and has begun to expire.
@@ -228,14 +285,19 @@ impl Comparison {
 
     fn look_up(&mut self, record: &Digest) {
         self.since_certain = self.since_certain.saturating_add(1);
+        self.spare.remove(record.offset);
         let is_ours = match record.source {
             Some(offset) => self.by_source(record, offset),
             // Since the header is set, a record without it is another producer's.
             None if self.has_seen_source && self.scope.has_source_headers => false,
             None => self.by_timestamp(record) || self.by_content(record),
         };
-        let is_reread = record.offset < self.pass.read_before;
-        self.tally.count_central(record, is_ours, is_reread);
+        if self.rounds == 0 {
+            let is_reread = record.offset < self.pass.read_before;
+            self.tally.count_central(record, is_ours, is_reread);
+        } else if is_ours {
+            self.tally.explain_spare(record.offset);
+        }
         if is_ours {
             self.slide();
         } else {
@@ -249,13 +311,17 @@ impl Comparison {
         self.has_seen_source = true;
         let Some(entry) = self.window.get(offset) else {
             let is_behind = (self.window.ends()).is_some_and(|(first, _)| offset < first.offset);
-            if is_behind && offset >= self.scope.local.start {
+            let is_open = offset >= self.local_next || self.tally.absent.contains(offset);
+            if is_open {
+                self.spare.cover(record.offset);
+            } else if (is_behind || self.rounds > 0) && offset >= self.scope.local.start {
                 self.count_late_repeat(record, offset);
             }
-            return is_behind || offset < self.local_next;
+            return !is_open;
         };
-        // A restored folder gives its offsets to other records.
-        if entry.record.content != record.content {
+        // A restored folder, or a new one, gives its offsets to other records.
+        let ids = [entry.record.id, record.id];
+        if entry.record.content != record.content || ids[0] != ids[1] && !ids.contains(&0) {
             return false;
         }
         match entry.found {
@@ -290,12 +356,20 @@ impl Comparison {
     }
 
     fn by_content(&mut self, record: &Digest) -> bool {
+        self.spare.cover(record.offset);
+        // A record that is sent again has the timestamp that it has here.
+        if self.rounds > 0 && !record.is_restamped {
+            return false;
+        }
         let ahead = self.window.absent(record.content, self.front + 1);
         let is_new = self.window.present(record.content).is_none();
         let passed = || self.window.absent(record.content, 0).filter(|_| is_new);
         let Some(offset) = ahead.or_else(passed) else {
-            return self.surplus(record.content, record.offset);
+            return self.rounds == 0 && self.surplus(record.content, record.offset);
         };
+        if record.is_restamped {
+            self.spare.remove(record.offset);
+        }
         self.window
             .set_found(offset, Found::ByContent(record.offset));
         true
@@ -315,6 +389,7 @@ impl Comparison {
     fn surplus(&mut self, content: u64, central_offset: i64) -> bool {
         let is_leading = (self.first_certain).is_none_or(|first| central_offset < first);
         if is_leading && self.earlier.take(content) {
+            self.spare.remove(central_offset);
             return true;
         }
         let Some(offset) = self.window.present(content) else {
@@ -356,7 +431,13 @@ impl Comparison {
             if entry.found == Found::Certainly && entry.repeat == Repeat::No {
                 self.left_behind.add(&entry.record);
             }
-            self.tally.count_local(&entry);
+            if self.rounds == 0 {
+                self.tally.count_local(&entry);
+            } else if entry.found != Found::No {
+                self.found += 1;
+                let is_letter = self.scope.letters.contains(entry.record.offset);
+                self.tally.count_sent_again(&entry, is_letter);
+            }
         }
     }
 
@@ -375,7 +456,8 @@ impl Comparison {
         (pass.next, pass.floor_ms) = (pass.resume_at, floor_ms);
         pass.read_before = self.scope.central.end;
         if pass.rereads_left < 0 {
-            (self.has_all_central, self.tally.has_given_up) = (true, true);
+            self.has_all_central = true;
+            self.tally.has_given_up |= self.rounds == 0;
         }
     }
 }

@@ -8,11 +8,17 @@ use std::{
 };
 
 use door::background;
-use edge_site::{Mend, RecordBatch, RecordView, Unpacked, mended_ms};
+use edge_site::{
+    Header, Mend, Record, RecordBatch, RecordView, TopicPartition, Unpacked, mended_ms,
+};
+use kafka_wire::Bytes;
 use uplink::dead_letter::SOURCE_HEADER;
 
 use super::compare::Digest;
-use crate::packing::mends_of;
+use crate::packing::{
+    mends_of,
+    source::{ID_HEADER, record_id},
+};
 
 /// Hashes the records of one partition, with keys that no producer can know.
 #[derive(Debug, Clone)]
@@ -20,6 +26,15 @@ pub(super) struct Digester {
     keys: RandomState,
     /// `site/topic/partition/`
     source: Arc<str>,
+    side: Side,
+}
+
+/// The origin of the records, which decides where their `edge-id` comes from.
+#[derive(Debug, Clone, Copy)]
+enum Side {
+    Central,
+    /// With the partition, if its records get an id on their way.
+    Local(Option<TopicPartition>),
 }
 
 /// The records of some batches.
@@ -36,6 +51,15 @@ impl Digester {
         Self {
             keys,
             source: source.into(),
+            side: Side::Central,
+        }
+    }
+
+    /// The same for the local side. With a partition, it computes the ids of the records.
+    pub fn local(&self, with_ids: Option<TopicPartition>) -> Self {
+        Self {
+            side: Side::Local(with_ids),
+            ..self.clone()
         }
     }
 
@@ -84,26 +108,37 @@ impl Digester {
         }
     }
 
-    /// All headers `edge-src` that name this partition are left out, on both sides: a record that
-    /// came back from central has one of its own.
+    /// All headers `edge-id`, and all `edge-src` that name this partition, are left out on both
+    /// sides: a record that came back from central has them already.
     fn digest(&self, record: &RecordView<'_>) -> Digest {
         let mut hasher = self.keys.build_hasher();
         record.key.hash(&mut hasher);
         let key = hasher.finish();
         record.value.hash(&mut hasher);
         let mut source = None;
+        let mut last_two = [None; 2];
         for header in record.headers() {
             source = self.source_offset(header);
-            if source.is_none() {
+            let id = header.1.filter(|_| header.0 == ID_HEADER.as_bytes());
+            last_two = [last_two[1], id];
+            if source.is_none() && id.is_none() {
                 header.hash(&mut hasher);
             }
         }
+        let short = |id: &[u8]| self.keys.hash_one(id) as u32;
+        let id = match self.side {
+            Side::Central => last_two[0].map(short),
+            Side::Local(tp) => {
+                tp.map(|tp| short(record_id(tp, record.offset, &owned(record)).as_bytes()))
+            }
+        };
         Digest {
             offset: record.offset,
             content: hasher.finish(),
             key,
             is_tombstone: record.value.is_none(),
             source,
+            id: id.unwrap_or(0),
             ..Digest::default()
         }
     }
@@ -112,5 +147,18 @@ impl Digester {
         let value = value.filter(|_| name == SOURCE_HEADER.as_bytes())?;
         let offset = value.strip_prefix(self.source.as_bytes())?;
         str::from_utf8(offset).ok()?.parse().ok()
+    }
+}
+
+fn owned(record: &RecordView<'_>) -> Record {
+    let header = |(key, value): (&[u8], Option<&[u8]>)| Header {
+        key: Bytes::copy_from_slice(key),
+        value: value.map(Bytes::copy_from_slice),
+    };
+    Record {
+        timestamp_ms: record.timestamp_ms,
+        key: record.key.map(Bytes::copy_from_slice),
+        value: record.value.map(Bytes::copy_from_slice),
+        headers: record.headers().map(header).collect(),
     }
 }

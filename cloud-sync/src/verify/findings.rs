@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The ranges that one list of offsets keeps.
-const RANGES_MAX: usize = 10_000;
+const RANGES_MAX: usize = 100_000;
 
 /// Numbers of records. Each local record is in exactly one of the first eight.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,13 +66,44 @@ impl Runs {
     }
 
     pub(super) fn contains(&self, offset: i64) -> bool {
-        let at = self.0.partition_point(|(_, last)| *last < offset);
-        self.0.get(at).is_some_and(|(first, _)| *first <= offset)
+        self.next_from(offset) == Some(offset)
     }
 
     /// Adds an offset; false if that would take more ranges than are kept.
     pub(super) fn add(&mut self, offset: i64) -> bool {
         self.add_range(offset, offset)
+    }
+
+    /// Adds an offset. If there is no room for another range, the one before grows up to it.
+    pub(super) fn cover(&mut self, offset: i64) {
+        if !self.add(offset) {
+            let after = self.0.partition_point(|(_, last)| *last < offset);
+            let (nearest, _) = self.0[after.saturating_sub(1)];
+            self.add_range(nearest.min(offset), nearest.max(offset));
+        }
+    }
+
+    /// Removes an offset; false if it was not there. It stays if that would take too many ranges.
+    pub(super) fn remove(&mut self, offset: i64) -> bool {
+        let at = self.0.partition_point(|(_, last)| *last < offset);
+        match self.0.get(at).copied().filter(|it| it.0 <= offset) {
+            None => return false,
+            Some((first, last)) if first == last => _ = self.0.remove(at),
+            Some((first, _)) if first == offset => self.0[at].0 += 1,
+            Some((_, last)) if last == offset => self.0[at].1 -= 1,
+            Some(_) if self.0.len() >= RANGES_MAX => {}
+            Some((_, last)) => {
+                self.0[at].1 = offset - 1;
+                self.0.insert(at + 1, (offset + 1, last));
+            }
+        }
+        true
+    }
+
+    /// The first offset that is not before this one.
+    pub(super) fn next_from(&self, offset: i64) -> Option<i64> {
+        let at = self.0.partition_point(|(_, last)| *last < offset);
+        self.0.get(at).map(|(first, _)| offset.max(*first))
     }
 
     pub(super) fn extend(&mut self, more: &Self) {
@@ -118,6 +149,9 @@ pub struct Findings {
     /// number, and the offset after them.
     #[serde(skip)]
     pub(super) adoptable: (u64, i64),
+    /// Central has not shown the first record that was looked for.
+    #[serde(skip)]
+    pub(super) lacks_first: bool,
 }
 
 /// A reason why something could not be compared.

@@ -98,6 +98,7 @@ pub(super) struct LocalReader<'a> {
     record_bytes: u64,
     /// The number of records that were passed over.
     pub undecodable: u64,
+    is_rewound: bool,
 }
 
 impl<'a> LocalReader<'a> {
@@ -118,6 +119,7 @@ impl<'a> LocalReader<'a> {
             records: VecDeque::new(),
             record_bytes: 0,
             undecodable: 0,
+            is_rewound: false,
         }
     }
 
@@ -129,9 +131,20 @@ impl<'a> LocalReader<'a> {
             let (offsets, mends) = (self.offsets.clone(), self.site.mends(self.tp));
             let digests = self.digester.take(&mut self.batches, offsets, mends).await;
             self.records = digests.records;
-            self.undecodable += digests.undecodable;
+            if !self.is_rewound {
+                self.undecodable += digests.undecodable;
+            }
         }
         Ok(self.records.pop_front())
+    }
+
+    /// Goes back to an offset that it has read.
+    pub fn rewind(&mut self, to: i64) {
+        self.offsets.start = to;
+        self.unread = self.offsets.clone();
+        self.batches.clear();
+        self.records.clear();
+        self.is_rewound = true;
     }
 
     /// Reads on; false at the end.

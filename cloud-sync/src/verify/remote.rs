@@ -6,14 +6,13 @@ use kafka_wire::{
     RecordBatch,
     protocol::{ApiKey, ErrorCode},
 };
-use uplink::{Label, Meter};
+use uplink::Label;
 
 use super::{compare::Digest, digest::Digester, findings::Problem};
 use crate::{
     call::{CallError, pause},
     client::{Client, Leader},
     config::CentralConfig,
-    connection::Dialer,
     describe::{CentralTopic, Cluster, Grants, Operation, describe},
     error::ConnectError,
     fetch::{self, Partition},
@@ -32,7 +31,7 @@ const EMPTY_FETCHES_MAX: u32 = 20;
 pub(super) struct Remote<'a> {
     config: &'a CentralConfig,
     label: Label,
-    client: Client,
+    client: &'a mut Client,
     cluster: Cluster,
     /// Brokers that were given up, so that their other partitions fail at once.
     given_up: Vec<(i32, Problem)>,
@@ -42,11 +41,11 @@ pub(super) struct Remote<'a> {
 }
 
 impl<'a> Remote<'a> {
-    pub fn new(config: &'a CentralConfig, name: &str, meter: Arc<Meter>) -> Self {
-        let label = Label::kafka(name);
+    pub fn new(config: &'a CentralConfig, client: &'a mut Client) -> Self {
+        let label = client.dialer.label().clone();
         Self {
             config,
-            client: Client::new(Dialer::new(label.clone(), config, meter), &config.bootstrap),
+            client,
             label,
             cluster: Cluster::default(),
             given_up: Vec::new(),
@@ -101,6 +100,12 @@ impl<'a> Remote<'a> {
                 Err(error) => self.recover(partition, &error, &mut failures).await?,
             }
         }
+    }
+
+    /// The newest timestamp of the batch at an offset.
+    pub async fn stamp_at(&mut self, of: &Partition, offset: i64) -> Result<Option<i64>, Problem> {
+        let batches = self.fetch(of, offset).await?;
+        Ok(batches.first().map(RecordBatch::max_timestamp_ms))
     }
 
     async fn fetch(
@@ -207,6 +212,9 @@ pub(super) struct RemoteReader {
     fetched_to: i64,
     batches: VecDeque<RecordBatch>,
     records: VecDeque<Digest>,
+    /// The offset after the furthest batch, and the size of all batches up to there.
+    furthest: i64,
+    pub stored_bytes: u64,
 }
 
 impl RemoteReader {
@@ -219,6 +227,8 @@ impl RemoteReader {
             fetched_to: 0,
             batches: VecDeque::new(),
             records: VecDeque::new(),
+            furthest: 0,
+            stored_bytes: 0,
         }
     }
 
@@ -228,10 +238,13 @@ impl RemoteReader {
         remote: &mut Remote<'_>,
         from: i64,
     ) -> Result<Option<Digest>, Problem> {
-        if from != self.position {
+        if !(self.position..=self.fetched_to).contains(&from) {
             (self.position, self.fetched_to) = (from, from);
             self.batches.clear();
             self.records.clear();
+        }
+        while self.records.front().is_some_and(|it| it.offset < from) {
+            self.records.pop_front();
         }
         while self.records.is_empty() {
             if self.batches.is_empty() && self.fetched_to >= self.end {
@@ -258,6 +271,9 @@ impl RemoteReader {
             let next = batches.last().map(RecordBatch::next_offset);
             if let Some(next) = next.filter(|next| *next > self.fetched_to) {
                 self.fetched_to = next;
+                let new = batches.iter().filter(|it| it.next_offset() > self.furthest);
+                self.stored_bytes += new.map(|it| it.bytes().len() as u64).sum::<u64>();
+                self.furthest = self.furthest.max(next);
                 let plain = batches
                     .into_iter()
                     .filter(|it| !it.header().is_transactional());

@@ -20,6 +20,12 @@ use crate::{
 const LOOK_BACK_MIN: i64 = 1024;
 const LOOK_BACK_PER_RECORD: i64 = 16;
 
+/// How far the clock of a client is taken to be ahead, at a second look and at a third. Brokers
+/// refuse timestamps that are more than an hour ahead.
+pub(super) const AHEAD_MS: [i64; 2] = [300_000, 3_900_000];
+/// Kafka's default, which is assumed where central does not tell its retention.
+const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
+
 /// The comparison of one partition, before it has begun.
 #[derive(Debug)]
 pub(super) struct Job {
@@ -36,7 +42,12 @@ pub(super) struct Job {
     central_start: i64,
     mark: i64,
     record_bytes: u64,
+    first_ms: i64,
     expired_before_ms: Option<i64>,
+    /// Central's `retention.bytes`, as long as that may explain why records are absent.
+    retention_bytes: Option<u64>,
+    /// Central gives records its own time, or does not tell whether it does.
+    may_restamp: bool,
     compacts_there: bool,
     has_source_headers: bool,
 }
@@ -59,6 +70,7 @@ impl Run<'_> {
         };
         let there = self.remote.topic(&partition.topic)?;
         let (central_start, central) = self.central(&there, &partition, first.timestamp_ms).await?;
+        let retention_ms = retention(&there, "retention.ms", RETENTION_MS_DEFAULT);
         let compacts_here = topic.config.cleanup_policy.compacts();
         Ok(self.site.marks(tp).map(|marks| Job {
             topic: topic.clone(),
@@ -71,7 +83,10 @@ impl Run<'_> {
             central_start,
             mark,
             record_bytes: first.record_bytes,
-            expired_before_ms: expired_before_ms(&there, wall_ms()),
+            expired_before_ms: retention_ms.map(|ms| wall_ms() - ms),
+            first_ms: first.timestamp_ms,
+            retention_bytes: retention(&there, "retention.bytes", -1).map(i64::cast_unsigned),
+            may_restamp: there.restamps() != Some(false),
             compacts_there: there.has_policy("compact").unwrap_or(compacts_here),
             has_source_headers: self.config.source_headers,
         }))
@@ -119,19 +134,42 @@ impl Run<'_> {
         let from = self.remote.offset(partition, since_ms.max(0)).await?;
         Ok((start, if from < 0 { end } else { from.min(end) }..end))
     }
+
+    /// An earlier offset of central to compare from, if the absent records may lie before the first
+    /// one that was read. With equal records, matches by content hide where the gap is.
+    pub(super) async fn look_back(
+        &mut self,
+        job: &Job,
+        findings: &Findings,
+        ahead_ms: i64,
+    ) -> Result<Option<i64>, Problem> {
+        let counts = &findings.counts;
+        let absent = counts.missing + counts.waiting * u64::from(self.selection.adopt);
+        let may_be_earlier = findings.lacks_first || counts.by_content > 0;
+        if absent == 0 || !may_be_earlier || job.central.start <= job.central_start {
+            return Ok(None);
+        }
+        let back = LOOK_BACK_MIN + LOOK_BACK_PER_RECORD * counts.missing as i64;
+        let mut from = job.central.start - back;
+        if job.may_restamp {
+            // Central's clock shows at least the time of its newest record, which bounds how far
+            // the gateway's can be ahead.
+            let newest = self.remote.stamp_at(&job.partition, job.central.end - 1);
+            let skew_ms = newest
+                .await?
+                .map_or(0, |ms| wall_ms().saturating_sub(ms).max(0));
+            let since_ms = job.first_ms.saturating_sub(skew_ms).max(ahead_ms) - ahead_ms;
+            let by_time = self.remote.offset(&job.partition, since_ms).await?;
+            from = if by_time < 0 { from } else { from.min(by_time) };
+        }
+        Ok(Some(from.max(job.central_start)))
+    }
 }
 
-/// Central's retention may have removed records that are older than this. If it has a limit in
-/// bytes, or does not tell its settings, that can be any record.
-fn expired_before_ms(topic: &CentralTopic, now_ms: i64) -> Option<i64> {
-    match (
-        topic.number("retention.ms"),
-        topic.number("retention.bytes"),
-    ) {
-        _ if topic.has_policy("delete") == Some(false) => None,
-        (None, _) | (_, Some(0..)) => Some(i64::MAX),
-        (Some(ms), _) => (ms >= 0).then(|| now_ms - ms),
-    }
+/// A limit of central's retention; none if there is no such limit.
+fn retention(topic: &CentralTopic, key: &str, default: i64) -> Option<i64> {
+    let limit = topic.number(key).unwrap_or(default);
+    (limit >= 0 && topic.has_policy("delete") != Some(false)).then_some(limit)
 }
 
 impl Job {
@@ -157,12 +195,13 @@ impl Job {
         let earlier = self.earlier_from(central_from);
         let has_enough = self.local.start - earlier >= self.central.end - central_from;
         let is_cut_there = central_from <= self.central_start && self.central_start > 0;
+        let by_size = self.retention_bytes.map(|_| i64::MAX);
         Scope {
             local: self.local.clone(),
             mark: self.mark,
             central: central_from..self.central.end,
             letters,
-            expired_before_ms: self.expired_before_ms.filter(|_| is_cut_there),
+            expired_before_ms: by_size.or(self.expired_before_ms).filter(|_| is_cut_there),
             lacks_earlier: !has_enough && (self.is_trimmed || earlier > self.local_start),
             compacts_here: self.topic.config.cleanup_policy.compacts(),
             compacts_there: self.compacts_there,
@@ -171,14 +210,10 @@ impl Job {
         }
     }
 
-    /// An earlier offset of central to compare from, if the missing records may lie before the
-    /// first one that was read. With equal records, matches by content hide where the gap is.
-    pub fn look_back(&self, findings: &Findings) -> Option<i64> {
-        let counts = &findings.counts;
-        let (first, _) = findings.missing_offsets.ranges().first()?;
-        let may_be_earlier = *first == self.local.start || counts.by_content > 0;
-        let back = LOOK_BACK_MIN + LOOK_BACK_PER_RECORD * counts.missing as i64;
-        let from = (self.central.start - back).max(self.central_start);
-        (may_be_earlier && from < self.central.start).then_some(from)
+    /// Takes the size of central's partition; true if its limit in bytes can no longer count as a
+    /// cause. Kafka leaves at least that much, and other servers a little less.
+    pub fn rules_out_size(&mut self, stored_bytes: u64) -> bool {
+        let limit = self.retention_bytes.take_if(|it| stored_bytes < *it / 2);
+        limit.is_some()
     }
 }

@@ -25,9 +25,16 @@ pub(super) struct Tally {
     alike: u64,
     alike_offsets: Runs,
     alike_copies: Runs,
+    /// The number of those copies.
+    surplus: u64,
+    /// The offsets of forwarded records and dead letters that central has not shown.
+    pub absent: Runs,
+    /// The offset after the last record that counts as expired.
+    expired_to: i64,
+    has_counted: bool,
     /// A waiting record had no certain match, so no later one can be adopted.
     has_gap: bool,
-    /// A copy may be a record of this site that is no longer in the log.
+    /// A copy may be a record of this site that is no longer in the log, or was read twice.
     pub has_unknown_past: bool,
     /// The search has ended early, and the remaining records are not compared.
     pub has_given_up: bool,
@@ -51,14 +58,56 @@ impl Tally {
         record.offset < self.mark && Some(record.timestamp_ms) < self.expired_before_ms
     }
 
-    pub fn count_letter(&mut self) {
+    pub fn count_letter(&mut self, offset: i64) {
+        self.absent.add(offset);
         self.findings.counts.dead_letters += 1;
     }
 
-    /// Counts the waiting records that did not have to be read.
-    pub fn count_unread(&mut self, offsets: Range<i64>) {
-        let records = (offsets.end - offsets.start).max(0) % INCARNATION_JUMP;
-        self.findings.counts.waiting += records as u64;
+    /// Counts the waiting records that did not have to be read, and the keys that central lacks.
+    pub fn end_first_round(&mut self, unread: Option<Range<i64>>) {
+        let counts = &mut self.findings.counts;
+        let records = unread.map_or(0, |it| (it.end - it.start).max(0) % INCARNATION_JUMP);
+        counts.waiting += records as u64;
+        for offset in self.keys.take().iter().flat_map(Keys::missing) {
+            counts.compacted -= 1;
+            counts.missing += 1;
+            self.findings.missing_offsets.cover(offset);
+        }
+        self.expired_before_ms = None;
+    }
+
+    /// Whether a record that was sent again could change the verdict.
+    pub fn has_doubt(&self) -> bool {
+        let counts = &self.findings.counts;
+        !self.has_given_up && counts.missing + counts.dead_letters + self.alike > 0
+    }
+
+    /// Takes a record of central out of the copies or the others, as a later round has placed it.
+    pub fn explain_spare(&mut self, central_offset: i64) {
+        self.alike_copies.remove(central_offset);
+        let others = &mut self.findings.counts.others;
+        match self.surplus {
+            0 => *others = others.saturating_sub(1),
+            _ => self.surplus -= 1,
+        }
+    }
+
+    /// Counts a record anew that a later round has found.
+    pub fn count_sent_again(&mut self, entry: &Entry, is_letter: bool) {
+        let offset = entry.record.offset;
+        let counts = &mut self.findings.counts;
+        let before = if is_letter {
+            &mut counts.dead_letters
+        } else if self.findings.missing_offsets.remove(offset) {
+            &mut counts.missing
+        } else if offset < self.expired_to {
+            &mut counts.expired
+        } else {
+            &mut counts.compacted
+        };
+        *before = before.saturating_sub(1);
+        self.absent.remove(offset);
+        self.count_present(entry);
     }
 
     /// Counts a record of central. One that is read again was counted as another producer's.
@@ -76,6 +125,7 @@ impl Tally {
 
     /// Notes the offset at central of a further copy.
     pub fn note_copy(&mut self, repeat: Repeat, central_offset: i64) {
+        self.surplus += u64::from(repeat == Repeat::Alike);
         match repeat {
             Repeat::Certain => self.findings.copies_at_central.add(central_offset),
             _ => self.alike_copies.add(central_offset),
@@ -99,6 +149,8 @@ impl Tally {
     /// Counts a local record. They come in the order of their offsets.
     pub fn count_local(&mut self, entry: &Entry) {
         let offset = entry.record.offset;
+        self.findings.lacks_first |= !self.has_counted && entry.found == Found::No;
+        self.has_counted = true;
         if offset >= self.mark {
             self.has_gap |= entry.found != Found::Certainly;
             if !self.has_gap {
@@ -136,34 +188,33 @@ impl Tally {
         let is_expired = self.is_expired(record);
         let counts = &mut self.findings.counts;
         if record.offset >= self.mark {
-            counts.waiting += 1;
+            return counts.waiting += 1;
         } else if self.has_given_up {
-            counts.not_compared += 1;
+            return counts.not_compared += 1;
         } else if is_expired {
             counts.expired += 1;
+            self.expired_to = record.offset + 1;
         } else if let Some(keys) = &mut self.keys {
-            match keys.handle_absent(record) {
-                true => counts.compacted += 1,
-                false => counts.not_compared += 1,
+            if !keys.handle_absent(record) {
+                return counts.not_compared += 1;
             }
+            counts.compacted += 1;
         } else {
             counts.missing += 1;
-            self.findings.missing_offsets.add(record.offset);
+            self.findings.missing_offsets.cover(record.offset);
         }
+        self.absent.add(record.offset);
     }
 
     /// The findings. A copy that is only alike is a duplicate if nobody else can have written it.
-    pub fn finish(self, was_reread: bool) -> Findings {
+    pub fn finish(mut self) -> Findings {
         let mut findings = self.findings;
         let counts = &mut findings.counts;
-        for offset in self.keys.iter().flat_map(Keys::missing) {
-            counts.compacted -= 1;
-            counts.missing += 1;
-            findings.missing_offsets.add(offset);
-        }
-        if self.compacts_here {
+        counts.once += self.alike.saturating_sub(self.surplus);
+        self.alike = self.alike.min(self.surplus);
+        if self.compacts_here || self.alike == 0 {
             counts.once += self.alike;
-        } else if counts.others > 0 || self.has_unknown_past || was_reread {
+        } else if counts.others > 0 || self.has_unknown_past {
             counts.once += self.alike;
             counts.unsure += self.alike;
         } else {

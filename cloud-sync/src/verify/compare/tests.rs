@@ -75,10 +75,13 @@ fn run(local: &[Digest], central: &[Digest], change: impl Fn(&mut Scope)) -> (Fi
         ..Scope::default()
     };
     change(&mut scope);
-    let (mut comparison, mut local, mut read) = (Comparison::new(scope), local.iter(), 0);
+    let mut comparison = Comparison::new(scope);
+    let mut unread = local.iter();
+    let mut read = 0;
     loop {
         match comparison.poll_need() {
-            Need::Local => comparison.handle_local(local.next().copied()),
+            Need::Local => comparison.handle_local(unread.next().copied()),
+            Need::Rewind(to) => unread = local[local.partition_point(|it| it.offset < to)..].iter(),
             Need::Central(offset) => {
                 let record = central.get(offset as usize);
                 read += usize::from(record.is_some());
@@ -320,4 +323,58 @@ fn random_losses_and_repeated_batches_are_counted_exactly() {
             "seed {seed}"
         );
     }
+}
+
+#[test]
+fn records_that_were_sent_again_count_once_wherever_they_lie() {
+    for seed in 0..300 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let local = log(VALUES[seed as usize % 3]);
+        let from = random.usize(..150) * random.usize(..2);
+        let lost = from..random.usize(from + 1..190);
+        // Live forwarding has gone on meanwhile, and goes on beside the records that come again.
+        let live = random.usize(lost.end..=200);
+        let mut central = [&local[..from], &local[lost.end..live]].concat();
+        let mut rest = local[live..].iter();
+        for record in &local[lost.clone()] {
+            central.push(*record);
+            central.extend(rest.by_ref().take(random.usize(..2)));
+        }
+        central.extend(rest);
+        let are_letters = random.bool();
+        for (kind, central) in [sourced(&central), restamped(&central), central]
+            .iter()
+            .enumerate()
+        {
+            let (findings, _) = run(&local, central, |scope| {
+                for offset in lost.clone().filter(|_| are_letters) {
+                    scope.letters.add(offset as i64);
+                }
+            });
+            let case = format!("seed {seed}, kind {kind}, {lost:?}, {live}: {findings:?}");
+            assert_eq!(verdict(&findings), (200, 0, 0), "{case}");
+            assert_eq!(findings.missing_offsets.ranges(), [], "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_record_that_was_sent_again_stands_in_for_no_other() {
+    for local in VALUES.map(log) {
+        let central = [&local[..10], &local[20..], &local[10..15], &local[14..15]].concat();
+        for central in [sourced(&central), central] {
+            let findings = compare(&local, &central);
+            assert_eq!(verdict(&findings), (194, 5, 1));
+            assert_eq!(findings.missing_offsets.ranges(), [(15, 19)]);
+        }
+    }
+}
+
+#[test]
+fn an_equal_record_from_an_earlier_folder_is_told_apart_by_its_id() {
+    let local = changed(&log(1), |it| it.id = 1);
+    let earlier = changed(&local[..10], |it| it.id = 2);
+    let central = sourced(&[&earlier[..], &local[5..]].concat());
+    assert_eq!(verdict(&compare(&local, &central)), (195, 5, 0));
+    assert_eq!(run(&local, &central, |it| it.mark = 0).0.adoptable.0, 0);
 }
