@@ -35,6 +35,7 @@ mod mapping;
 mod packing;
 mod producer;
 mod remote_topic;
+mod resend;
 mod seat;
 mod status;
 mod status_topic;
@@ -46,7 +47,7 @@ use door::background;
 use edge_site::{CENTRAL, Cursor, Site};
 use smol::channel::{Sender, bounded};
 pub use uplink::{FileProblem, dead_letter::letter_at};
-use uplink::{Report, clock::ServerClock};
+use uplink::{Report, clock::ServerClock, resend::Resender};
 
 pub use crate::{
     check::{CheckedTopic, check},
@@ -64,7 +65,7 @@ pub use crate::{
     },
     status_topic::{StatusEvent, StatusTopic},
 };
-use crate::{driver::Shared, event::Event};
+use crate::{driver::Shared, event::Event, resend::KafkaResender};
 
 /// Starts forwarding; without bootstrap addresses it does nothing but answer `status`.
 ///
@@ -134,6 +135,12 @@ impl CloudSync {
             self.shared.dialer.clone(),
             self.shared.clock.clone(),
         )
+    }
+
+    /// Sends records again on this uplink's link. It connects when it has to.
+    #[doc(hidden)]
+    pub fn resender(&self, config: &CentralConfig, site: &Site) -> Box<dyn Resender> {
+        Box::new(KafkaResender::new(config, site, self.shared.clone()))
     }
 
     /// Tries a parked topic again at once; false when no forwarded topic has that local name.

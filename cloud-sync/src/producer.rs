@@ -288,6 +288,21 @@ pub(crate) async fn append(
     Ok(stamp_ms.filter(|ms| DATES_MS.contains(ms)))
 }
 
+/// Sends one batch without a producer id, and returns the answer whatever its code is.
+pub(crate) async fn offer(
+    leader: &mut Connection,
+    topic: &str,
+    partition: u32,
+    batch: RecordBatch,
+) -> Result<PartAnswer, ConnectError> {
+    let version = leader.version::<WireProduce>(VERSION_MAX)?;
+    let data = data(partition as i32, batch, None, 0);
+    let request = message([(topic.into(), data)], leader.acks_timeout_ms());
+    let response = leader.call(version, &request).await?;
+    leader.throttled(response.throttle_time_ms);
+    Ok(in_order(response, &[(topic.into(), partition)]).remove(0))
+}
+
 /// One Produce message; the codec patches offsets and producer fields in its copy.
 fn encode(parts: Vec<Part>, timeout_ms: i32) -> WireProduce {
     let parts = parts.into_iter().map(|part| {

@@ -1,0 +1,167 @@
+//! Decides how many records go into the next batch, and what central's answer means for them. Pure.
+
+use edge_site::Compression;
+use uplink::{
+    Label,
+    pace::Pace,
+    resend::{Outcome, Stored},
+};
+
+use crate::{
+    config::CentralConfig,
+    forwarder::{
+        outcome::{self, Outcome as Meaning, classify, for_now},
+        types::{Ms, PartAnswer},
+    },
+};
+
+/// The size and the codec of batches, as the link and central have taken them so far.
+pub(super) struct Batching {
+    pub codec: Compression,
+    pace: Pace,
+    bytes_max: usize,
+    /// It is lowered by a refusal, and doubles with each batch that is taken.
+    records_max: usize,
+}
+
+impl Batching {
+    pub fn new(config: &CentralConfig) -> Self {
+        let in_a_second = Some(config.bytes_per_s_max).filter(|rate| *rate > 0);
+        Self {
+            codec: config.compression,
+            pace: Pace::new(),
+            bytes_max: in_a_second
+                .unwrap_or(u64::MAX)
+                .min(config.request_bytes_max) as usize,
+            records_max: usize::MAX,
+        }
+    }
+
+    /// The number of the first records that make the next batch, and their bytes.
+    pub fn next(&self, records: &[Stored]) -> (usize, usize) {
+        let bytes_max = self.pace.request_bytes_max().min(self.bytes_max);
+        let mut bytes = 0;
+        for (count, stored) in records.iter().enumerate() {
+            let more = bytes + stored.record.bytes();
+            if count > 0 && (count >= self.records_max || more > bytes_max) {
+                return (count, bytes);
+            }
+            bytes = more;
+        }
+        (records.len(), bytes)
+    }
+
+    /// Takes the time until the answer for so many bytes; none if the connection ended first.
+    pub fn handle_way(&mut self, bytes: usize, way_ms: Option<Ms>) {
+        match way_ms {
+            Some(way_ms) => self.pace.learn(bytes, way_ms, 2 * self.bytes_max),
+            None => self.pace.restart(),
+        }
+    }
+
+    /// The outcomes of the first records of a batch of `count`. If there are none, central has
+    /// stored nothing, and the next batch is smaller or has another codec. An error blames no
+    /// record.
+    pub fn handle_answer(
+        &mut self,
+        answer: &PartAnswer,
+        count: usize,
+        (topic, partition): (&str, u32),
+        label: &Label,
+    ) -> Result<Vec<Outcome>, String> {
+        let mut outcomes = Vec::new();
+        match classify(answer, topic, label) {
+            Meaning::Appended => {
+                self.records_max = self.records_max.saturating_mul(2);
+                outcomes.resize(count, Outcome::Delivered);
+            }
+            Meaning::Rejected(named) if named.iter().any(|it| (it.0 as usize) < count) => {
+                let reason = |index| named.iter().find(|it| it.0 as usize == index);
+                let leading = (0..count).map_while(reason);
+                outcomes.extend(leading.map(|it| Outcome::Refused(it.1.clone())));
+                if let Some(first @ 1..) = named.iter().map(|it| it.0 as usize).min() {
+                    self.records_max = first;
+                }
+            }
+            Meaning::Rejected(_) | Meaning::TooLarge if count > 1 => self.records_max = count / 2,
+            Meaning::Rejected(_) | Meaning::TooLarge => {
+                let code = outcome::name(answer.error_code);
+                let said = answer
+                    .error_message
+                    .as_ref()
+                    .map(|it| format!("{code}: {it}"));
+                outcomes.push(Outcome::Refused(said.unwrap_or(code)));
+            }
+            Meaning::CodecRefused(why) => {
+                self.codec = match self.codec {
+                    Compression::None => return Err(why),
+                    Compression::Gzip => Compression::None,
+                    _ => Compression::Gzip,
+                }
+            }
+            Meaning::Park(why) => return Err(why),
+            _ => return Err(for_now(answer.error_code, topic, partition, None)),
+        }
+        Ok(outcomes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::forwarder::outcome::*;
+    use uplink::resend::Outcome;
+
+    /// The outcomes of 20 records at a server that answers a range of them so.
+    fn outcomes(server: impl Fn(&[u32], Compression) -> (i16, Vec<i32>)) -> Result<String, String> {
+        let mut batching = Batching::new(&CentralConfig::default());
+        let mut all = String::new();
+        while all.len() < 20 {
+            let batch = Vec::from_iter((all.len() as u32..20).take(batching.records_max));
+            let (error_code, named) = server(&batch, batching.codec);
+            let answer = PartAnswer {
+                error_code,
+                record_errors: named.into_iter().map(|index| (index, None)).collect(),
+                ..PartAnswer::default()
+            };
+            let some = batching.handle_answer(&answer, batch.len(), ("t", 0), &Label::central())?;
+            all.extend(
+                some.iter()
+                    .map(|it| if *it == Outcome::Delivered { '.' } else { 'x' }),
+            );
+        }
+        Ok(all)
+    }
+
+    #[test]
+    fn only_the_records_at_fault_are_refused_whether_central_names_them_or_not() {
+        for (code, names) in [
+            (INVALID_RECORD, 20),
+            (INVALID_RECORD, 0),
+            (MESSAGE_TOO_LARGE, 0),
+        ] {
+            let all = outcomes(|batch, _| {
+                let bad = (0..).zip(batch).filter(|it| [0, 7, 8, 19].contains(it.1));
+                let code = if bad.clone().count() > 0 { code } else { NONE };
+                (code, bad.map(|it| it.0).take(names).collect())
+            });
+            assert_eq!(all.unwrap(), "x......xx..........x");
+        }
+    }
+
+    #[test]
+    fn a_codec_a_right_or_a_busy_broker_is_no_fault_of_a_record() {
+        let plain = outcomes(|_, codec| match codec {
+            Compression::None => (NONE, vec![]),
+            _ => (UNSUPPORTED_COMPRESSION_TYPE, vec![]),
+        });
+        assert_eq!(plain.unwrap(), ".".repeat(20));
+        for code in [
+            TOPIC_AUTHORIZATION_FAILED,
+            REQUEST_TIMED_OUT,
+            UNSUPPORTED_COMPRESSION_TYPE,
+        ] {
+            assert!(outcomes(|_, _| (code, vec![])).is_err());
+        }
+    }
+}
