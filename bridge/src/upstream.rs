@@ -35,6 +35,8 @@ pub use self::config::{
 };
 pub use self::dial::check_files;
 use self::driver::Shared;
+#[doc(hidden)]
+pub use self::fleet::follow_sites;
 pub use self::fleet::{StatusMessage, follow_status};
 use crate::Bridge;
 

@@ -12,7 +12,7 @@ mod table;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bridge::upstream::{StatusMessage, follow_status};
+use bridge::upstream::{StatusMessage, follow_sites};
 use cloud_sync::{StatusEvent, StatusTopic, TopicFailure};
 use door::{background, lock, wall_ms};
 use host::failure::{Exit, Failure};
@@ -27,9 +27,14 @@ use crate::uplinks::{Target, UplinkConfig};
 /// The wait before a reader connects again.
 const RETRY: Duration = Duration::from_secs(3);
 
+const NO_RETAINED: &str = "The broker has sent no retained report, so silent gateways may be \
+    missing. AWS IoT Core and RabbitMQ send none for a wildcard: name the sites, as in --expect \
+    north,south. A gateway reports only if its uplink has a status_topic.";
+
 /// Follows the status records at the server of an uplink, until it is dropped.
 pub struct Reader {
     view: Arc<Mutex<View>>,
+    expected: Vec<String>,
     _task: Task<()>,
 }
 
@@ -37,6 +42,8 @@ pub struct Reader {
 struct View {
     table: Table,
     progress: Progress,
+    /// An MQTT broker has sent no retained record.
+    lacks_retained: bool,
 }
 
 /// How far a reader has come.
@@ -57,18 +64,23 @@ impl Default for Progress {
 }
 
 impl Reader {
-    /// Begins to read.
-    pub fn start(uplink: UplinkConfig) -> Reader {
+    /// Begins to read. The `expected` gateways or sites are listed even without a record.
+    pub fn start(uplink: UplinkConfig, expected: Vec<String>) -> Reader {
         let view = Arc::<Mutex<View>>::default();
         let own = view.clone();
+        let names = expected.clone();
         let _task = background::spawn(async move {
             loop {
-                let failure = follow(&uplink, &own).await;
+                let failure = follow(&uplink, &names, &own).await;
                 lock(&own).progress = Progress::Failed(failure);
                 Timer::after(RETRY).await;
             }
         });
-        Reader { view, _task }
+        Reader {
+            view,
+            expected,
+            _task,
+        }
     }
 
     /// How far it has come.
@@ -78,7 +90,12 @@ impl Reader {
 
     /// The gateways as far as they are known, worst first.
     pub fn rows(&self) -> Vec<Row> {
-        lock(&self.view).table.rows(wall_ms())
+        lock(&self.view).table.rows(&self.expected, wall_ms())
+    }
+
+    /// The reason why the list may be incomplete, and the remedy.
+    pub fn warning(&self) -> Option<&'static str> {
+        (self.expected.is_empty() && lock(&self.view).lacks_retained).then_some(NO_RETAINED)
     }
 }
 
@@ -105,36 +122,41 @@ impl Pass<'_> {
     }
 }
 
-async fn follow(uplink: &UplinkConfig, view: &Mutex<View>) -> Failure {
+async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> Failure {
     let fresh = Some(Table::default());
     let mut pass = Pass { view, fresh };
-    match &uplink.target {
-        Target::Kafka(config) => {
-            let tell = |event: StatusEvent<'_>| match event {
-                StatusEvent::Record(it) => {
-                    pass.take_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
-                }
-                StatusEvent::Behind(count) => pass.take_progress(count),
-                _ => {}
-            };
-            failure_of(StatusTopic::new(config, uplink.name()).follow(tell).await)
-        }
-        Target::Mqtt(config) => {
-            let tell = |message: StatusMessage<'_>| match message {
-                StatusMessage::Record(topic, payload) => {
-                    // One that comes after the retained ones is new, whatever its clock says.
-                    let stamp_ms = pass.fresh.is_none().then(wall_ms);
-                    pass.take_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
-                }
-                _ => pass.take_progress(0),
-            };
-            let (error, label) = (
-                follow_status(config, uplink.name(), tell).await,
-                uplink.label(),
-            );
-            Failure::new(Exit::UNAVAILABLE, error.describe(&label)).fix(error.hint_for(&label))
-        }
+    if let Some(config) = uplink.kafka() {
+        let tell = |event: StatusEvent<'_>| match event {
+            StatusEvent::Record(it) => {
+                pass.take_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
+            }
+            StatusEvent::Behind(count) => pass.take_progress(count),
+            _ => {}
+        };
+        return failure_of(StatusTopic::new(config, uplink.name()).follow(tell).await);
     }
+    let Target::Mqtt(config) = &uplink.target else {
+        return Failure::refused(format!("uplink {} carries no reports", uplink.name()))
+            .fix("name an uplink to Kafka or to an MQTT broker");
+    };
+    let mut has_retained = false;
+    let mut is_retained = false;
+    let tell = |message: StatusMessage<'_>| match message {
+        StatusMessage::Retained => is_retained = true,
+        StatusMessage::Record(topic, payload) => {
+            has_retained |= is_retained;
+            // One that was not retained is new, whatever its clock says.
+            let stamp_ms = (!std::mem::take(&mut is_retained)).then(wall_ms);
+            pass.take_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
+        }
+        _ => {
+            lock(view).lacks_retained = !has_retained;
+            pass.take_progress(0);
+        }
+    };
+    let error = follow_sites(config, uplink.name(), sites, tell).await;
+    let label = uplink.label();
+    Failure::new(Exit::UNAVAILABLE, error.describe(&label)).fix(error.hint_for(&label))
 }
 
 /// Removes the record of a gateway that is out of service.

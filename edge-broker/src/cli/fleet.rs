@@ -12,18 +12,19 @@ login, give it a file with the [central] section by --config.
 
 States, worst first:
   not-storing   the gateway refuses messages
-  silent        it has missed three reports
+  silent        it has missed three reports, or is named by --expect and has none
   clone         two gateways report under one name
   degraded      it has an alarm; see edge-broker status there
   ok            all is well
 
-The exit code is 1 unless all gateways are ok, and 69 if central cannot be read.
+The exit code is 1 if a gateway is not ok or none is found, and 69 if central cannot be read.
 
 Examples:
   edge-broker fleet --central kafka.example.com:9092
   edge-broker fleet --config central.toml --watch
   edge-broker fleet --config central.toml --listen localhost:9884   # a page, and /metrics
-  edge-broker fleet --uplink mqtts://hub.example.com                # reads edge-status/+";
+  edge-broker fleet --uplink mqtts://hub.example.com                # reads edge-status/+
+  edge-broker fleet --config aws.toml --expect north,south";
 
 /// Flags of `fleet`.
 #[derive(Debug, Clone, Args)]
@@ -38,6 +39,10 @@ pub struct FleetArgs {
     /// An MQTT broker, as for serve
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub uplink: Vec<String>,
+    /// Sites or gateways that must be listed. AWS IoT Core and RabbitMQ need these names
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = name)]
+    #[arg(conflicts_with = "forget")]
+    pub expect: Vec<String>,
     /// Keep the list current until Ctrl-C
     #[arg(long, conflicts_with_all = ["listen", "forget"])]
     pub watch: bool,
@@ -47,4 +52,14 @@ pub struct FleetArgs {
     /// Remove a gateway that is out of service from the list
     #[arg(long, value_name = "GATEWAY")]
     pub forget: Option<String>,
+}
+
+/// A name becomes part of an MQTT topic.
+fn name(text: &str) -> Result<String, String> {
+    let name = text.trim();
+    let is_forbidden = |it: char| it.is_control() || matches!(it, '+' | '#');
+    match (1..=255).contains(&name.len()) && !name.contains(is_forbidden) {
+        true => Ok(name.to_owned()),
+        false => Err("write each site.name in full, with commas between them".to_owned()),
+    }
 }

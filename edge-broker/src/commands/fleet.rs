@@ -11,7 +11,7 @@ use host::table::{Table, cell, counted};
 use host::units::{show_age, show_bytes, show_count};
 
 use super::progress::Progress as Display;
-use super::{print, watch};
+use super::{print, tell, watch};
 use crate::cli::ServeArgs;
 use crate::cli::fleet::FleetArgs;
 use crate::config::Config;
@@ -27,7 +27,7 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
         ..args.common.flags()
     })?;
     let uplink = choose(&config, args)?;
-    let reader = Reader::start(uplink.clone());
+    let reader = Reader::start(uplink.clone(), args.expect.clone());
     if let Some(address) = &args.listen {
         return listen(reader, address, &config);
     }
@@ -40,11 +40,14 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
             "fleet",
             args.common.json,
             || current(&reader),
-            |rows| listed(rows),
+            |rows| listed(rows, &reader),
         );
     }
-    args.common.answer(&rows, |rows| listed(rows))?;
-    let is_well = rows.iter().all(|row| row.state == State::Ok);
+    args.common.answer(&rows, |rows| listed(rows, &reader))?;
+    if let Some(warning) = reader.warning().filter(|_| args.common.json) {
+        tell(&format!("warning: {warning}\n"));
+    }
+    let is_well = !rows.is_empty() && rows.iter().all(|row| row.state == State::Ok);
     Ok(ExitCode::from(if is_well { 0 } else { Exit::DEGRADED }))
 }
 
@@ -76,12 +79,7 @@ fn first_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
         std::thread::sleep(POLL);
     }
     display.clear();
-    current(reader).map_err(|mut failure| {
-        for fix in &mut failure.fixes {
-            *fix = admin::check::for_one_try(fix).to_owned();
-        }
-        failure
-    })
+    current(reader)
 }
 
 fn current(reader: &Reader) -> Result<Vec<Row>, Failure> {
@@ -121,7 +119,7 @@ fn forget(
     })
 }
 
-fn listed(rows: &[Row]) -> String {
+fn listed(rows: &[Row], reader: &Reader) -> String {
     let oldest = |row: &Row| match row.record.oldest_s {
         0 => "-".to_owned(),
         seconds => show_age(seconds.saturating_mul(1000)),
@@ -129,7 +127,7 @@ fn listed(rows: &[Row]) -> String {
     let table = Table::of(rows)
         .left("GATEWAY", |row| cell(&row.record.name))
         .left("STATE", |row| row.state)
-        .right("SEEN", |row| format!("{} ago", show_age(row.age_ms)))
+        .right("SEEN", Row::seen)
         .right("WAITING", |row| show_count(row.record.waiting))
         .right("OLDEST", oldest)
         .right("LOST", |row| show_count(row.record.lost))
@@ -137,8 +135,14 @@ fn listed(rows: &[Row]) -> String {
         .right("MONTH", |row| show_bytes(row.record.month_bytes))
         .left("VERSION", |row| cell(&row.record.version))
         .left("ALARMS", |row| door::escape(&row.remarks()).into_owned());
+    let mut summary = Row::summary(rows);
+    summary.extend(
+        reader
+            .warning()
+            .map(|it| format!("\n{}", it.replace(". ", ".\n"))),
+    );
     match rows.is_empty() {
-        true => format!("{}\n", Row::summary(rows)),
-        false => format!("{}\n\n{table}", Row::summary(rows)),
+        true => format!("{summary}\n"),
+        false => format!("{summary}\n\n{table}"),
     }
 }

@@ -60,7 +60,8 @@ fn add(page: &mut Page<'_>, rows: &[Row]) {
         alarms,
     );
     for (name, help, value) in GAUGES {
-        let values = rows.iter().map(|row| (gateway(row), value(row) as f64));
+        let reported = rows.iter().filter(|row| row.has_reported);
+        let values = reported.map(|row| (gateway(row), value(row) as f64));
         page.table(name, help, values);
     }
 }

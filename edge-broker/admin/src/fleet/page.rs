@@ -13,9 +13,7 @@ type Column = (&'static str, &'static str, fn(&Row) -> String);
 
 const COLUMNS: [Column; 8] = [
     ("Alarms", "text", Row::remarks),
-    ("Seen", "number", |row| {
-        format!("{} ago", show_age(row.age_ms))
-    }),
+    ("Seen", "number", Row::seen),
     ("Waiting", "number wide", |row| {
         show_count(row.record.waiting)
     }),
@@ -33,8 +31,9 @@ const COLUMNS: [Column; 8] = [
     ("Version", "wide", |row| row.record.version.clone()),
 ];
 
-pub(super) fn page(rows: &[Row], progress: &Progress) -> String {
-    let (tone, word, sentence) = verdict(rows, progress);
+pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> String {
+    let (tone, word, mut sentence) = verdict(rows, progress);
+    sentence.extend(warning.map(|warning| format!(" {warning}")));
     let stale = if matches!(progress, Progress::Current) {
         ""
     } else {

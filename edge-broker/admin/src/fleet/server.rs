@@ -57,7 +57,7 @@ async fn answer(
     match (path, &progress) {
         ("/", _) => Ok(found(
             "text/html; charset=utf-8",
-            page(&reader.rows(), &progress),
+            page(&reader.rows(), &progress, reader.warning()),
         )),
         ("/style.css" | "/icon.svg", _) => dashboard::file(path, headers).await.ok_or_else(missing),
         // Old records would make every gateway look silent.

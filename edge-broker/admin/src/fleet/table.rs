@@ -1,6 +1,6 @@
 //! The newest record of each gateway, and what it says about that gateway now. Pure.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use serde::Serialize;
 
@@ -23,7 +23,7 @@ const RECORD_BYTES_MAX: usize = 4096;
 pub enum State {
     /// It does not store messages.
     NotStoring,
-    /// It has missed three records.
+    /// It has missed three records, or is expected and has none.
     Silent,
     /// Two gateways report under its name.
     Clone,
@@ -50,6 +50,8 @@ pub struct Row {
     pub age_ms: u64,
     /// Whether two gateways report under its name, whatever its state is.
     pub is_clone: bool,
+    /// False for an expected gateway without a record, of which only the name is known.
+    pub has_reported: bool,
     /// That record.
     #[serde(flatten)]
     pub record: StatusRecord,
@@ -94,8 +96,16 @@ impl Table {
         seen.record = record;
     }
 
-    pub fn rows(&self, now_ms: i64) -> Vec<Row> {
+    pub fn rows(&self, expected: &[String], now_ms: i64) -> Vec<Row> {
         let mut rows: Vec<_> = self.0.values().map(|seen| seen.row(now_ms)).collect();
+        let mut known = HashSet::new();
+        for name in self.0.values().map(|seen| &*seen.record.name) {
+            known.insert(name);
+            known.insert(name.split_once('/').map_or(name, |(site, _)| site));
+        }
+        for name in expected.iter().filter(|name| known.insert(name.as_str())) {
+            rows.push(Row::missing(name));
+        }
         rows.sort_by(|a, b| (a.state, &a.record.name).cmp(&(b.state, &b.record.name)));
         rows
     }
@@ -119,12 +129,35 @@ impl Seen {
             state,
             age_ms: age_ms.max(0) as u64,
             is_clone,
+            has_reported: true,
             record: self.record.clone(),
         }
     }
 }
 
 impl Row {
+    fn missing(name: &str) -> Row {
+        Row {
+            state: State::Silent,
+            age_ms: 0,
+            is_clone: false,
+            has_reported: false,
+            record: StatusRecord {
+                name: name.to_owned(),
+                verdict: Degree::Degraded,
+                ..StatusRecord::default()
+            },
+        }
+    }
+
+    /// The age of its newest record, in words.
+    pub fn seen(&self) -> String {
+        match self.has_reported {
+            true => format!("{} ago", host::units::show_age(self.age_ms)),
+            false => "never".to_owned(),
+        }
+    }
+
     /// A few words on the things that need attention.
     pub fn remarks(&self) -> String {
         let StatusRecord {
@@ -154,7 +187,7 @@ impl Row {
             .map(|it| format!("{} {}", it.len(), it[0].state))
             .collect();
         match rows.len() as u64 {
-            0 => "No gateway has reported yet.".to_owned(),
+            0 => "No report of a gateway was found.".to_owned(),
             count => format!(
                 "{}: {}.",
                 host::table::counted(count, "gateway"),
@@ -177,7 +210,7 @@ mod tests {
         }
         table.handle_record("b", Some(b"no JSON"), None);
         let [row] = table
-            .rows((runs.len() as i64 - 1) * 60_000 + later_s * 1000)
+            .rows(&[], (runs.len() as i64 - 1) * 60_000 + later_s * 1000)
             .try_into()
             .unwrap();
         row.state

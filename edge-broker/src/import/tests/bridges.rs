@@ -10,7 +10,7 @@ fn uplinks(made: &str) -> Vec<(String, UpstreamConfig)> {
     let uplinks = accepted(made).uplinks.into_iter();
     let uplinks = uplinks.filter_map(|uplink| match uplink.target {
         Target::Mqtt(keys) => Some((uplink.settings.name, *keys)),
-        Target::Kafka(_) => None,
+        _ => None,
     });
     uplinks.collect()
 }
