@@ -22,6 +22,13 @@ const FOREIGN_SESSION: &str = "the broker has a session for this login, so it se
     client id. The session is left as it is, and the in lines are not tried. A running gateway was \
     disconnected for a moment";
 
+const ONE_CONNECTION: &str = "IoT Hub would close the connection of a running gateway";
+const ONE_SESSION: &str = "Event Grid allows a client one session by default, and that is the \
+    gateway's";
+
+/// Event Grid keeps a session so long, unless its namespace allows more.
+const EVENT_GRID_SESSION_S: u32 = 3600;
+
 /// Tries each address of an uplink as far as that is possible without disturbing a gateway.
 pub async fn check(config: &UpstreamConfig, uplink_name: &str, site_name: &str) -> Check {
     let settings = Settings::new(config.clone(), uplink_name, site_name);
@@ -33,7 +40,8 @@ pub async fn check(config: &UpstreamConfig, uplink_name: &str, site_name: &str) 
             check: &mut check,
         };
         let version = match config.profile {
-            Profile::AzureIotHub => checker.check_without_login().await,
+            Profile::AzureIotHub => checker.check_without_login(ONE_CONNECTION).await,
+            Profile::AzureEventGrid => checker.check_without_login(ONE_SESSION).await,
             _ => checker.check_with_login().await,
         };
         let guarantee = version.map(|version| guarantee(&settings, version));
@@ -71,17 +79,45 @@ impl Checker<'_> {
         (self.check).push_dial(&self.endpoint.dialer, server, login.as_deref(), error);
     }
 
-    /// IoT Hub takes no other client id than that of the device, and one connection of it.
-    async fn check_without_login(&mut self) -> Option<Version> {
+    /// For a service at which no second client can use the login of the gateway.
+    async fn check_without_login(&mut self, why: &str) -> Option<Version> {
         let dialed = self.endpoint.dial(self.settings).await;
         self.push_dial(dialed.as_ref().err());
         dialed.ok()?;
-        let why = "not tried, because IoT Hub would close the connection of a running gateway";
+        let why = format!("not tried, because {why}");
         self.check.steps.pop();
         self.check
             .push(Step::warning("login", why).fix("start the gateway, and see edge-broker status"));
-        self.push_limits(Version::V4, &ServerProperties::default());
-        Some(Version::V4)
+        let version = self.settings.dialects().first()?.version();
+        self.push_limits(version, &ServerProperties::default());
+        if self.settings.config.profile == Profile::AzureEventGrid {
+            self.push_expiry("by default, Event Grid", EVENT_GRID_SESSION_S);
+        }
+        Some(version)
+    }
+
+    /// Whether the broker has to keep messages while the link is down.
+    fn needs_session(&self) -> bool {
+        !self.settings.mapping.ins.is_empty() && !self.settings.config.clean_session
+    }
+
+    /// Warns if the session is kept for less time than the uplink asks for.
+    fn push_expiry(&mut self, broker: &str, granted_s: u32) {
+        let asked_s = self.settings.limits.session_expiry_s;
+        if !self.needs_session() || granted_s >= asked_s {
+            return;
+        }
+        let key = self.settings.label.key("session_expiry_s");
+        let detail = format!(
+            "{broker} keeps it for {granted_s} s instead of {asked_s} s, so a longer outage loses \
+             the messages of the in lines"
+        );
+        let accepted = match granted_s {
+            0 => format!("{} = true", self.settings.label.key("clean_session")),
+            _ => format!("{key} = {granted_s}"),
+        };
+        let fix = format!("raise the limit at the broker, or accept it with {accepted}");
+        self.check.push(Step::warning("session", detail).fix(fix));
     }
 
     async fn check_with_login(&mut self) -> Option<Version> {
@@ -103,11 +139,16 @@ impl Checker<'_> {
         let spoken = format!("{}, tried with the client id {id}", dialect.name());
         self.check.push(Step::ok("protocol", spoken));
         self.push_limits(dialect.version(), &connack.properties);
+        if let Some(granted_s) = connack.properties.session_expiry_s {
+            self.push_expiry("the broker", granted_s);
+        }
         if connack.session_present {
             self.check.push(Step::warning("session", FOREIGN_SESSION));
         } else {
             for subscription in self.settings.mapping.subscriptions() {
-                let step = self.subscribe(&mut probe, &subscription).await;
+                let step = self
+                    .subscribe(&mut probe, &subscription, &connack.properties)
+                    .await;
                 self.check.push(step);
             }
         }
@@ -135,14 +176,19 @@ impl Checker<'_> {
     /// Some brokers take the user name for the client id, and a clean start would then discard the
     /// messages that wait for the gateway. So it first asks whether a session exists.
     async fn log_in(&self) -> Result<(Probe, ServerConnAck), ConnectError> {
-        if !self.settings.mapping.ins.is_empty() && !self.settings.config.clean_session {
+        let mut granted_s = None;
+        if self.needs_session() {
             let (probe, connack) = self.connect(false).await?;
             if connack.session_present {
                 return Ok((probe, connack));
             }
+            granted_s = connack.properties.session_expiry_s;
             probe.disconnect().await;
         }
-        self.connect(true).await
+        let (probe, mut connack) = self.connect(true).await?;
+        // Only the first connection has asked for the expiry that the gateway asks for.
+        connack.properties.session_expiry_s = granted_s;
+        Ok((probe, connack))
     }
 
     async fn connect(&self, is_clean: bool) -> Result<(Probe, ServerConnAck), ConnectError> {
@@ -181,7 +227,12 @@ impl Checker<'_> {
         self.check.push(Step::ok("limits", words.join(", ")));
     }
 
-    async fn subscribe(&self, probe: &mut Probe, subscription: &Subscription) -> Step {
+    async fn subscribe(
+        &self,
+        probe: &mut Probe,
+        subscription: &Subscription,
+        broker: &ServerProperties,
+    ) -> Step {
         let name = format!("in[{}]", subscription.line);
         let filter = String::from_utf8_lossy(&subscription.filter);
         if subscription.echoes && probe.dialect == Dialect::V311 {
@@ -189,6 +240,15 @@ impl Checker<'_> {
             return Step::failed(name, format!("{filter} {why}"))
                 .fix("give the in and out lines different topics at the broker, by remote_prefix");
         }
+        if subscription.is_shared() && broker.refuses_shared {
+            let why = "stays off: the broker has no shared subscriptions";
+            return Step::failed(name, format!("{filter} {why}")).fix("leave out $share/GROUP/");
+        }
+        let is_aws = self.settings.config.profile == Profile::AwsIot;
+        let remark = match subscription.is_shared() || is_aws && filter.contains(['+', '#']) {
+            true => ", without the messages that are retained already",
+            false => "",
+        };
         probe.subscribe(subscription, RetainHandling::Never).await;
         match probe.answer().await.map(granted) {
             Err(error) => Step::of_error(name, &error, &self.settings.label),
@@ -200,7 +260,7 @@ impl Checker<'_> {
                 let why = "is granted at QoS 0 only, so its messages may be lost";
                 Step::warning(name, format!("{filter} {why}"))
             }
-            Ok(Reason(qos)) => Step::ok(name, format!("{filter} is granted at QoS {qos}")),
+            Ok(Reason(qos)) => Step::ok(name, format!("{filter} is granted at QoS {qos}{remark}")),
         }
     }
 }
