@@ -12,7 +12,7 @@ x-confined: &confined
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   # Docker keeps all output by default, which would fill a card.
-  logging: { driver: local }
+  logging: { driver: json-file, options: { max-size: 10m } }
 
 services:
   edge-broker:
