@@ -58,7 +58,7 @@ emulator() {
   case $1-$(uname -m) in
     amd64-x86_64 | aarch64-aarch64) emulator=() ;;
     amd64-*) emulator=(qemu-x86_64) ;;
-    aarch64-*) emulator=(qemu-aarch64) ;;
+    aarch64-*) emulator=(qemu-aarch64 -cpu cortex-a53) ;;
     armv7-*) emulator=(qemu-arm -cpu cortex-a7) ;;
     armv6-*) emulator=(qemu-arm -cpu arm1176) ;;
   esac
