@@ -1,6 +1,12 @@
 //! The profiles for hosted services, against stand-ins with the limits and logins that the
 //! documents of these services state. No test reaches a real service.
 
+mod busy;
+mod checks;
+mod fleet;
+mod lines;
+mod websocket;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
@@ -31,6 +37,7 @@ const AWS_IOT: Service = Service {
     accepts_topic: is_short_and_flat,
     accepts_filter: is_short_and_flat,
     filters_per_packet_max: 8,
+    subscriptions_max: 50,
     packet_bytes_max: 149_504,
     payload_bytes_max: 128 << 10,
     in_flight_max: Some(100),
@@ -70,6 +77,7 @@ const EVENT_GRID: Service = Service {
     accepts_topic: is_short_and_flat,
     accepts_filter: is_short_and_flat,
     has_wills: false,
+    has_one_session: true,
     has_retain: false,
     packet_bytes_max: 512 << 10,
     in_flight_max: Some(100),

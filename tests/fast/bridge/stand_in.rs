@@ -1,9 +1,10 @@
 //! A stand-in for a hosted MQTT service, which keeps what it gets and notes each broken rule.
 //!
-//! It is written against the standard and not with the gateway's codec. It routes nothing, and
-//! keeps no session. A broken rule ends the connection, and fails the test that waits.
+//! It is written against the standard and not with the gateway's codec. It routes nothing, keeps
+//! no session, and sends a retained message only for its exact topic.
+//! A broken rule ends the connection, and fails the test that waits.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::RangeInclusive;
@@ -41,6 +42,22 @@ pub struct Service {
     /// Given the count of messages so far and a packet id, says whether that message gets lost.
     /// Later ones are acknowledged, and the connection ends when the client sends no more.
     pub loses: fn(usize, u16) -> bool,
+    /// Decides about a message, given whether it has the retain flag.
+    pub judges: fn(&Record, bool) -> Verdict,
+    pub subscriptions_max: usize,
+    pub has_shared: bool,
+    /// It refuses a second client id.
+    pub has_one_session: bool,
+    /// The Session Expiry Interval in its CONNACK.
+    pub session_expiry_s: Option<u32>,
+}
+
+/// The fate of a message that breaks no rule.
+pub enum Verdict {
+    Take,
+    /// A PUBACK with this reason code.
+    Refuse(u8),
+    Close,
 }
 
 /// A service with no limits.
@@ -59,6 +76,11 @@ pub const LENIENT: Service = Service {
     messages_per_s_max: f64::INFINITY,
     bytes_per_s_max: f64::INFINITY,
     loses: |_, _| false,
+    judges: |_, _| Verdict::Take,
+    subscriptions_max: usize::MAX,
+    has_shared: true,
+    has_one_session: false,
+    session_expiry_s: None,
 };
 
 /// The contents of a CONNECT, and of the handshake before it.
@@ -81,6 +103,11 @@ pub struct Record {
     pub logins: Vec<Login>,
     /// The topics and payloads that it has accepted.
     pub messages: Vec<(String, Vec<u8>)>,
+    /// When it took each of those, and whether that had the retain flag.
+    pub taken: Vec<(Instant, bool)>,
+    /// When it refused a message, or closed the connection for one.
+    pub refusals: Vec<Instant>,
+    pub retained: BTreeMap<String, Vec<u8>>,
     pub filters: Vec<String>,
     pub most_in_flight: usize,
     pub losses: usize,
@@ -167,6 +194,8 @@ struct Connection {
     lost: Vec<u16>,
     output: Vec<u8>,
     is_ending: bool,
+    is_closed: bool,
+    subscriptions: usize,
 }
 
 /// The error is the rule that was broken.
@@ -188,6 +217,8 @@ impl Connection {
             lost: Vec::new(),
             output: Vec::new(),
             is_ending: false,
+            is_closed: false,
+            subscriptions: 0,
         }
     }
 
@@ -230,7 +261,7 @@ impl Connection {
             };
             pauses = if is_idle { pauses + 1 } else { 0 };
             let mut rest = &input[..];
-            while let Some((first, body, after)) = split_frame(rest) {
+            while let Some((first, body, after)) = split_frame(rest).filter(|_| !self.is_closed) {
                 self.handle(first, body)?;
                 rest = after;
             }
@@ -239,7 +270,11 @@ impl Connection {
                 self.answer();
             }
             let is_sent = stream.write_all(&std::mem::take(&mut self.output)).is_ok();
-            if !is_sent || stream.flush().is_err() || self.is_ending && pauses > 30 {
+            if !is_sent
+                || self.is_closed
+                || stream.flush().is_err()
+                || self.is_ending && pauses > 30
+            {
                 return Ok(());
             }
         }
@@ -261,6 +296,7 @@ impl Connection {
             1 => return self.handle_connect(Fields(body)),
             3 => return self.handle_publish(first, body),
             8 => return self.handle_subscribe(Fields(body)),
+            10 => self.handle_unsubscribe(Fields(body)),
             4 if body.get(2).is_none_or(|reason| *reason < 0x80) => {
                 self.record.lock().unwrap().acks += 1;
             }
@@ -284,12 +320,23 @@ impl Connection {
             && service.keep_alive_s.contains(&login.keep_alive_s)
             && login.will_topic.as_ref().is_none_or(is_will_allowed);
         require(is_valid, || format!("{login:?}"))?;
+        let first = self.record.lock().unwrap().logins.first().cloned();
+        if service.has_one_session && first.is_some_and(|it| it.client_id != login.client_id) {
+            self.is_ending = true;
+            self.output.extend(frame(0x20, &[0, 0x97, 0]));
+            return Ok(());
+        }
         let mut body = vec![0, 0];
         if login.level == 5 {
             let mut properties = vec![0x24, 1, 0x25, u8::from(service.has_retain), 0x27];
             properties.extend(service.packet_bytes_max.to_be_bytes());
             properties.push(0x21);
             properties.extend(service.in_flight_max.unwrap_or(u16::MAX).to_be_bytes());
+            properties.extend([0x2a, u8::from(service.has_shared)]);
+            if let Some(seconds) = service.session_expiry_s {
+                properties.push(0x11);
+                properties.extend(seconds.to_be_bytes());
+            }
             body.extend(with_length(&properties));
         }
         self.output.extend(frame(0x20, &body));
@@ -308,12 +355,33 @@ impl Connection {
             filters.push(fields.string());
             body.push(fields.take(1)[0] & 1);
         }
+        self.subscriptions += filters.len();
         let is_valid = filters.len() <= self.service.filters_per_packet_max
+            && self.subscriptions <= self.service.subscriptions_max
+            && (self.service.has_shared || !filters.iter().any(|it| it.starts_with("$share/")))
             && filters.iter().all(|it| (self.service.accepts_filter)(it));
         require(is_valid, || format!("a SUBSCRIBE with {filters:?}"))?;
         self.output.extend(frame(0x90, &body));
-        self.record.lock().unwrap().filters.extend(filters);
+        let mut record = self.record.lock().unwrap();
+        for (topic, payload) in record.retained.iter().filter(|it| filters.contains(it.0)) {
+            self.output
+                .extend(publish(self.login.level, topic, payload, 0, true, 0));
+        }
+        record.filters.extend(filters);
         Ok(())
+    }
+
+    fn handle_unsubscribe(&mut self, mut fields: Fields) {
+        let mut body = fields.take(2).to_vec();
+        let is_v5 = self.login.level == 5;
+        is_v5.then(|| fields.skip_properties());
+        body.extend(is_v5.then_some(0));
+        while !fields.0.is_empty() {
+            fields.string();
+            self.subscriptions -= 1;
+            body.extend(is_v5.then_some(0));
+        }
+        self.output.extend(frame(0xb0, &body));
     }
 
     fn handle_publish(&mut self, first: u8, body: &[u8]) -> Outcome {
@@ -336,6 +404,9 @@ impl Connection {
             && frame(first, body).len() <= service.packet_bytes_max as usize;
         require(is_valid, || format!("{first:#x}, {bytes} bytes to {topic}"))?;
         self.check_flow(id, bytes)?;
+        if self.refuses(id, retain) {
+            return Ok(());
+        }
         let mut record = self.record.lock().unwrap();
         if (self.service.loses)(record.messages.len() + record.losses, id) {
             record.losses += 1;
@@ -344,9 +415,29 @@ impl Connection {
         } else {
             self.in_flight.push(id);
             record.most_in_flight = record.most_in_flight.max(self.in_flight.len());
+            record.taken.push((Instant::now(), retain));
+            if retain {
+                record.retained.insert(topic.clone(), payload.clone());
+            }
             record.messages.push((topic, payload));
         }
         Ok(())
+    }
+
+    fn refuses(&mut self, id: u16, retain: bool) -> bool {
+        let verdict = (self.service.judges)(&self.record.lock().unwrap(), retain);
+        match verdict {
+            Verdict::Take => return false,
+            Verdict::Close => self.is_closed = true,
+            Verdict::Refuse(code) => {
+                // PUBACKs keep the order of their messages.
+                self.answer();
+                let [high, low] = id.to_be_bytes();
+                self.output.extend(frame(0x40, &[high, low, code]));
+            }
+        }
+        self.record.lock().unwrap().refusals.push(Instant::now());
+        true
     }
 
     /// Rates are taken over the whole connection, with a second to spare: a slow machine that
