@@ -1,11 +1,11 @@
 //! Files of another user in the data folder, as one run by hand with sudo leaves them: the start is
-//! refused with the command that helps, and nothing is lost by it.
+//! refused with the command that helps, and nothing is lost by it. And secrets of root.
 
 use std::fs;
 use std::path::Path;
 
 use crate::lost_nothing;
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, program_under};
 use test_support::mqtt::Hello;
 use test_support::{assert_contains_all, proved, scratch, tools};
 
@@ -66,4 +66,42 @@ fn files_of_another_user_refuse_the_start_and_cost_nothing() {
     proved!(
         "files of another user: the start is refused with the chown that helps, 0 lost after it"
     );
+}
+
+#[test]
+fn a_secret_is_taken_as_kubernetes_mounts_it() {
+    assert!(tools::may_mount(), "needs root; start it through tests/run");
+    let dir = scratch();
+    let config = "[[uplink]]\nname = 'up'\nmqtt = 'mqtt://localhost'\nuser = 'north'\n";
+    let secret = dir.path().join("secret");
+    fs::write(&secret, "hunter").unwrap();
+    fs::write(
+        dir.path().join("gw.toml"),
+        format!("{config}password_file = {secret:?}"),
+    )
+    .unwrap();
+    for (owner, mode, mount, remedy) in [
+        ("0:2000", 440, "rw", None),
+        ("0:2000", 640, "ro", None),
+        ("1000:2000", 640, "ro", None),
+        ("0:2000", 644, "ro", Some("defaultMode: 0440")),
+        ("0:2001", 440, "ro", Some("fsGroup")),
+        ("0:2000", 660, "rw", Some("chmod 600")),
+        ("1000:2000", 640, "rw", Some("chmod 600")),
+    ] {
+        let script = format!(
+            "chown {owner} secret && chmod {mode} secret && mount -o bind,{mount} secret secret && \
+             exec setpriv --groups 2000 \"$@\" 2>&1"
+        );
+        let mut check =
+            program_under(&["unshare", "-m", "sh", "-c", &script, "sh"].map(String::from));
+        check.args(["check-config", "--config", "gw.toml"]);
+        let out = check.current_dir(dir.path()).output().unwrap();
+        let said = String::from_utf8_lossy(&out.stdout);
+        let is_taken = out.status.success() && !said.contains("others may read");
+        assert!(
+            remedy.map_or(is_taken, |it| said.contains(it)),
+            "{script}: {out:?}"
+        );
+    }
 }
