@@ -11,7 +11,10 @@ pub use files::{check_files, check_files_of};
 
 use std::{
     io,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -30,7 +33,7 @@ use smol::{
 };
 use uplink::{
     Dialed, Label, Meter, Stream, Traffic, plain_words,
-    timeout::{ANSWER_TIMEOUT, stalled},
+    timeout::{ANSWER_TIMEOUT, stalled, transit_ms},
 };
 
 use crate::{
@@ -54,6 +57,8 @@ pub(crate) struct Dialer {
     login: Arc<sasl::Login>,
     idle_max: Option<Duration>,
     acks_timeout: Duration,
+    /// The single Produce requests that have timed out since the start.
+    timeouts: Arc<AtomicU32>,
 }
 
 // `CloudSync` and `Seat` promise these traits. All that a dialer changes is its kept token, TLS
@@ -119,6 +124,7 @@ impl Dialer {
             login: Arc::new(sasl::Login::new(config)),
             idle_max: (config.idle_s_max > 0).then(|| Duration::from_secs(config.idle_s_max)),
             acks_timeout: Duration::from_secs(config.acks_timeout_s),
+            timeouts: Arc::default(),
         }
     }
 
@@ -246,13 +252,16 @@ impl Connection {
 
     /// Sends a frame and waits for the next one, as long as bytes move.
     async fn exchange(&mut self, key: ApiKey, frame: &[u8]) -> io::Result<Bytes> {
-        let limit = self.answer_timeout(key);
+        let timeouts = &self.lease.dialer.timeouts;
+        let transit_ms = transit_ms(frame.len(), timeouts.load(Ordering::Relaxed));
+        let limit = self.answer_timeout(key) + Duration::from_millis(transit_ms);
         let answer = async {
             self.writer.send(frame).await?;
             self.reader.next().await
         };
         let late = async {
             stalled(&self.traffic, limit).await;
+            timeouts.fetch_add(u32::from(key == ApiKey::Produce), Ordering::Relaxed);
             Err(io::ErrorKind::TimedOut.into())
         };
         answer.or(late).await

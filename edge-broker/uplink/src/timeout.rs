@@ -1,16 +1,25 @@
 //! How long to wait for a connection that says nothing: as long as bytes move.
 //!
 //! A slow link is no dead one. 200 kB take 25 s at 64 kbit/s, and three minutes at 9.6; the time
-//! counts from the last byte that left or came.
+//! counts from the last byte that left or came. A proxy takes bytes long before it has delivered
+//! them, so a large request gets the time of [`transit_ms`] as well.
 
 use std::time::{Duration, Instant};
 
-use crate::Traffic;
+use crate::{Ms, Traffic};
 
 /// How long an answer is waited for while nothing moves.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Looks at the connection in so many steps of the limit.
 const LOOKS: u32 = 30;
+/// The rate that is assumed behind a proxy: 32 kbit/s at first, and 2 kbit/s at the least.
+const ASSUMED_BYTES_PER_S: u64 = 4_000;
+const HALVINGS_MAX: u32 = 4;
+
+/// How long bytes may be on their way unseen. Each timeout halves the rate that is assumed.
+pub fn transit_ms(bytes: usize, timeouts: u32) -> Ms {
+    bytes as Ms * 1000 / (ASSUMED_BYTES_PER_S >> timeouts.min(HALVINGS_MAX))
+}
 
 /// Bytes that had moved when the connection was last looked at, and since when.
 #[derive(Debug)]
