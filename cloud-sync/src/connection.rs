@@ -184,7 +184,7 @@ impl Lease {
     }
 
     /// A new connection to the same broker.
-    pub async fn renew(&self) -> Result<Connection, ConnectError> {
+    async fn renew(&self) -> Result<Connection, ConnectError> {
         Box::pin(self.dialer.dial(&self.server.0, self.server.1)).await
     }
 }

@@ -202,6 +202,7 @@ fn plain(answer: MetadataResponse) -> Metadata {
         })
     };
     Metadata {
+        cluster_id: answer.cluster_id.map(|id| id.to_string()),
         brokers: answer.brokers.into_iter().filter_map(broker).collect(),
         controller: (answer.controller_id >= 0).then_some(answer.controller_id),
         topics: answer.topics.into_iter().filter_map(topic).collect(),

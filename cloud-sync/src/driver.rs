@@ -273,6 +273,8 @@ impl Driver {
             if let Some((reply, until)) = &stopping
                 && (!self.shared.core().is_sending() || Instant::now() >= *until)
             {
+                self.shared.core().write_last_plans();
+                self.carry_out();
                 self.tell_link();
                 let _ = reply.try_send(());
                 return true;
@@ -333,7 +335,7 @@ impl Driver {
         match event {
             Event::Committed(changes) => return self.take_changes(changes),
             Event::Deposed => self.term = None,
-            Event::Disconnected(link, _) => drop(self.links.remove(&link)),
+            Event::Disconnected(link, _) | Event::Expired(link) => drop(self.links.remove(&link)),
             _ => {}
         }
         let mut core = self.shared.core();
@@ -356,6 +358,7 @@ impl Driver {
                 }
                 core.handle_disconnected(link, error, now);
             }
+            Event::Expired(link) => core.handle_expired(link, now),
             Event::Left(link, number) => core.handle_left(link, number, now),
             Event::Answered {
                 link,

@@ -16,6 +16,8 @@ pub(crate) enum Event {
     Control(ControlAnswer),
     Connected(LinkId),
     Disconnected(LinkId, Option<ConnectError>),
+    /// The lease of the connection is over. All requests that it wrote were answered.
+    Expired(LinkId),
     /// The other side's TCP has all requests up to that number.
     Left(LinkId, u64),
     Answered {

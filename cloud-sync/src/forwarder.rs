@@ -25,6 +25,7 @@ mod answers;
 mod ask;
 mod clock;
 mod codec;
+mod continuity;
 mod corruption;
 mod creation;
 mod doubt;
@@ -32,11 +33,13 @@ mod inquiry;
 mod intake;
 mod invariants;
 mod link;
+mod loss;
 pub(crate) mod outcome;
 mod parking;
 mod partition;
 mod plan;
 pub(crate) mod reach;
+mod repetition;
 mod report;
 mod retention;
 mod schedule;
@@ -81,6 +84,12 @@ pub(crate) struct Forwarder {
     /// address in texts.
     seen: BTreeMap<i32, Broker>,
     producer: Producer,
+    /// A connection was made since the producer id was given.
+    is_producer_stale: bool,
+    /// The fingerprint of the cluster id that metadata named last.
+    cluster: Option<u32>,
+    /// Until then, a retry of a topic belongs to the clearing of `central.lost`.
+    clearing_until: Ms,
     plans: Plans,
     inquiries: BTreeMap<LinkId, inquiry::Open>,
     asking: Asking,
@@ -139,6 +148,9 @@ impl Forwarder {
             brokers: BTreeMap::new(),
             seen: BTreeMap::new(),
             producer: Producer::Wanted,
+            is_producer_stale: false,
+            cluster: None,
+            clearing_until: 0,
             plans: Plans::default(),
             inquiries: BTreeMap::new(),
             asking: Asking::new(),
@@ -185,7 +197,11 @@ impl Forwarder {
             }
             None => self.topics.insert(id, Topic::new(local)),
         }
-        partitions_of(&mut self.partitions, id).for_each(|p| p.try_now(now));
+        for partition in partitions_of(&mut self.partitions, id) {
+            partition.try_now(now);
+            // With another class, it goes over another link.
+            partition.check_again(now);
+        }
         if let Some(reason) = refused {
             self.park(id, reason, now);
         }

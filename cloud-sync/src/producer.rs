@@ -27,7 +27,10 @@ use smol::{
     channel::{Receiver, Sender, bounded},
     future::FutureExt,
 };
-use uplink::{Traffic, timeout::Patience};
+use uplink::{
+    Traffic,
+    timeout::{ANSWER_TIMEOUT, Patience},
+};
 
 use crate::{
     call::{CallError, call},
@@ -49,6 +52,8 @@ const ACKS_ALL: i16 = -1;
 const PIPELINE_MAX: usize = 16;
 /// An answer that takes longer makes us look whether its request has left at all.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// However short its lease, a connection has this time for its first Produce request.
+const LEASE_MIN: Duration = Duration::from_secs(10);
 
 /// A time outside of the years 2020 to 2200 is no date. Most topics answer with -1.
 const DATES_MS: std::ops::Range<i64> = 1_577_836_800_000..7_258_118_400_000;
@@ -80,8 +85,8 @@ impl Expected {
 
 /// The kind of an expected answer.
 enum Answer {
-    /// With the topic and partition of each part, in order.
-    Produced(Vec<(Arc<str>, u32)>),
+    /// With the topic and partition of each part, in order, and the request's time in transit.
+    Produced(Vec<(Arc<str>, u32)>, Ms),
     /// With the version of the request.
     Found(Inquiry, i16),
 }
@@ -108,70 +113,68 @@ pub(crate) async fn run(
     requests: Receiver<Request>,
     events: Sender<Event>,
 ) {
-    let error = match dialer.dial(&host, port).await {
+    let last = match dialer.dial(&host, port).await {
         Ok(connection) => {
             let _ = events.send(Event::Connected(link)).await;
-            serve(connection, link, requests, &events).await.err()
+            serve(connection, link, requests, &events).await
         }
-        Err(error) => Some(error),
+        Err(error) => Err(error),
     };
-    let _ = events.send(Event::Disconnected(link, error)).await;
+    let last = last.unwrap_or_else(|error| Event::Disconnected(link, Some(error)));
+    let _ = events.send(last).await;
 }
 
-/// Serves the link, on a new connection whenever a lease is over. The core does not learn of that,
-/// because no request is in doubt.
+/// Serves one connection, and returns the event of its end. The core makes the next one, because
+/// another cluster may answer that.
 async fn serve(
-    mut connection: Connection,
+    connection: Connection,
     link: LinkId,
     requests: Receiver<Request>,
     events: &Sender<Event>,
-) -> Result<(), ConnectError> {
-    let mut first = None;
-    loop {
-        let address = connection.address.clone();
-        let wire = Wire {
-            link,
-            version: connection.version::<WireProduce>(VERSION_MAX)?,
-            versions: connection.versions.clone(),
-            acks_timeout_ms: connection.acks_timeout_ms(),
-            answer_timeout: connection.answer_timeout(ApiKey::Produce),
-            events,
-            traffic: connection.traffic.clone(),
-            written: AtomicU64::new(0),
-        };
-        let (reader, writer, mut lease) = connection.split();
-        let (expect, expected) = bounded(PIPELINE_MAX);
-        let mut held = first.take();
-        let writing = write_requests(writer, &wire, (&mut held, &requests), expect, &mut lease);
-        let outcome = writing.or(read_answers(reader, &wire, expected)).await;
-        outcome.map_err(|error| ConnectError::of_io(&address, &error))?;
-        if held.is_none() {
-            return Ok(());
-        }
-        (connection, first) = (lease.renew().await?, held);
-    }
+) -> Result<Event, ConnectError> {
+    let address = connection.address.clone();
+    let wire = Wire {
+        link,
+        version: connection.version::<WireProduce>(VERSION_MAX)?,
+        versions: connection.versions.clone(),
+        acks_timeout_ms: connection.acks_timeout_ms(),
+        answer_timeout: connection.answer_timeout(ApiKey::Produce),
+        events,
+        traffic: connection.traffic.clone(),
+        written: AtomicU64::new(0),
+    };
+    let (reader, writer, lease) = connection.split();
+    let (expect, expected) = bounded(PIPELINE_MAX);
+    let writing = write_requests(writer, &wire, &requests, &expect, lease);
+    let outcome = writing.or(read_answers(reader, &wire, &expected)).await;
+    outcome.map_err(|error| ConnectError::of_io(&address, &error))?;
+    Ok(match expected.is_closed() && expected.is_empty() {
+        true => Event::Expired(link),
+        false => Event::Disconnected(link, None),
+    })
 }
 
-/// Writes the request in `held` and all further ones. When the lease is over, it leaves the next
-/// request in `held`, and lets the reader end with the last answer.
+/// Writes requests. When the lease is over, it closes `expect`, so that the reader ends with the
+/// last answer.
 async fn write_requests(
     mut writer: FrameWriter,
     wire: &Wire<'_>,
-    (held, requests): (&mut Option<Request>, &Receiver<Request>),
-    expect: Sender<Expected>,
-    lease: &mut Lease,
+    requests: &Receiver<Request>,
+    expect: &Sender<Expected>,
+    mut lease: Lease,
 ) -> io::Result<()> {
-    loop {
-        let request = match held.take() {
-            Some(request) => request,
-            None => match requests.recv().await {
-                Ok(request) if lease.admits_request() => request,
-                Ok(request) => break *held = Some(request),
-                Err(_) => return Ok(()),
-            },
-        };
+    let mut unused_since = Some(Instant::now());
+    while let Ok(request) = requests.recv().await {
+        let is_new = unused_since.is_some_and(|since| since.elapsed() < LEASE_MIN);
+        if !lease.admits_request() && !is_new {
+            expect.close();
+            return std::future::pending().await;
+        }
         let framed = match request {
-            Request::Produce(request) => Some(wire.frame_produce(request, &mut writer)?),
+            Request::Produce(request) => {
+                unused_since = None;
+                Some(wire.frame_produce(request, &mut writer)?)
+            }
             Request::Inquire(inquiry) => wire.frame_inquiry(inquiry, &mut writer).await?,
         };
         let Some((number, answer, frame)) = framed else {
@@ -181,8 +184,7 @@ async fn write_requests(
         writer.send(&frame).await?;
         wire.written.store(number, Ordering::Relaxed);
     }
-    expect.close();
-    std::future::pending().await
+    Ok(())
 }
 
 /// The number of a request, the answer to expect, and its frame.
@@ -194,7 +196,11 @@ impl Wire<'_> {
         let parts = request.parts.iter().map(topic_and_partition).collect();
         let frame = to.frame(self.version, &encode(request.parts, self.acks_timeout_ms));
         let frame = frame.map_err(|e| invalid(&e))?;
-        Ok((request.number, Answer::Produced(parts), frame.into()))
+        Ok((
+            request.number,
+            Answer::Produced(parts, request.transit_ms),
+            frame.into(),
+        ))
     }
 
     /// None if the broker does not offer the request. That is the answer then.
@@ -222,7 +228,7 @@ impl Wire<'_> {
     fn parse(&self, expected: &Expected, frame: Bytes) -> Result<(i32, Event), ProtocolError> {
         let (link, number) = (self.link, expected.number);
         match &expected.answer {
-            Answer::Produced(parts) => {
+            Answer::Produced(parts, _) => {
                 let (correlation, response) = parse_response::<WireProduce>(self.version, frame)?;
                 let event = Event::Answered {
                     link,
@@ -358,13 +364,19 @@ fn message(
 async fn read_answers(
     mut reader: FrameReader,
     wire: &Wire<'_>,
-    expected: Receiver<Expected>,
+    expected: &Receiver<Expected>,
 ) -> io::Result<()> {
     loop {
-        let Some(expected) = next_expected(&mut reader, &expected).await? else {
+        let Some(expected) = next_expected(&mut reader, expected).await? else {
             return Ok(());
         };
-        let watch = async { Err(wire.watch().await) };
+        let limit = match expected.answer {
+            Answer::Produced(_, transit_ms) => {
+                wire.answer_timeout + Duration::from_millis(transit_ms)
+            }
+            Answer::Found(..) => ANSWER_TIMEOUT,
+        };
+        let watch = async { Err(wire.watch(limit).await) };
         let frame = async { reader.next().await }.or(watch).await?;
         let (correlation, event) = wire.parse(&expected, frame).map_err(|e| invalid(&e))?;
         if correlation != expected.correlation {
@@ -379,7 +391,7 @@ impl Wire<'_> {
     ///
     /// Ends with an error once nothing has moved for long, since the request was written or since
     /// the answer before.
-    async fn watch(&self) -> io::Error {
+    async fn watch(&self, limit: Duration) -> io::Error {
         let mut patience = Patience::new(self.traffic.moved_bytes(), Instant::now());
         let mut told = 0;
         loop {
@@ -390,7 +402,7 @@ impl Wire<'_> {
                 told = written;
                 let _ = self.events.send(Event::Left(self.link, written)).await;
             }
-            if patience.quiet_on(&self.traffic, Instant::now()) >= self.answer_timeout {
+            if patience.quiet_on(&self.traffic, Instant::now()) >= limit {
                 return io::ErrorKind::TimedOut.into();
             }
         }
@@ -422,6 +434,7 @@ fn in_order(response: ProduceResponse, parts: &[(Arc<str>, u32)]) -> Vec<PartAns
             let plain = PartAnswer {
                 error_code: answer.error_code,
                 base_offset: (answer.base_offset >= 0).then_some(answer.base_offset),
+                append_time_ms: Some(answer.log_append_time_ms).filter(|ms| DATES_MS.contains(ms)),
                 error_message: answer.error_message.map(|text| text.to_string()),
                 record_errors: errors
                     .map(|e| {

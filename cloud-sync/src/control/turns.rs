@@ -134,6 +134,7 @@ mod tests {
             port: 9092,
         });
         let answer = ControlAnswer::Metadata(Metadata {
+            cluster_id: None,
             brokers: brokers.into(),
             controller: Some(3),
             topics: Vec::new(),

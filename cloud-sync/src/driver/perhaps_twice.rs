@@ -94,6 +94,7 @@ fn reason(cause: Cause) -> String {
         Cause::Uncommitted => "the partition's leader has counted a batch that it does not show",
         Cause::Unanswered => "the cluster does not answer when the topic is read back",
         Cause::OtherTopic => "the topic was replaced while a batch had no answer",
+        Cause::Expired => "the cluster forgot the producer while a batch was sent again",
         Cause::Reordered => "the cluster stored a batch behind one that it refused",
         Cause::NoIdempotence => "the cluster refuses idempotent producers and an answer is missing",
         Cause::NoWrites => "the disk takes no writes",
@@ -108,6 +109,7 @@ fn remedy(label: &Label, cause: Cause) -> String {
     let text = match cause {
         Cause::Refused(outcome::TOPIC_AUTHORIZATION_FAILED) => "grant the user Read on the topic",
         Cause::Budget => return format!("raise {}", label.key("read_back_bytes_max")),
+        Cause::Expired => "raise producer.id.expiration.ms at the cluster",
         Cause::NoIdempotence => "grant the user IdempotentWrite on the cluster",
         Cause::NoWrites => "free space on the disk, or replace the card",
         Cause::Level | Cause::PlanUnreadable => "update all gateways of the site",

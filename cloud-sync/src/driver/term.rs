@@ -145,8 +145,7 @@ impl Driver {
 /// A plan as the site keeps it; none if it says no more than the mark.
 fn stored(plan: &Plan) -> Option<PartitionPlan> {
     let batches = plan.batches().map(|offsets| (offsets.start, offsets.end));
-    let is_empty = plan.entries.is_empty() && plan.left_out.is_empty();
-    (!is_empty).then(|| PartitionPlan::new(batches.collect(), plan.to_bytes().into()))
+    (!plan.is_empty()).then(|| PartitionPlan::new(batches.collect(), plan.to_bytes().into()))
 }
 
 /// Tells the loop what was committed, at a pace that it can follow.

@@ -1,7 +1,7 @@
 //! Connections and answers: what a broker's word means for the partitions it is about.
 
 use edge_site::TopicPartition;
-use uplink::Tries;
+use uplink::{Tries, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
@@ -14,7 +14,7 @@ use super::{
     topic::Limits,
     types::{Class, LinkId, Ms, Note, Output, PartAnswer},
 };
-use crate::error::ConnectError;
+use crate::error::{ConnectError, Stage};
 
 /// Times a chunk loses its connection before it is cut smaller rather than repeated as it is, which
 /// central would recognise: perhaps no connection lives as long as it takes.
@@ -53,15 +53,37 @@ impl Forwarder {
         let led = |p: &&mut Partition| p.leader == Some(id.node);
         for partition in self.partitions.values_mut().filter(led) {
             partition.not_before = partition.not_before.min(now);
+            let topic = self.topics.get(&partition.tp.topic);
+            if topic.is_some_and(|topic| topic.local.class == id.class) {
+                partition.check_again(now);
+            }
         }
+        self.is_producer_stale = true;
         self.note_reached(Source::Link(id), now);
         self.ask_soon(now);
+    }
+
+    /// A connection was closed at the end of its lease. Its open requests were never written.
+    pub fn handle_expired(&mut self, id: LinkId, now: Ms) {
+        self.dirty = true;
+        let unwritten = self.links.get_mut(&id).map(|link| link.close(now));
+        for request in unwritten.unwrap_or_default() {
+            for tp in request.parts {
+                if let Some(partition) = self.partitions.get_mut(&tp)
+                    && let Some(index) = partition.in_request(request.number)
+                {
+                    partition.held[index].sent = Sent::No;
+                }
+                self.rewind(tp, Rewind::Resend);
+            }
+        }
     }
 
     /// A connection could not be made, or is gone. `error` is none if an idle one was closed.
     pub fn handle_disconnected(&mut self, id: LinkId, error: Option<ConnectError>, now: Ms) {
         self.dirty = true;
         let early = error.as_ref().is_some_and(ConnectError::is_early);
+        let is_timeout = error.as_ref().is_some_and(|it| it.stage == Stage::Request);
         let mut tries = self.links.get(&id).map_or(Tries::default(), |l| l.tries);
         tries.failed(early);
         let wait = self.waits.wait_after(tries, early);
@@ -81,7 +103,7 @@ impl Forwarder {
             None => link.tries = tries,
         }
         for request in &unanswered {
-            self.lose_answers(request, cut_bytes, now);
+            self.lose_answers(request, cut_bytes, is_timeout, now);
         }
         self.settle_lost(id, &unanswered);
     }
@@ -89,7 +111,7 @@ impl Forwarder {
     /// The outcome of these is unknown: they stay as they are, to be sent again the same.
     ///
     /// After many tries they are read anew if that makes them smaller: `cut_bytes` at most.
-    fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, now: Ms) {
+    fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, is_timeout: bool, now: Ms) {
         for tp in &request.parts {
             let Some(partition) = self.partitions.get_mut(tp) else {
                 continue;
@@ -97,8 +119,13 @@ impl Forwarder {
             let Some(index) = partition.in_request(request.number) else {
                 continue;
             };
-            partition.proof.late_until = now + LATE_MS;
             let held = &mut partition.held[index];
+            let proof = &mut partition.proof;
+            if is_timeout {
+                held.timeouts += 1;
+                proof.in_transit_until = now + transit_ms(request.bytes, held.timeouts);
+            }
+            proof.late_until = proof.in_transit_until.max(now + LATE_MS);
             held.sent = Sent::No;
             held.lost_answers += 1;
             held.perhaps_there = true;
@@ -215,7 +242,10 @@ impl Forwarder {
             return;
         };
         if outcome == Outcome::Appended {
+            partition.note_repeated(index, answer.base_offset, now);
+            partition.note_acknowledged(index, answer, now);
             partition.note_stored(index, answer.base_offset);
+            self.plans.note_receipt(now);
             let was_refused = partition.failures > 0 || partition.refusal.is_some();
             if !behind_a_refusal {
                 partition.note_success(now);
@@ -323,6 +353,9 @@ impl Forwarder {
         partition.note_failure(now, wait);
         partition.note_failing(code, now);
         partition.rewind(rewind);
+        if partition.continuity.history.receipt.is_some() {
+            partition.check_again(now);
+        }
         if partition.is_in_doubt() {
             return; // the batch may well be there, and then the sequence goes on
         }

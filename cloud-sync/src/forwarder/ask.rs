@@ -20,8 +20,8 @@ use super::{
     sequence::Rewind,
     topic::{Limits, Phase, Topic},
     types::{
-        Class, Control, ControlAnswer, Identity, LinkId, Metadata, Ms, Note, Output, TopicLimits,
-        TopicMetadata,
+        Class, Control, ControlAnswer, Identity, LinkId, Metadata, Ms, Note, Output, TopicIds,
+        TopicLimits, TopicMetadata, fingerprint,
     },
 };
 use crate::error::{ConnectError, Stage};
@@ -157,6 +157,10 @@ impl Forwarder {
 
     fn question_about_producer(&mut self, now: Ms) -> Option<Control> {
         if matches!(self.producer, Producer::Have(_)) || self.agenda.wanted.is_empty() {
+            return None;
+        }
+        // An id from before the first connection would have to be replaced.
+        if !self.links.values().any(Link::is_up) {
             return None;
         }
         if self.asking.producer_not_before > now {
@@ -301,6 +305,7 @@ impl Forwarder {
     }
 
     fn take_metadata(&mut self, metadata: Metadata, now: Ms) {
+        self.take_cluster(metadata.cluster_id.as_deref().map(fingerprint));
         self.brokers = metadata
             .brokers
             .into_iter()
@@ -327,7 +332,7 @@ impl Forwarder {
         };
         match answer.error_code {
             outcome::NONE => {
-                self.take_topic_id(id, answer.id);
+                self.take_ids(id, TopicIds::new(self.cluster, answer.id), None);
                 self.take_leaders(id, answer, now)
             }
             outcome::UNKNOWN_TOPIC_OR_PARTITION => self.topic_is_missing(id, now),
@@ -428,6 +433,7 @@ impl Forwarder {
         match producer {
             Ok(identity) => {
                 self.producer = Producer::Have(identity);
+                self.is_producer_stale = false;
                 self.outputs
                     .push_back(Output::Note(Note::NewProducer { identity }));
             }

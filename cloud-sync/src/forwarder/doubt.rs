@@ -19,6 +19,7 @@
 use super::{
     outcome::{self, Outcome},
     partition::{Held, Partition, Sent},
+    plan::Receipt,
     sequence::{Rewind, has_reached},
     types::{Finding, Identity, Ms, Question, Seen, Settings},
     unproven::Cause,
@@ -28,6 +29,8 @@ use super::{
 pub(super) const LATE_MS: Ms = 30_000;
 /// The time for which a finding holds, at most: central may forget the producer in the meantime.
 const FRESH_MS_MAX: Ms = 60_000;
+/// The pause between two looks for a batch that may be on its way over a slow link.
+const TRANSIT_LOOK_MS: Ms = 10_000;
 /// Questions in a row that may bring nothing, before the batches go without proof.
 const UNANSWERED_MAX: u32 = 8;
 /// The size of a Fetch doubles from the first to the second. The batches mostly lie at the start.
@@ -45,14 +48,16 @@ pub(crate) struct Proof {
     untold: Option<Cause>,
     /// Requests without an answer may arrive until then.
     pub late_until: Ms,
+    /// A request that timed out may be on its way over a slow link until then.
+    pub in_transit_until: Ms,
     /// The inquiry whose answer is awaited.
     pub asked: Option<u64>,
     unanswered: u32,
     search: Option<Search>,
     /// The time of the finding that the batches may be sent as they are.
-    checked_at: Option<Ms>,
+    pub checked_at: Option<Ms>,
     /// Bytes that were read back since the last batch was settled.
-    read_bytes: usize,
+    pub read_bytes: usize,
 }
 
 /// A search for the batches in central's log.
@@ -135,8 +140,14 @@ impl Partition {
 
     /// The question that central has to answer before the partition can go on.
     pub fn question(&self, now: Ms, settings: &Settings) -> Option<Question> {
-        if !self.is_exactly_once || self.not_before > now || self.in_flight() > 0 {
+        if self.not_before > now || self.in_flight() > 0 {
             return None;
+        }
+        if !self.continuity.is_checked() || !self.is_exactly_once {
+            return self.continuity.question();
+        }
+        if let Some(repetition) = self.repetitions.last() {
+            return Some(repetition.question());
         }
         if !self.is_in_doubt() {
             return (!self.proof.has_position()).then_some(Question::End);
@@ -158,9 +169,16 @@ impl Partition {
 
     /// Notes that its question is asked. Returns false if central has ignored too many of them.
     pub fn note_asked(&mut self, number: u64, now: Ms) -> bool {
-        self.proof.unanswered += 1;
+        match self.continuity.is_checked() {
+            true => self.proof.unanswered += 1,
+            false => self.continuity.asked_at = Some(now),
+        }
         if self.proof.unanswered > UNANSWERED_MAX {
-            self.go_without_proof(Cause::Unanswered, now);
+            match self.repetitions.is_empty() {
+                true => self.go_without_proof(Cause::Unanswered, now),
+                false => self.count_repetition(Cause::Unanswered),
+            }
+            self.proof.unanswered = 0;
             return false;
         }
         self.proof.asked = Some(number);
@@ -168,14 +186,30 @@ impl Partition {
     }
 
     /// Takes central's answer to its question, which was asked at `asked_at`.
-    pub fn take_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, budget_bytes: usize) {
+    pub fn take_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, settings: &Settings) {
+        if !self.continuity.is_checked() {
+            let is_same_producer =
+                self.continuity.producer_id() == self.identity.map(|it| it.producer_id);
+            self.take_check(&finding, now, settings);
+            // The next question may be the one that was just answered.
+            let answers_next = matches!(finding, Finding::Producer(_))
+                && self.question(now, settings) == Some(Question::Producers);
+            if !answers_next || !is_same_producer {
+                return;
+            }
+        }
+        let budget_bytes = settings.read_back_bytes_max;
         if !matches!(&finding, Finding::Batches(seen, _) if seen.is_empty()) {
             self.proof.note_answered();
         }
+        if !self.repetitions.is_empty() {
+            return self.take_copies(&finding, budget_bytes);
+        }
         let is_first = self.is_in_doubt() && self.proof.search.is_none();
         match finding {
-            Finding::Producer(Some((epoch, last))) => {
-                self.begin_search(Memory::Knows(epoch, last), asked_at, now);
+            Finding::Topic(_) => {}
+            Finding::Producer(Some(last)) => {
+                self.begin_search(Memory::Knows(last.epoch, last.sequence), asked_at, now);
             }
             Finding::Producer(None) => self.begin_search(Memory::Forgotten, asked_at, now),
             Finding::Refused(_) if is_first => self.begin_search(Memory::Untold, asked_at, now),
@@ -198,7 +232,12 @@ impl Partition {
     }
 
     fn begin_search(&mut self, memory: Memory, began_at: Ms, now: Ms) {
-        if matches!(memory, Memory::Knows(..)) && !self.will_renumber() {
+        // A batch that arrives without ever being answered is looked for, and not sent once more.
+        let has_arrived = |held: &Held| {
+            let is_slow = held.timeouts > 0 || held.lost_answers > 1;
+            held.is_in_doubt() && is_slow && memory.has(self.identity, held.sequence)
+        };
+        if self.is_recognised(memory) && !self.held.iter().any(has_arrived) {
             self.proof.checked_at = Some(now);
             return;
         }
@@ -214,6 +253,11 @@ impl Partition {
         }
     }
 
+    /// Whether central would recognise a repetition of the batches in doubt.
+    fn is_recognised(&self, memory: Memory) -> bool {
+        matches!(memory, Memory::Knows(..)) && !self.will_renumber()
+    }
+
     /// Takes the next batch of central's log.
     fn take_seen(&mut self, seen: &Seen) {
         let Some(search) = &mut self.proof.search else {
@@ -227,6 +271,7 @@ impl Partition {
         let is_ours = self.identity == Some(seen.identity);
         let is_it = |held: &Held| held.is_in_doubt() && held.sequence == Some(seen.base_sequence);
         if let Some(index) = self.held.iter().position(|held| is_ours && is_it(held)) {
+            self.keep_receipt(Receipt::of(seen));
             self.note_found(index);
         }
     }
@@ -292,7 +337,13 @@ impl Partition {
     /// The batches in doubt were not in central's log at `told_at`.
     fn take_absence(&mut self, search: &Search, told_at: Ms) {
         if !self.will_renumber() {
-            self.proof.checked_at = Some(told_at);
+            let until = self.proof.in_transit_until;
+            if matches!(search.memory, Memory::Knows(..)) || told_at >= until {
+                self.proof.checked_at = Some(told_at);
+            } else {
+                // Central may forget the producer between two copies, so the first gets its time.
+                self.not_before = until.min(told_at + TRANSIT_LOOK_MS);
+            }
             return;
         }
         if search.began_at < self.proof.late_until {
@@ -315,7 +366,7 @@ impl Partition {
             self.proof.untold = Some(cause);
         } else if self.will_renumber() {
             self.give_up_proof(cause);
-        } else {
+        } else if !memory.is_some_and(|memory| self.is_recognised(memory)) {
             // Central probably remembers the producer, and its answers may still be proof.
             let may_show = memory == Some(Memory::Untold) && matches!(cause, Cause::Refused(_));
             for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
@@ -339,20 +390,6 @@ impl Partition {
             let offsets = held.chunk.from..held.chunk.next;
             self.tally.count(offsets, held.records, cause);
         }
-    }
-
-    /// Takes the id of the topic at central, and returns true if it is another one than before.
-    /// That ends the plan: in another cluster, somebody else may have the plan's producer id.
-    pub fn take_topic_id(&mut self, id: Option<[u8; 16]>) -> bool {
-        let before = self.proof.topic_id;
-        self.proof.topic_id = id.or(before);
-        let is_other = self.is_exactly_once && before.is_some() && id.is_some() && before != id;
-        if is_other {
-            self.give_up_proof(Cause::OtherTopic);
-            self.rewind(Rewind::NewProducer);
-            self.proof.there = Some(0);
-        }
-        is_other
     }
 }
 

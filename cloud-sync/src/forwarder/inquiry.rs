@@ -1,16 +1,15 @@
-//! Puts the questions of [`super::doubt`] to the leaders of the partitions.
+//! Puts the questions of [`super::continuity`] and [`super::doubt`] to the leaders.
 //!
 //! An inquiry travels on the link that carries the partition's records, so it needs no connection
 //! of its own. A link has one at a time, for all its partitions that have the same question. It
 //! waits like any other request, and the bytes that it reads back count against the same rate.
 
-use edge_site::{TopicId, TopicPartition};
-use kafka_wire::protocol::KafkaUuid;
+use edge_site::TopicPartition;
 
 use super::{
     Forwarder,
     agenda::Need,
-    outcome, partitions_of,
+    outcome,
     types::{Finding, Inquiry, LinkId, Ms, Note, Output, Question, Subject},
 };
 
@@ -88,7 +87,7 @@ impl Forwarder {
         let (first, question) = *asking.iter().min_by_key(|(p, _)| p.proof.asked)?;
         let most = match question {
             Question::Producers => DESCRIBED_MAX,
-            Question::End => LISTED_MAX,
+            Question::Topic | Question::End => LISTED_MAX,
             Question::Batches { .. } => 1,
         };
         let others = asking
@@ -101,7 +100,8 @@ impl Forwarder {
     /// A partition as part of an inquiry; none if it goes on without asking again.
     fn subject(&mut self, tp: TopicPartition, number: u64, now: Ms) -> Option<Subject> {
         let partition = self.partitions.get_mut(&tp)?;
-        let producer_id = partition.identity.map_or(-1, |one| one.producer_id);
+        let own = partition.identity.map_or(-1, |one| one.producer_id);
+        let producer_id = partition.continuity.producer_id().unwrap_or(own);
         if !partition.note_asked(number, now) {
             self.dirty = true;
             self.settle(tp);
@@ -136,11 +136,13 @@ impl Forwarder {
             let before = partition.forwarded;
             match finding {
                 Finding::Refused(code) if is_for_now(code) => self.ask_later(tp, code, now),
-                finding => partition.take_finding(finding, open.asked_at, now, budget_bytes),
+                Finding::Topic(ids) => self.take_ids(tp.topic, ids, Some(id)),
+                finding => partition.take_finding(finding, open.asked_at, now, &self.settings),
             }
             self.settle(tp);
             self.tell_found(tp, before);
         }
+        self.plans.note_receipt(now);
     }
 
     fn tell_found(&mut self, tp: TopicPartition, from: i64) {
@@ -151,16 +153,6 @@ impl Forwarder {
                 partition: tp.partition,
                 offsets: from..next,
             }));
-        }
-    }
-
-    /// Takes the id that metadata names for a topic; nil if the cluster has none.
-    pub(super) fn take_topic_id(&mut self, topic: TopicId, id: KafkaUuid) {
-        let id = (id != KafkaUuid::default()).then(|| id.to_bytes());
-        let partitions = partitions_of(&mut self.partitions, topic);
-        let ended = partitions.filter_map(|p| p.take_topic_id(id).then_some(p.tp));
-        for tp in ended.collect::<Vec<_>>() {
-            self.settle(tp);
         }
     }
 

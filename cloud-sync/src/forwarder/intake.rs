@@ -87,6 +87,7 @@ impl Forwarder {
                     && chunk.bytes() <= self.settings.message_bytes_max =>
             {
                 (held.chunk, held.since) = (chunk, now);
+                held.is_repacked = true;
             }
             _ => self.rewind(tp, Rewind::Reread),
         }

@@ -137,6 +137,11 @@ impl Link {
         self.in_flight().iter().map(|request| request.bytes).sum()
     }
 
+    /// How long all that is in flight would take at half of the measured rate.
+    pub fn transit_ms(&self) -> Ms {
+        2 * self.pace.way_ms(self.in_flight_bytes())
+    }
+
     /// Room for one more request.
     pub fn has_room(&self, in_flight_max: usize) -> bool {
         let count = self.in_flight().len();
@@ -147,6 +152,14 @@ impl Link {
     pub fn disconnected(&mut self, not_before: Ms) -> Vec<InFlight> {
         self.pace.restart();
         self.read_pace.restart();
+        if !self.in_flight().is_empty() {
+            self.pace.slow_down();
+        }
+        self.close(not_before)
+    }
+
+    /// The same for a connection that the link is not to blame for.
+    pub fn close(&mut self, not_before: Ms) -> Vec<InFlight> {
         match std::mem::replace(&mut self.state, LinkState::Down { not_before }) {
             LinkState::Up { in_flight } => in_flight,
             _ => Vec::new(),

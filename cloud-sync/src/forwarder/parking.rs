@@ -71,13 +71,15 @@ impl Forwarder {
         let Some(topic) = id.and_then(|id| self.topics.get_mut(&id)) else {
             return false;
         };
+        let id = topic.local.id;
         if topic.local.central.is_ok() {
             topic.resume();
             // Deleted there or not: it is to be created now.
             topic.was_there = false;
             topic.expiring = None;
-            partitions_of(&mut self.partitions, topic.local.id).for_each(|p| p.try_now(now));
+            partitions_of(&mut self.partitions, id).for_each(|p| p.try_now(now));
         }
+        self.clear_loss(id, now);
         self.ask_producer_soon(now);
         true
     }

@@ -21,8 +21,10 @@ use std::{
 use edge_site::TopicPartition;
 
 use super::{
+    continuity::{Continuity, Standing},
     doubt::Proof,
     parking::Refusal,
+    repetition::Repetition,
     sequence::Rewind,
     types::{Chunk, Identity, Leader, LinkId, Marks, Ms},
     unproven::{Cause, Tally},
@@ -56,6 +58,8 @@ pub(crate) struct Partition {
     /// Planned batches were dropped, and the log does not show that yet.
     pub plan_is_outdated: bool,
     pub proof: Proof,
+    pub continuity: Continuity,
+    pub repetitions: Vec<Repetition>,
     pub tally: Tally,
     pub next_sequence: i32,
     pub leader: Option<i32>,
@@ -122,6 +126,10 @@ pub(crate) struct Held {
     pub sequence: Option<i32>,
     /// Times its connection broke before the answer came.
     pub lost_answers: u32,
+    /// How many of those were timeouts.
+    pub timeouts: u32,
+    /// Its records were packed again after it was planned.
+    pub is_repacked: bool,
     /// It may be there already under its number: then it must stay as it is, because central
     /// knows a repetition by its first number and its count.
     pub perhaps_there: bool,
@@ -178,11 +186,18 @@ impl Held {
             sent: Sent::No,
             sequence: None,
             lost_answers: 0,
+            timeouts: 0,
+            is_repacked: false,
             perhaps_there: false,
             unchecked: None,
             failed: 0,
             since,
         }
+    }
+
+    /// Its largest timestamp, while it has its records.
+    pub fn stamp_ms(&self) -> Option<i64> {
+        Some(self.chunk.batch.as_ref()?.max_timestamp_ms())
     }
 
     /// Whether it has records that central is not known to have.
@@ -210,6 +225,8 @@ impl Partition {
             is_inherited: false,
             plan_is_outdated: false,
             proof: Proof::default(),
+            continuity: Continuity::default(),
+            repetitions: Vec::new(),
             tally: Tally::default(),
             next_sequence: 0,
             leader: None,
@@ -248,7 +265,7 @@ impl Partition {
     }
 
     pub fn has_work(&self) -> bool {
-        self.unread() > 0 || !self.held.is_empty()
+        self.unread() > 0 || !self.held.is_empty() || !self.repetitions.is_empty()
     }
 
     pub fn held_bytes(&self) -> usize {
@@ -308,7 +325,12 @@ impl Partition {
         if self.rewind.is_some() || self.letters.is_some() || self.not_before > now {
             return None;
         }
-        let proven = self.identity.is_some() && self.proven_at.is_some_and(|at| now - at < idle_ms);
+        if !self.continuity.is_checked() || !self.repetitions.is_empty() {
+            return None;
+        }
+        let proven = self.identity.is_some()
+            && self.continuity.standing == Standing::Valid
+            && self.proven_at.is_some_and(|at| now - at < idle_ms);
         let in_flight_max = if proven {
             in_flight_max.min(REMEMBERED_BATCHES)
         } else {
@@ -425,6 +447,9 @@ impl Partition {
         let in_sync = told.map_or(0, |told| told.in_sync);
         self.missing = told.map_or_else(Vec::new, |told| told.missing.clone());
         let better = leader.is_some() && (leader != self.leader || in_sync > self.in_sync);
+        if leader != self.leader {
+            self.check_again(now);
+        }
         (self.leader, self.in_sync) = (leader, in_sync);
         if better {
             self.try_now(now);

@@ -22,8 +22,8 @@ use std::{
 
 use edge_site::{TopicId, TopicPartition};
 
-pub(crate) use self::stored::Plan;
 use self::stored::{Entry, State};
+pub(crate) use self::stored::{History, Loss, Plan, Receipt};
 use super::{
     Forwarder, Producer,
     agenda::Need,
@@ -38,6 +38,8 @@ use super::{
 const GATHER_MS: Ms = 20;
 /// The time for which a plan that names dropped batches waits for a write that is due anyway.
 const OUTDATED_MS: Ms = 1_000;
+/// A receipt is stored with the next plan, or by itself once its partition was idle for so long.
+const IDLE_MS: Ms = 60_000;
 
 /// The writes of plans, and the plans of partitions that are not forwarded just now.
 #[derive(Debug, Default)]
@@ -49,6 +51,8 @@ pub(super) struct Plans {
     /// Partitions whose written plan names batches that will never be sent.
     outdated: BTreeSet<TopicPartition>,
     outdated_since: Option<Ms>,
+    /// When to look for idle partitions whose receipts are not stored.
+    receipts_at: Option<Ms>,
     /// Each with the time until which a request under it may arrive.
     dormant: BTreeMap<TopicPartition, (Plan, Ms)>,
 }
@@ -76,6 +80,11 @@ impl Plans {
             partition.inherit(&plan);
             partition.proof.late_until = late_until;
         }
+    }
+
+    /// Notes that a partition may have a new receipt.
+    pub fn note_receipt(&mut self, now: Ms) {
+        self.receipts_at.get_or_insert(now + IDLE_MS);
     }
 
     /// Notes that a partition has dropped planned batches.
@@ -115,8 +124,37 @@ impl Forwarder {
         }
     }
 
+    /// Has the receipts of idle partitions written.
+    fn schedule_receipts(&mut self, now: Ms) {
+        if self.plans.receipts_at.take_if(|at| *at <= now).is_some() {
+            for partition in self.partitions.values().filter(|p| p.continuity.is_unsaved) {
+                match partition.proven_at.is_some_and(|at| now - at < IDLE_MS) {
+                    true => self.plans.note_receipt(now),
+                    false => self.plans.note_outdated(partition.tp),
+                }
+            }
+        }
+        if let Some(at) = self.plans.receipts_at {
+            self.wake(at);
+        }
+    }
+
+    /// Writes all that the log lacks, as the last output before the forwarder ends.
+    pub fn write_last_plans(&mut self) {
+        for partition in self.partitions.values().filter(|p| p.continuity.is_unsaved) {
+            self.plans.note_outdated(partition.tp);
+        }
+        if !self.plans.outdated.is_empty() {
+            self.write_plans(&Gathered {
+                is_urgent: true,
+                ..Gathered::default()
+            });
+        }
+    }
+
     /// Writes the gathered plans and the outdated ones, once one of them is due.
     pub(super) fn schedule_plans(&mut self, gathered: &Gathered, now: Ms) {
+        self.schedule_receipts(now);
         let plans = &mut self.plans;
         let has_outdated = !plans.outdated.is_empty();
         let outdated_at = has_outdated.then(|| *plans.outdated_since.get_or_insert(now));
@@ -133,6 +171,9 @@ impl Forwarder {
         let number = self.next_number();
         let queue = |id: &LinkId| self.agenda.queue(Some(*id), Need::Plan);
         let planned: Vec<_> = gathered.lanes.iter().flat_map(queue).collect();
+        if self.is_producer_stale && planned.iter().any(|tp| self.renews_producer_for(*tp)) {
+            return;
+        }
         for tp in &planned {
             if let Some(partition) = self.partitions.get_mut(tp) {
                 partition.plan_batches(self.producer, number);
@@ -140,8 +181,11 @@ impl Forwarder {
         }
         let mut all = std::mem::take(&mut self.plans.outdated);
         all.extend(&planned);
-        let partitions = all.iter().filter_map(|tp| self.partitions.get(tp));
-        let plans = partitions.map(|p| (p.tp, p.plan(|planned| planned != Planned::No)));
+        let plans = all.into_iter().filter_map(|tp| {
+            let partition = self.partitions.get_mut(&tp)?;
+            partition.continuity.is_unsaved = false;
+            Some((tp, partition.plan(|planned| planned != Planned::No)))
+        });
         self.outputs.push_back(Output::Plan(PlanWrite {
             number,
             plans: plans.collect(),
@@ -182,7 +226,8 @@ impl Partition {
         // Without idempotence a crash puts the whole plan in doubt, so it is kept short.
         let may_add = self.identity.is_some() && !self.is_inherited;
         let room = if may_add { REMEMBERED_BATCHES } else { 1 };
-        let is_calm = self.rewind.is_none() && self.letters.is_none();
+        let is_calm =
+            self.rewind.is_none() && self.letters.is_none() && self.continuity.is_checked();
         if !is_calm || !self.proof.has_position() || self.planned_batches() >= room {
             return None;
         }
@@ -237,9 +282,10 @@ impl Partition {
             mark: front.map_or(self.forwarded, |front| front.chunk.from),
             topic_id: self.proof.topic_id,
             there: self.proof.there,
-            producer: self.identity.map(|one| (one.producer_id, one.epoch)),
+            producer: self.identity.map(Identity::pair),
             entries,
             left_out: ranges_of(&self.skip),
+            history: self.continuity.history.clone(),
         }
     }
 
@@ -254,11 +300,13 @@ impl Partition {
             self.read_pos = offsets.end;
             self.held.push_back(inherited(offsets, entry));
         }
+        self.continuity.history = plan.history.clone();
+        self.proof.topic_id = plan.topic_id;
         if self.planned_batches() > 0 {
             let identity = |(producer_id, epoch)| Identity { producer_id, epoch };
             self.identity = plan.producer.map(identity);
             self.is_inherited = true;
-            (self.proof.topic_id, self.proof.there) = (plan.topic_id, plan.there);
+            self.proof.there = plan.there;
         }
         // Records of the first batch were deleted here, or found at central by other means.
         if self.held.front().is_some_and(|held| held.chunk.from < mark) {

@@ -17,6 +17,8 @@ use crate::status::{self, Failure, Guarantee, TopicState, TopicStatus};
 
 /// A leader that moves holds its partitions up for less.
 const TOLD_AFTER_MS: Ms = 2_000;
+/// Connections that a record may lose before its size is named.
+const CUTS_TOLD: u32 = 4;
 
 impl Forwarder {
     /// Records that wait, over all topics.
@@ -62,13 +64,17 @@ impl Forwarder {
         }
     }
 
-    /// The alarms that are no failure to deliver: a quota, and central's retention.
+    /// The alarms that are no failure to deliver: a loss, a quota, and central's retention.
     pub fn alarms(&self, now: Ms) -> Vec<Alarm> {
         let expiring = self
             .topics
             .values()
             .filter_map(|it| it.retention_alarm(now));
-        self.quota_alarm(now).into_iter().chain(expiring).collect()
+        self.loss_alarm()
+            .into_iter()
+            .chain(self.quota_alarm(now))
+            .chain(expiring)
+            .collect()
     }
 
     fn quota_alarm(&self, now: Ms) -> Option<Alarm> {
@@ -98,6 +104,7 @@ impl Forwarder {
             let refused = refused.map(|(failing, why)| (why, failing.since));
             refused
                 .or_else(|| self.unanswered(p, now))
+                .or_else(|| self.cut_off(p))
                 .or_else(|| self.away(topic, p))
         });
         let found = topic.absent.clone().or(found);
@@ -131,6 +138,23 @@ impl Forwarder {
         let why =
             format!("partition {n} has no answer of {broker} yet, which may wait for {others}");
         Some((why, since))
+    }
+
+    /// A single record has lost one connection after another. A bad link does that, too, so it is
+    /// no evidence against the record.
+    fn cut_off(&self, partition: &Partition) -> Option<(String, Ms)> {
+        let held = partition.held.front()?;
+        let cuts = held.lost_answers - held.timeouts;
+        (held.records == 1 && cuts >= CUTS_TOLD).then(|| {
+            let why = format!(
+                "partition {} has lost {cuts} connections at a record of {} bytes: check the link, \
+                 or set {} if the server closes them for that size",
+                partition.tp.partition,
+                held.chunk.bytes(),
+                self.settings.label.key("message_bytes_max")
+            );
+            (why, held.since)
+        })
     }
 
     /// The broker of a partition cannot be reached.

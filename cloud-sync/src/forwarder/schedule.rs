@@ -4,7 +4,7 @@
 //! [`super::agenda`] has in its queues. High-priority links come first.
 
 use edge_site::TopicPartition;
-use uplink::pace::Pace;
+use uplink::{pace::Pace, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
@@ -90,6 +90,9 @@ impl Forwarder {
             self.gather_plans(id, &mut gathered);
         }
         self.schedule_plans(&gathered, now);
+        if self.producer == Producer::Wanted {
+            self.schedule_control(now);
+        }
     }
 
     /// Nobody is dialled while no address answers: the question about leaders probes for all.
@@ -219,6 +222,11 @@ impl Forwarder {
                 return self.wake(until);
             }
             let parts = self.gather(id, bytes_max, now);
+            // With plans, a sequence begins when its first batch is planned.
+            let may_begin = self.is_producer_stale && !self.settings.is_exactly_once;
+            if may_begin && parts.iter().any(|(tp, _)| self.renews_producer_for(*tp)) {
+                return;
+            }
             if !parts.is_empty() {
                 self.send(id, &parts, now);
             }
@@ -305,7 +313,13 @@ impl Forwarder {
     fn send(&mut self, id: LinkId, chosen: &[(TopicPartition, usize)], now: Ms) {
         let number = self.next_number();
         let mut parts = Vec::with_capacity(chosen.len());
+        let mut timeouts = 0;
         for (tp, index) in chosen {
+            timeouts = timeouts.max(
+                self.partitions
+                    .get(tp)
+                    .map_or(0, |p| p.held[*index].timeouts),
+            );
             parts.extend(self.part(*tp, *index, id, number));
         }
         let bytes = parts.iter().map(|part| part.batch.bytes().len()).sum();
@@ -315,10 +329,14 @@ impl Forwarder {
             let parts = parts.iter().map(|part| part.tp).collect();
             link.push(number, bytes, parts, now);
         }
+        // All links share the way. After a timeout, the rates that they measured are in doubt.
+        let measured_ms: Ms = self.links.values().map(Link::transit_ms).sum();
+        let assumed_ms = (timeouts > 0).then(|| transit_ms(bytes, timeouts));
         self.outputs.push_back(Output::Send(ProduceRequest {
             link: id,
             number,
             parts,
+            transit_ms: measured_ms.max(assumed_ms.unwrap_or(0)),
         }));
     }
 

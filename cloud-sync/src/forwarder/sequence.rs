@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::{
+    continuity::Standing,
     partition::{Held, Partition, Planned, Sent},
     types::Identity,
     unproven::Cause,
@@ -50,6 +51,7 @@ impl Partition {
         if self.in_flight() > 0 {
             return false;
         }
+        self.settle_identity();
         if self.identity.is_none() {
             self.give_up_proof(Cause::NoIdempotence);
         }
@@ -118,8 +120,9 @@ impl Partition {
     /// of a predecessor gets no new sequence, because a copy of this gateway may use it, too.
     fn next_epoch(&mut self) -> bool {
         self.renumber();
+        let is_own = !self.is_inherited && self.continuity.standing == Standing::Valid;
         match &mut self.identity {
-            Some(identity) if identity.epoch < i16::MAX - 1 && !self.is_inherited => {
+            Some(identity) if identity.epoch < i16::MAX - 1 && is_own => {
                 identity.epoch += 1;
                 false
             }
@@ -144,6 +147,7 @@ impl Partition {
     pub fn forget_identity(&mut self) {
         self.identity = None;
         self.is_inherited = false;
+        self.continuity.standing = Standing::Valid;
         self.renumber();
     }
 

@@ -10,6 +10,7 @@
 //! put aside, one refused topic holds up no other, memory stays bounded, and once faults end
 //! everything arrives. `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SIM_SEED` repeats one.
 
+mod bad_links;
 mod central;
 mod clock;
 mod cluster;
@@ -18,6 +19,7 @@ mod once;
 mod outage;
 mod producers;
 mod questions;
+mod replacement;
 mod slow_link;
 mod succession;
 mod world;
@@ -138,20 +140,23 @@ fn try_seed(mut world: World) -> Result<World, String> {
     }
 }
 
-#[test]
-fn each_record_arrives_once_and_in_order_whatever_fails() {
+fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let all = 0..number("EDGE_SIM_SEEDS").unwrap_or(SEEDS);
-    let seeds = number("EDGE_SIM_SEED").map_or(all, |seed| seed..seed + 1);
+    number("EDGE_SIM_SEED").map_or(all, |seed| seed..seed + 1)
+}
+
+#[test]
+fn each_record_arrives_once_and_in_order_whatever_fails() {
     let (mut deaths, mut repeats, mut fetches, mut with_proof) = (0, 0, 0, 0);
-    for seed in seeds.clone() {
+    for seed in seeds() {
         let world = try_seed(World::new(seed)).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
         deaths += world.incarnation;
         repeats += world.central.repeats;
         fetches += world.central.fetches;
         with_proof += u64::from(world.settings.is_exactly_once && world.site.causes.is_empty());
     }
-    let count = seeds.count() as u64;
+    let count = seeds().count() as u64;
     assert!(count < SEEDS || repeats > count && fetches > count / 4 && with_proof > count / 2);
     println!(
         "proved sim: {count} seeds of the forwarder, each record once and in order or reported: \

@@ -21,7 +21,8 @@ use super::{
     types::{
         Broker, Chunk, Class, Control, ControlAnswer, CreateAnswer, Finding, Identity, Leader,
         LinkId, LocalTopic, Marks, Metadata, Ms, NewTopic, Note, Output, Packed, PartAnswer,
-        ProduceRequest, ReadOutcome, ReadRequest, Settings, TopicLimits, TopicMetadata, Unreadable,
+        ProduceRequest, Question, ReadOutcome, ReadRequest, Settings, TopicLimits, TopicMetadata,
+        Unreadable,
     },
 };
 use crate::{
@@ -239,6 +240,10 @@ impl Bench {
                 Output::Read(request) => self.answer_read(&request),
                 Output::Send(request) => self.sent.push((self.now, request)),
                 Output::Plan(write) => self.core.handle_planned(write.number, Ok(())),
+                Output::Inquire(it) if it.question == Question::Topic => {
+                    let ids = vec![Finding::Topic(Default::default()); it.subjects.len()];
+                    self.core.handle_findings(it.link, it.number, ids, self.now);
+                }
                 Output::Inquire(it) if !self.keeps_inquiries => {
                     let ends = it.subjects.iter().map(|_| Finding::End(0)).collect();
                     self.core
@@ -333,6 +338,7 @@ impl Bench {
                     leaders: vec![leader(0, !self.first_leaderless), leader(1, true)],
                 };
                 ControlAnswer::Metadata(Metadata {
+                    cluster_id: None,
                     brokers: vec![Broker {
                         node: 1,
                         host: "b".into(),

@@ -10,6 +10,7 @@ use kafka_wire::protocol::KafkaUuid;
 use uplink::{Alarm, Label};
 
 pub(crate) use super::{
+    continuity::fingerprint,
     plan::Plan,
     unproven::{Cause, PerhapsTwice},
 };
@@ -209,6 +210,13 @@ pub(crate) struct Identity {
     pub epoch: i16,
 }
 
+impl Identity {
+    /// The form in which it is stored.
+    pub fn pair(self) -> (i64, i16) {
+        (self.producer_id, self.epoch)
+    }
+}
+
 /// One batch in a Produce request.
 #[derive(Debug, Clone)]
 pub(crate) struct Part {
@@ -226,6 +234,8 @@ pub(crate) struct ProduceRequest {
     pub link: LinkId,
     pub number: u64,
     pub parts: Vec<Part>,
+    /// How long it may be on its way unseen, in the buffer of a proxy or a tunnel.
+    pub transit_ms: Ms,
 }
 
 /// Answer for one partition of a Produce request.
@@ -234,6 +244,8 @@ pub(crate) struct PartAnswer {
     pub error_code: i16,
     /// The offset of the batch at central, if the answer has one.
     pub base_offset: Option<i64>,
+    /// The timestamp that central gave its records, if the topic has `LogAppendTime`.
+    pub append_time_ms: Option<i64>,
     pub error_message: Option<String>,
     /// (index in the batch, message) of records refused for themselves.
     pub record_errors: Vec<(i32, Option<String>)>,
@@ -261,6 +273,8 @@ pub(crate) struct Inquiry {
 /// The request of an [`Inquiry`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Question {
+    /// Metadata, for the ids of the cluster and the topic.
+    Topic,
     /// DescribeProducers.
     Producers,
     /// ListOffsets, for the end of the log.
@@ -280,12 +294,38 @@ pub(crate) struct Subject {
 /// The answer for one [`Subject`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// The producer's epoch and the number of its last record; none if it is not remembered.
-    Producer(Option<(i16, i32)>),
+    Topic(TopicIds),
+    /// None if the producer is not remembered.
+    Producer(Option<LastBatch>),
     End(i64),
     /// The fetched batches, and their bytes.
     Batches(Vec<Seen>, usize),
     Refused(i16),
+}
+
+/// The ids that tell one log from another, as far as central has them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct TopicIds {
+    /// The fingerprint of the cluster id.
+    pub cluster: Option<u32>,
+    pub topic: Option<[u8; 16]>,
+}
+
+impl TopicIds {
+    pub fn new(cluster: Option<u32>, topic: KafkaUuid) -> Self {
+        let topic = (topic != KafkaUuid::default()).then(|| topic.to_bytes());
+        Self { cluster, topic }
+    }
+}
+
+/// The newest batch of a producer, as its leader remembers it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LastBatch {
+    pub epoch: i16,
+    /// The number of its last record.
+    pub sequence: i32,
+    /// Its largest timestamp.
+    pub stamp_ms: i64,
 }
 
 /// The header of a batch in central's log.
@@ -294,6 +334,10 @@ pub(crate) struct Seen {
     pub offsets: Range<i64>,
     pub identity: Identity,
     pub base_sequence: i32,
+    /// Its largest timestamp.
+    pub stamp_ms: i64,
+    /// Neither the broker nor compaction can have changed that timestamp.
+    pub is_as_sent: bool,
 }
 
 /// A question to any broker; one at a time.
@@ -352,6 +396,7 @@ impl NewTopic {
 /// Brokers and topics of central.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metadata {
+    pub cluster_id: Option<String>,
     pub brokers: Vec<Broker>,
     /// Its node, where the cluster tells.
     pub controller: Option<i32>,

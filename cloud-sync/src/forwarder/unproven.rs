@@ -25,8 +25,10 @@ pub(crate) enum Cause {
     Uncommitted,
     /// Central did not answer the questions.
     Unanswered,
-    /// The topic at central is another one than the batch was planned for.
+    /// The log at central is another one than the batch was planned for.
     OtherTopic,
+    /// Central forgot the producer while a repetition was on its way.
+    Expired,
     /// Central stored a very large batch behind one that has to be cut anew.
     Reordered,
     /// Central refuses idempotent producers.

@@ -488,8 +488,8 @@ fn a_record_that_fits_only_when_it_is_compressed_goes_alone() {
 /// The expected value was computed with Python's hashlib.
 #[test]
 fn the_id_of_a_record_stays_the_same_in_every_version() {
-    let tp = edge_site::TopicPartition {
-        topic: edge_site::TopicId::from_u128(7),
+    let tp = TopicPartition {
+        topic: TopicId::from_u128(7),
         partition: 3,
     };
     let record = Record {

@@ -7,17 +7,20 @@ use std::collections::BTreeMap;
 use kafka_wire::{
     BatchHeader, Bytes,
     protocol::{
-        DescribeProducersRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ProtocolError,
-        describe_producers_request::TopicRequest, parse_response,
+        DescribeProducersRequest, FetchRequest, FetchResponse, ListOffsetsRequest, MetadataRequest,
+        ProtocolError, describe_producers_request::TopicRequest, parse_response,
     },
 };
 
 use crate::{
     connection::{FrameWriter, Versions},
+    control::metadata_request,
     fetch::{self, END, Partition},
     forwarder::{
         outcome::{NO_ANSWER, UNSUPPORTED_FOR_MESSAGE_FORMAT},
-        types::{Finding, Identity, Inquiry, Question, Seen, Subject},
+        types::{
+            Finding, Identity, Inquiry, LastBatch, Question, Seen, Subject, TopicIds, fingerprint,
+        },
     },
 };
 
@@ -31,6 +34,7 @@ const MAGIC: i8 = 2;
 /// The version of a question's request; none if the broker does not offer it.
 pub(super) fn version(question: Question, versions: &Versions) -> Option<i16> {
     match question {
+        Question::Topic => versions.pick::<MetadataRequest>(12),
         Question::Producers => versions.pick::<DescribeProducersRequest>(0),
         Question::End => versions.pick::<ListOffsetsRequest>(7),
         Question::Batches { .. } => versions.pick::<FetchRequest>(FETCH_VERSION_MAX),
@@ -49,6 +53,10 @@ pub(super) fn frame(
         partitions.push(subject.tp.partition as i32);
     }
     let frame = match inquiry.question {
+        Question::Topic => {
+            let names: Vec<_> = topics.into_keys().collect();
+            writer.frame(version, &metadata_request(&names))
+        }
         Question::Producers => writer.frame(version, &describe_producers(topics)),
         Question::End => writer.frame(
             version,
@@ -88,6 +96,7 @@ pub(super) fn findings(
     frame: Bytes,
 ) -> Result<Answer, ProtocolError> {
     match inquiry.question {
+        Question::Topic => ids(&inquiry.subjects, version, frame),
         Question::Producers => producers(&inquiry.subjects, version, frame),
         Question::End => ends(&inquiry.subjects, version, frame),
         Question::Batches { .. } => {
@@ -95,6 +104,22 @@ pub(super) fn findings(
             Ok((correlation, answer.throttle_time_ms, vec![batches(&answer)]))
         }
     }
+}
+
+fn ids(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
+    let (correlation, answer) = parse_response::<MetadataRequest>(version, frame)?;
+    let cluster = answer.cluster_id.map(|id| fingerprint(id.as_str()));
+    let finding = |subject: &Subject| {
+        let name = Some(&*subject.central_topic);
+        let mut topics = answer.topics.iter();
+        match topics.find(|it| it.name.as_ref().map(|it| it.as_str()) == name) {
+            Some(it) if it.error_code == 0 => Finding::Topic(TopicIds::new(cluster, it.topic_id)),
+            Some(it) => Finding::Refused(it.error_code),
+            None => Finding::Refused(NO_ANSWER),
+        }
+    };
+    let findings = subjects.iter().map(finding).collect();
+    Ok((correlation, answer.throttle_time_ms, findings))
 }
 
 fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
@@ -111,7 +136,11 @@ fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer,
     let findings = in_order(subjects, told, |subject, partition| {
         let mut producers = partition.active_producers.iter();
         let ours = producers.find(|one| one.producer_id == subject.producer_id);
-        Finding::Producer(ours.map(|one| (one.producer_epoch as i16, one.last_sequence)))
+        Finding::Producer(ours.map(|one| LastBatch {
+            epoch: one.producer_epoch as i16,
+            sequence: one.last_sequence,
+            stamp_ms: one.last_timestamp,
+        }))
     });
     Ok((correlation, answer.throttle_time_ms, findings))
 }
@@ -176,6 +205,7 @@ fn batches(answer: &FetchResponse) -> Finding {
 
 fn seen_of(header: &BatchHeader) -> Seen {
     let count = i64::from(header.last_offset_delta) + 1;
+    let is_as_sent = !header.is_log_append_time() && count == i64::from(header.record_count);
     Seen {
         offsets: header.base_offset..header.base_offset.saturating_add(count),
         identity: Identity {
@@ -183,5 +213,7 @@ fn seen_of(header: &BatchHeader) -> Seen {
             epoch: header.producer_epoch,
         },
         base_sequence: header.base_sequence,
+        stamp_ms: header.max_timestamp_ms,
+        is_as_sent,
     }
 }

@@ -44,6 +44,11 @@ impl Pace {
         self.window_bytes = self.window_bytes.min(WINDOW_BYTES_START);
     }
 
+    /// Halves the window, because a connection ended before it had carried all that was on the way.
+    pub fn slow_down(&mut self) {
+        self.window_bytes = (self.window_bytes / 2).max(WINDOW_BYTES_MIN);
+    }
+
     /// Bytes that may be on the way together.
     pub fn window_bytes(&self) -> usize {
         self.window_bytes

@@ -165,7 +165,10 @@ impl Entry {
         let (may_read, lingers) = (p.may_read(now), !p.due && p.unread() > 0);
         let is_coming = may_read || p.reading.is_some();
         let needs = [
-            (Need::Connect, p.due || !p.held.is_empty()),
+            (
+                Need::Connect,
+                p.due || !p.held.is_empty() || !p.repetitions.is_empty(),
+            ),
             (Need::Linger, lingers),
             (Need::Ask, p.question(now, settings).is_some()),
             (Need::Read, may_read),

@@ -21,6 +21,42 @@ pub(crate) struct Plan {
     pub entries: Vec<Entry>,
     /// Local offsets that are in no batch: they are dead letters, or at central already.
     pub left_out: Vec<Range<i64>>,
+    /// It is stored behind the plan, where versions that do not know it ignore it.
+    #[serde(skip)]
+    pub history: History,
+}
+
+/// What central has acknowledged of a partition, and whether it has lost any of that.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    /// The fingerprint of the cluster id.
+    pub cluster: Option<u32>,
+    /// The fingerprint of the topic's name at central.
+    pub name: u32,
+    pub receipt: Option<Receipt>,
+    pub loss: Option<Loss>,
+}
+
+/// The newest batch that central is known to have stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    /// Its offsets at central.
+    pub offsets: Range<i64>,
+    pub producer: Option<(i64, i16)>,
+    /// The number of its first record.
+    pub sequence: i32,
+    /// Its largest timestamp.
+    pub stamp_ms: i64,
+    /// False if central may have an earlier copy, whose timestamps were not mended yet.
+    pub is_stamp_certain: bool,
+}
+
+/// How central came to lack records that it had acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Loss {
+    OtherCluster,
+    OtherTopic,
+    Truncated,
 }
 
 /// A range of local offsets that is one batch, or that has nothing to send.
@@ -53,13 +89,21 @@ enum Format<P> {
 
 impl Plan {
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(&Format::First(self)).expect("a plan has only numbers and lists")
+        postcard::to_stdvec(&(Format::First(self), &self.history))
+            .expect("a plan has only numbers and lists")
     }
 
     /// None if a later version wrote the bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let Format::First(plan) = postcard::from_bytes(bytes).ok()?;
-        Some(plan)
+        let (Format::First(plan), rest) = postcard::take_from_bytes(bytes).ok()?;
+        let history = postcard::from_bytes(rest).unwrap_or_default();
+        Some(Self { history, ..plan })
+    }
+
+    /// Whether it says no more than the mark.
+    pub fn is_empty(&self) -> bool {
+        let has_history = self.history.receipt.is_some() || self.history.loss.is_some();
+        self.entries.is_empty() && self.left_out.is_empty() && !has_history
     }
 
     /// The entries with their local offsets.
@@ -79,7 +123,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use super::{Entry, Plan, State};
+    use super::{Entry, Format, History, Loss, Plan, Receipt, State};
 
     #[test]
     fn the_stored_bytes_of_a_plan_keep_their_meaning() {
@@ -100,10 +144,29 @@ mod tests {
                 entry(30, 8, 0, State::Stored),
             ],
             left_out: vec![11..12, 14..15],
+            history: History::default(),
         };
         let entries = [3, 40, 8, 0, 1, 8, 44, 0, 2, 0, 60, 8, 0, 2];
         let head = [&[0, 20, 1][..], &[7; 16], &[1, 100, 1, 6, 2]].concat();
         let bytes = [&head[..], &entries, &[2, 22, 24, 28, 30]].concat();
+        assert_eq!(Plan::from_bytes(&bytes).as_ref(), Some(&plan));
+
+        let bytes = [&bytes[..], &[1, 9, 8, 1, 92, 100, 1, 6, 2, 0, 10, 1, 1, 2]].concat();
+        let Format::<Plan>::First(as_read_before) = postcard::from_bytes(&bytes).unwrap();
+        assert_eq!(as_read_before, plan);
+        let history = History {
+            cluster: Some(9),
+            name: 8,
+            receipt: Some(Receipt {
+                offsets: 46..50,
+                producer: Some((3, 1)),
+                sequence: 0,
+                stamp_ms: 5,
+                is_stamp_certain: true,
+            }),
+            loss: Some(Loss::Truncated),
+        };
+        let plan = Plan { history, ..plan };
         assert_eq!(plan.to_bytes(), bytes);
         assert_eq!(Plan::from_bytes(&bytes), Some(plan));
         assert_eq!(Plan::from_bytes(&[1, 0]), None);

@@ -13,9 +13,19 @@ use super::{
 };
 use crate::forwarder::{
     outcome,
-    types::{Broker, Finding, Inquiry, Leader, Ms, Question, Subject, TopicMetadata},
+    types::{
+        Broker, Finding, Inquiry, Leader, Ms, Question, Subject, TopicIds, TopicMetadata,
+        fingerprint,
+    },
     types::{Control, ControlAnswer, CreateAnswer, Identity, Metadata, Part, PartAnswer},
 };
+
+const BUSY_CODES: [i16; 4] = [
+    outcome::REQUEST_TIMED_OUT,
+    outcome::POLICY_VIOLATION,
+    outcome::UNKNOWN_SERVER_ERROR,
+    outcome::KAFKA_STORAGE_ERROR,
+];
 
 /// A seeded source of chance.
 pub(super) struct Chance(u64);
@@ -58,7 +68,7 @@ pub(super) struct CentralTopic {
 }
 
 /// One partition's log as local offsets, and what is remembered of producers.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct CentralPartition {
     pub leader: Option<i32>,
     /// Brokers that have it; empty = all.
@@ -76,6 +86,10 @@ pub(super) struct CentralPartition {
 /// The whole cluster.
 #[derive(Default)]
 pub(super) struct Central {
+    pub id: u64,
+    pub was_replaced: bool,
+    /// Brokers throttle, and answer most batches with a code for "not now", stored or not.
+    pub is_busy: bool,
     pub topics: BTreeMap<String, CentralTopic>,
     pub brokers: Vec<i32>,
     pub down: BTreeSet<i32>,
@@ -101,7 +115,7 @@ pub(super) struct Central {
     pub inquiries: u64,
     pub fetches: u64,
     pub chance: Chance,
-    next_producer: i64,
+    pub next_producer: i64,
 }
 
 impl Central {
@@ -172,6 +186,13 @@ impl Central {
 
     fn find(&mut self, inquiry: &Inquiry, subject: &Subject, now: Ms) -> Finding {
         let topic = self.topics.get_mut(&*subject.central_topic).unwrap();
+        if !topic.exists {
+            return Finding::Refused(outcome::UNKNOWN_TOPIC_OR_PARTITION);
+        }
+        if inquiry.question == Question::Topic {
+            let cluster = Some(fingerprint(&self.id.to_string()));
+            return Finding::Topic(TopicIds::new(cluster, KafkaUuid::from_parts(0, topic.id)));
+        }
         let partition = &mut topic.partitions[subject.tp.partition as usize];
         partition.heard_at = now;
         Finding::Refused(match inquiry.question {
@@ -277,6 +298,7 @@ impl Central {
             }
         });
         Metadata {
+            cluster_id: Some(self.id.to_string()),
             brokers: brokers.collect(),
             controller: self.creates,
             topics: topics.collect(),
@@ -290,7 +312,16 @@ impl Central {
             .iter()
             .map(|part| {
                 assert!(seen.insert(part.tp), "one batch per partition in a request");
-                self.append(node, part, now)
+                if !self.is_busy || self.chance.one_in(4) {
+                    return self.append(node, part, now);
+                }
+                if self.chance.one_in(2) {
+                    self.append(node, part, now);
+                }
+                PartAnswer {
+                    error_code: BUSY_CODES[self.chance.below(4) as usize],
+                    ..PartAnswer::default()
+                }
             })
             .collect()
     }
@@ -390,6 +421,7 @@ impl CentralPartition {
             first: part.base_sequence,
             count: offsets.len() as i32,
             bytes: part.batch.bytes().len(),
+            stamp_ms: part.batch.max_timestamp_ms(),
         };
         let verdict = self.producers.append(header, strict);
         if let Verdict::Stored(_) = verdict {

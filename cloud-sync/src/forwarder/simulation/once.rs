@@ -46,6 +46,9 @@ impl World {
     /// No record is at central twice unless it was reported, and none is reported without a cause
     /// in this world. The only exception is a sweep that the forwarder cannot know of.
     pub(super) fn check_once(&self) {
+        if !self.central.was_replaced {
+            assert_eq!(self.core.loss_alarm(), None);
+        }
         if !self.settings.is_exactly_once {
             return assert_eq!(self.site.causes, []);
         }
@@ -76,7 +79,8 @@ impl World {
             Cause::Budget => self.settings.read_back_bytes_max < 1 << 20,
             Cause::NoIdempotence => self.central.refuses_idempotence,
             Cause::NoWrites => self.site.has_bad_card,
-            Cause::Uncommitted => self.central.sweeps_at_any_time,
+            Cause::OtherTopic | Cause::Removed => self.central.was_replaced,
+            Cause::Uncommitted | Cause::Expired => self.central.sweeps_at_any_time,
             Cause::Unanswered => true,
             _ => false,
         }
@@ -148,7 +152,7 @@ fn after_a_death(prepare: impl FnOnce(&mut World)) -> World {
 }
 
 impl World {
-    fn backlog(&mut self) -> &mut CentralPartition {
+    pub(super) fn backlog(&mut self) -> &mut CentralPartition {
         &mut self.central.topics.get_mut("t2").unwrap().partitions[0]
     }
 
@@ -271,6 +275,7 @@ fn while_the_link_is_up_a_plan_costs_no_request_and_one_write_for_each() {
         let mut world = outage::world(3, 0);
         (world.faulty, world.central.refuses_idempotence) = (false, false);
         world.central.brokers = vec![1];
+        world.has_steady_disk = true;
         world.settings.is_exactly_once = is_exactly_once;
         (world.settings.linger_ms, world.settings.request_bytes_max) = (500, 500_000);
         world.succeed();

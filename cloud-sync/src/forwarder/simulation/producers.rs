@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::forwarder::{
     outcome,
-    types::{Finding, Identity, Question, Seen},
+    types::{Finding, Identity, LastBatch, Question, Seen},
 };
 
 /// Batches of one producer that are recognised when they come again.
@@ -14,14 +14,16 @@ const REMEMBERED: usize = 5;
 /// The producer id of all batches that other gateways write to a shared partition.
 const STRANGER: i64 = 1;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Producers {
     states: BTreeMap<i64, State>,
     /// The headers of all batches, with their bytes.
     log: Vec<(Seen, usize)>,
 }
 
+#[derive(Clone)]
 struct State {
+    stamp_ms: i64,
     epoch: i16,
     /// First number, last number and offset.
     batches: VecDeque<(i32, i32, i64)>,
@@ -34,6 +36,7 @@ pub(super) struct Header {
     pub first: i32,
     pub count: i32,
     pub bytes: usize,
+    pub stamp_ms: i64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -44,7 +47,7 @@ pub(super) enum Verdict {
 }
 
 impl Producers {
-    fn end(&self) -> i64 {
+    pub fn end(&self) -> i64 {
         self.log.last().map_or(0, |(seen, _)| seen.offsets.end)
     }
 
@@ -57,7 +60,7 @@ impl Producers {
             if let Some(verdict) = self.objection(identity, batch, strict) {
                 return verdict;
             }
-            self.remember(identity, batch);
+            self.remember(identity, batch, header.stamp_ms);
         }
         self.push(header);
         Verdict::Stored(offset)
@@ -79,7 +82,7 @@ impl Producers {
             .or(refused(outcome::OUT_OF_ORDER_SEQUENCE_NUMBER, !follows))
     }
 
-    fn remember(&mut self, who: Identity, batch: (i32, i32, i64)) {
+    fn remember(&mut self, who: Identity, batch: (i32, i32, i64), stamp_ms: i64) {
         let known = self.states.remove(&who.producer_id);
         let known = known.filter(|state| state.epoch == who.epoch);
         let mut batches = known.map(|state| state.batches).unwrap_or_default();
@@ -88,8 +91,14 @@ impl Producers {
             batches.pop_front();
         }
         let epoch = who.epoch;
-        self.states
-            .insert(who.producer_id, State { epoch, batches });
+        self.states.insert(
+            who.producer_id,
+            State {
+                stamp_ms,
+                epoch,
+                batches,
+            },
+        );
     }
 
     fn push(&mut self, header: Header) {
@@ -98,6 +107,8 @@ impl Producers {
             offsets: self.end()..self.end() + i64::from(header.count),
             identity: header.identity.unwrap_or(Identity { producer_id, epoch }),
             base_sequence: header.first,
+            stamp_ms: header.stamp_ms,
+            is_as_sent: true,
         };
         self.log.push((seen, header.bytes));
     }
@@ -110,7 +121,36 @@ impl Producers {
             first,
             count: 3,
             bytes: 500,
+            stamp_ms: 0,
         });
+    }
+
+    /// Others write the batches that a lost log had beyond this one, and then one of `more` records.
+    /// They have the same producer ids, as far as those are above `last_producer`.
+    pub fn imitate(&mut self, lost: &Self, last_producer: i64, more: i32) {
+        let mut next = None;
+        for (seen, _) in &lost.log[self.log.len()..] {
+            let header = Header {
+                identity: Some(seen.identity),
+                first: seen.base_sequence,
+                count: (seen.offsets.end - seen.offsets.start) as i32,
+                bytes: 100,
+                stamp_ms: 0,
+            };
+            if seen.identity.producer_id > last_producer.max(STRANGER) {
+                self.append(header, false);
+                next = Some(Header {
+                    first: header.first + header.count,
+                    count: more,
+                    ..header
+                });
+            } else {
+                self.append_of_stranger(0);
+            }
+        }
+        if let Some(header) = next.filter(|_| more > 0) {
+            self.append(header, false);
+        }
     }
 
     /// A snapshot of the producers has only the last batch of each.
@@ -129,8 +169,15 @@ impl Producers {
         match question {
             Question::Producers => {
                 let state = self.states.get(&producer_id);
-                Finding::Producer(state.and_then(|one| Some((one.epoch, one.batches.back()?.1))))
+                Finding::Producer(state.and_then(|one| {
+                    Some(LastBatch {
+                        epoch: one.epoch,
+                        sequence: one.batches.back()?.1,
+                        stamp_ms: one.stamp_ms,
+                    })
+                }))
             }
+            Question::Topic => unreachable!("the cluster answers that"),
             Question::End => Finding::End(self.end()),
             Question::Batches { from, bytes_max } => {
                 let (mut seen, mut bytes) = (Vec::new(), 0);
@@ -157,6 +204,7 @@ fn after_six_batches(then: fn(&mut Producers)) -> impl FnMut(i32, i32) -> Verdic
         first,
         count,
         bytes: 100,
+        stamp_ms: 0,
     };
     for first in (0..60).step_by(10) {
         producers.append(header(first, 10), false);

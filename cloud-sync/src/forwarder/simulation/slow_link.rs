@@ -42,8 +42,11 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, name: &str, records: i64, record_bytes: usize) {
+        self.commit_to(self.first_of(name), records, record_bytes);
+    }
+
+    pub(super) fn commit_to(&mut self, tp: TopicPartition, records: i64, record_bytes: usize) {
         let timestamp_ms = self.wall_ms();
-        let tp = self.first_of(name);
         let local = self.locals.get_mut(&tp).unwrap();
         for offset in local.end..local.end + records {
             let mut builder = BatchBuilder::new(Compression::None);

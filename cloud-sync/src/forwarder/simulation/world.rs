@@ -40,6 +40,8 @@ pub(super) struct RequestId {
 pub(super) enum Event {
     Answer(RequestId, Vec<PartAnswer>),
     Arrives(RequestId, Vec<Part>),
+    /// With the time that the request may be in transit.
+    Timeout(RequestId, Ms),
     /// It could not be made, or is gone.
     Lost {
         link: LinkId,
@@ -75,6 +77,8 @@ pub(super) struct Local {
     pub batches: Vec<RecordBatch>,
     pub end: i64,
     pub durable: i64,
+    /// The highest mark that any forwarder has told.
+    pub acknowledged: i64,
 }
 
 pub(super) struct World {
@@ -101,10 +105,14 @@ pub(super) struct World {
     pub in_flight: BTreeMap<LinkId, BTreeSet<u64>>,
     pub busy_until: BTreeMap<LinkId, Ms>,
     pub link_is_cut: bool,
+    /// A proxy takes all bytes at once, and delivers them at the rate of the uplink.
+    pub is_buffered: bool,
     /// Bytes a second that all links together carry to central; 0 = any number.
     pub uplink_bytes_per_s: u64,
     /// When the uplink has delivered what it was given.
     pub uplink_free_at: Ms,
+    /// Reads take a millisecond, and never fail.
+    pub has_steady_disk: bool,
     /// Stored bytes that a read brings at most.
     pub read_bytes_max: usize,
     /// Questions fail now and then while faults go on.
@@ -240,8 +248,10 @@ impl World {
             in_flight: BTreeMap::new(),
             busy_until: BTreeMap::new(),
             link_is_cut: false,
+            is_buffered: false,
             uplink_bytes_per_s: 0,
             uplink_free_at: 0,
+            has_steady_disk: false,
             read_bytes_max: 4_000,
             faulty: true,
             away: None,
@@ -354,7 +364,7 @@ impl World {
                     self.later(wait + silence, event);
                 }
                 Output::Read(request) => self.later(
-                    wait / 8,
+                    if self.has_steady_disk { 1 } else { wait / 8 },
                     Event::Read {
                         incarnation,
                         request,
@@ -395,6 +405,7 @@ impl World {
             link,
             number,
             parts,
+            transit_ms,
         } = request;
         let Some(life) = self.links.get(&link).copied() else {
             return;
@@ -409,6 +420,9 @@ impl World {
         let wait = self.behind_others(link, wait);
         let id = RequestId { link, life, number };
         self.later(wait, Event::Arrives(id, parts));
+        if self.is_buffered {
+            self.later(SILENCE_MS + transit_ms, Event::Timeout(id, transit_ms));
+        }
     }
 
     /// The wait of a request on a link, which keeps its order.
@@ -439,6 +453,7 @@ impl World {
             "{tp:?}: mark {next} passes what is not there"
         );
         let local = self.locals.get_mut(&tp).unwrap();
+        local.acknowledged = local.acknowledged.max(next);
         // Durable now or only later: a crash may forget the newest marks.
         if !self.site.takes_no_writes && (self.chance.one_in(2) || self.now > FAULTS_UNTIL) {
             local.durable = local.durable.max(next);
@@ -472,8 +487,9 @@ impl World {
                     return self.later(1, Event::Answer(id, answers));
                 }
                 unanswered.remove(&number);
+                let throttle_ms = 500 * Ms::from(self.central.is_busy);
                 self.core
-                    .handle_produce_response(link, number, &answers, 0, now);
+                    .handle_produce_response(link, number, &answers, throttle_ms, now);
             }
             Event::Connected { link, life } if alive(&self.links, &link, &life) => {
                 self.core.handle_connected(link, now);
@@ -521,6 +537,7 @@ impl World {
                 let written = written.then_some(()).ok_or_else(|| "full".to_owned());
                 self.core.handle_dead_lettered(tp, number, written, now);
             }
+            Event::Timeout(id, transit_ms) => self.time_out(id, transit_ms),
             Event::Site(event) => self.handle_site_event(event),
             Event::Fault => {
                 if self.now >= FAULTS_UNTIL {
@@ -542,7 +559,7 @@ impl World {
     }
 
     pub(super) fn read(&mut self, request: &ReadRequest) -> ReadOutcome {
-        if self.chance.one_in(40) {
+        if self.chance.one_in(40) && !self.has_steady_disk {
             return ReadOutcome::Failed("disk".into());
         }
         let local = &self.locals[&request.tp];
@@ -553,10 +570,11 @@ impl World {
             .filter(|batch| batch.next_offset() > request.from);
         let some: Vec<_> = from
             .take_while(|batch| {
+                let is_first = bytes == 0;
                 bytes += batch.bytes().len();
                 match request.planned_next {
                     Some(next) => batch.base_offset() < next,
-                    None => bytes <= request.bytes_max.min(self.read_bytes_max),
+                    None => is_first || bytes <= request.bytes_max.min(self.read_bytes_max),
                 }
             })
             .cloned()

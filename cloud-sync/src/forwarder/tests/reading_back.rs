@@ -1,7 +1,7 @@
 //! Reading central back keeps to the same limits as sending.
 
 use super::*;
-use crate::forwarder::types::{Inquiry, Question, Seen};
+use crate::forwarder::types::{Inquiry, Seen};
 
 impl Bench {
     /// A batch has lost its answer, and central has forgotten its producer.
@@ -47,6 +47,8 @@ impl Bench {
             offsets: from..from + 1,
             identity: Identity { producer_id, epoch },
             base_sequence: 0,
+            stamp_ms: 0,
+            is_as_sent: true,
         };
         self.pass(way_ms);
         let findings = vec![Finding::Batches(vec![seen], bytes_max)];

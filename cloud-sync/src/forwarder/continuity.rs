@@ -1,0 +1,315 @@
+//! Checks that central still has the log that a partition was written to, before more is sent.
+//!
+//! A cluster that was formatted anew, or that returns with an older disk, lacks records that it
+//! acknowledged. It also hands out producer ids again, and then drops the batches of one holder as
+//! repetitions of the other's. So on each new connection, and at each new leader, a partition looks
+//! for its newest acknowledged batch, the [`Receipt`]:
+//!
+//! ```text
+//! Metadata ─────────── another topic id, or without those another cluster id ──▶ lost
+//! DescribeProducers ── the producer's last batch is ours ──────────────────────▶ intact
+//! ListOffsets ──────── the log ends before the receipt ────────────────────────▶ lost
+//! Fetch ────────────── the batch at the receipt's offset is ours, or another ──▶ intact, or lost
+//! ```
+//!
+//! A batch in the log shows that the cluster remembers having given out its producer id. Without
+//! that proof the id is *retired*: it serves the batches that may be there, and no others.
+
+use super::{
+    partition::{Held, Partition, Sent},
+    plan::{History, Loss, Receipt},
+    sequence::{Rewind, sequence_after},
+    types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Question, Seen, Settings},
+};
+
+/// A log that is too short is asked again after this time, because its broker may only lag.
+const LAG_MS: Ms = 2_000;
+/// After so many checks without a stored batch, connections may be too short for both. Then only
+/// the ids are compared.
+const FRUITLESS_MAX: u32 = 8;
+/// Checks that are further apart do not count as a series.
+const SERIES_MS: Ms = 120_000;
+
+/// The state of the check of one partition.
+#[derive(Debug, Default)]
+pub(crate) struct Continuity {
+    pub history: History,
+    /// The site's log has an older history.
+    pub is_unsaved: bool,
+    pub standing: Standing,
+    step: Step,
+    /// When the present check last asked a question.
+    pub asked_at: Option<Ms>,
+    fruitless: u32,
+}
+
+/// What the partition's producer id may be used for.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    #[default]
+    Valid,
+    /// Only to repeat the batches that may be at central.
+    Retired,
+    /// For nothing: a batch with this id at central may be that of somebody else.
+    Void,
+}
+
+/// The question that comes next.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    #[default]
+    Topic,
+    Producer,
+    /// The end of the log, after the broker has named another last batch, or none.
+    End,
+    /// The same, after it has refused to name any.
+    EndAlone,
+    /// The same, after the log was too short once.
+    EndAgain,
+    Batch,
+    Done,
+}
+
+/// A short form of a cluster id or of a topic's name, which is the same in every version.
+pub(crate) fn fingerprint(text: &str) -> u32 {
+    let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    u32::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
+}
+
+impl Continuity {
+    pub fn is_checked(&self) -> bool {
+        self.step == Step::Done
+    }
+
+    /// The next question of the check; none once it is over.
+    pub fn question(&self) -> Option<Question> {
+        Some(match self.step {
+            Step::Topic => Question::Topic,
+            Step::Producer => Question::Producers,
+            Step::End | Step::EndAlone | Step::EndAgain => Question::End,
+            // The first batch of an answer comes whatever its size.
+            Step::Batch => Question::Batches {
+                from: self
+                    .history
+                    .receipt
+                    .as_ref()
+                    .map_or(0, |it| it.offsets.start),
+                bytes_max: 1,
+            },
+            Step::Done => return None,
+        })
+    }
+
+    /// The producer id that the check asks about.
+    pub fn producer_id(&self) -> Option<i64> {
+        let receipt = self.history.receipt.as_ref();
+        Some(receipt.filter(|_| !self.is_checked())?.producer?.0)
+    }
+}
+
+impl Partition {
+    /// Begins the check anew.
+    pub fn check_again(&mut self, now: Ms) {
+        let check = &mut self.continuity;
+        check.fruitless = match check.asked_at.take() {
+            Some(at) if now - at < SERIES_MS => check.fruitless + 1,
+            _ => 0,
+        };
+        check.step = Step::Topic;
+        self.proof.asked = None;
+    }
+
+    /// Takes the ids of the cluster and of the topic, as far as central tells them.
+    pub fn take_ids(&mut self, cluster: Option<u32>, topic_id: Option<[u8; 16]>) {
+        let history = &mut self.continuity.history;
+        let is_other_cluster = history.cluster.zip(cluster).is_some_and(|(a, b)| a != b);
+        // An edge-broker that founds a site gets another cluster id, and keeps its topics.
+        let topic_ids = self.proof.topic_id.zip(topic_id);
+        let is_other_log = topic_ids.map_or(is_other_cluster, |(a, b)| a != b);
+        history.cluster = cluster.or(history.cluster);
+        self.proof.topic_id = topic_id.or(self.proof.topic_id);
+        match (is_other_log, is_other_cluster) {
+            (true, true) => self.note_lost(Loss::OtherCluster),
+            (true, false) => self.note_lost(Loss::OtherTopic),
+            (false, true) => self.retire_identity(),
+            (false, false) => {}
+        }
+    }
+
+    /// Goes on with the check after the ids were compared.
+    pub fn note_ids_compared(&mut self) {
+        let check = &mut self.continuity;
+        match &check.history.receipt {
+            _ if check.fruitless >= FRUITLESS_MAX => check.step = Step::Done,
+            Some(receipt) if receipt.producer.is_some() => check.step = Step::Producer,
+            Some(_) => check.step = Step::EndAlone,
+            None => self.end_check(None),
+        }
+    }
+
+    /// Takes the answer to a question of the check.
+    pub fn take_check(&mut self, finding: &Finding, now: Ms, settings: &Settings) {
+        let step = self.continuity.step;
+        let receipt = self.continuity.history.receipt.clone();
+        let Some(receipt) = receipt.filter(|_| step != Step::Topic) else {
+            return self.note_ids_compared();
+        };
+        let end = receipt.offsets.end;
+        self.continuity.step = match (step, finding) {
+            (_, Finding::Producer(Some(last))) if self.is_ours(&receipt, last) => {
+                return self.end_check(receipt.producer);
+            }
+            (_, Finding::Producer(_)) => Step::End,
+            (Step::Producer, _) => Step::EndAlone,
+            (Step::EndAgain, Finding::End(told)) if *told < end => {
+                return self.note_lost(Loss::Truncated);
+            }
+            (_, Finding::End(told)) if *told < end => {
+                self.not_before = now + LAG_MS;
+                Step::EndAgain
+            }
+            (Step::EndAlone, Finding::End(told)) if *told == end => {
+                return self.end_check(receipt.producer);
+            }
+            (_, Finding::End(_)) if settings.read_back_bytes_max > 0 => Step::Batch,
+            (_, Finding::Batches(seen, _)) => {
+                return match seen.first().and_then(|seen| receipt.is_same(seen)) {
+                    Some(true) => self.end_check(receipt.producer),
+                    Some(false) => self.note_lost(Loss::Truncated),
+                    None => self.end_check(None),
+                };
+            }
+            _ => return self.end_check(None),
+        };
+    }
+
+    /// Whether a producer's last batch is that of the receipt, or one that was sent after it. The
+    /// timestamp tells it from the batch of a second holder of the id, who counts alike.
+    fn is_ours(&self, receipt: &Receipt, last: &LastBatch) -> bool {
+        let is_last = |first, records: i32, stamp_ms: Option<i64>| {
+            sequence_after(first, records - 1) == last.sequence && stamp_ms == Some(last.stamp_ms)
+        };
+        let is_sent = |held: &Held| {
+            let first = held.sequence.filter(|_| held.perhaps_there);
+            first.is_some_and(|first| is_last(first, held.records as i32, held.stamp_ms()))
+        };
+        let records = (receipt.offsets.end - receipt.offsets.start) as i32;
+        receipt
+            .producer
+            .is_some_and(|(_, epoch)| epoch == last.epoch)
+            && (is_last(receipt.sequence, records, Some(receipt.stamp_ms))
+                || self.held.iter().any(is_sent))
+    }
+
+    /// Ends the check. `proven` is the producer of a batch of ours that central has shown.
+    fn end_check(&mut self, proven: Option<(i64, i16)>) {
+        self.continuity.step = Step::Done;
+        if self.identity.map(|it| it.producer_id) != proven.map(|(id, _)| id) {
+            self.retire_identity();
+        }
+    }
+
+    /// The id of a predecessor numbers no new batch anyway.
+    fn retire_identity(&mut self) {
+        if self.identity.is_some() && !self.is_inherited {
+            self.continuity.standing = self.continuity.standing.max(Standing::Retired);
+        }
+    }
+
+    /// Central's log is not the one that was written to. That ends the plan and its producer id.
+    fn note_lost(&mut self, loss: Loss) {
+        let check = &mut self.continuity;
+        if check.history.receipt.take().is_some() {
+            check.history.loss = Some(loss);
+            self.plan_is_outdated |= self.is_exactly_once;
+        }
+        check.standing = Standing::Void;
+        if check.step != Step::Topic {
+            check.step = Step::Done;
+        }
+        // Batches that were acknowledged behind an open one may be gone, too.
+        for held in self.held.iter_mut().filter(|it| it.sent == Sent::Acked) {
+            held.sent = Sent::No;
+            held.perhaps_there = true;
+        }
+        self.repetitions.clear();
+        self.rewind(Rewind::NewProducer);
+    }
+
+    /// Gives up a producer id that has no more use. Nothing is in flight.
+    pub fn settle_identity(&mut self) {
+        let needs_it = |held: &Held| held.is_open() && held.perhaps_there;
+        match self.continuity.standing {
+            Standing::Void => self.give_up_proof(Cause::OtherTopic),
+            Standing::Retired if !self.held.iter().any(needs_it) => {
+                self.rewind(Rewind::NewProducer)
+            }
+            Standing::Retired | Standing::Valid => {}
+        }
+    }
+
+    /// Takes the acknowledgement of a batch as the new receipt.
+    pub fn note_acknowledged(&mut self, index: usize, answer: &PartAnswer, now: Ms) {
+        let Some(offset) = answer.base_offset else {
+            return;
+        };
+        let held = &self.held[index];
+        let stamp_ms = answer.append_time_ms.or(held.stamp_ms());
+        let receipt = Receipt {
+            offsets: offset..offset.saturating_add(held.records.into()),
+            producer: self.identity.map(Identity::pair),
+            sequence: held.sequence.unwrap_or_default(),
+            stamp_ms: stamp_ms.unwrap_or_default(),
+            is_stamp_certain: !held.is_repacked,
+        };
+        // A server that only imitates Kafka may answer every batch with offset 0.
+        let tells_offsets = self.identity.is_some() && self.proof.topic_id.is_some();
+        let before = self.continuity.history.receipt.as_ref();
+        let before = before.filter(|it| tells_offsets || it.offsets.start > 0);
+        if !held.perhaps_there && before.is_some_and(|it| offset < it.offsets.end) {
+            // The topic was created anew, or truncated, while the connection stayed up.
+            self.note_lost(Loss::Truncated);
+            self.check_again(now);
+        }
+        self.keep_receipt(receipt);
+    }
+
+    /// Keeps a receipt if it lies behind the last one.
+    pub fn keep_receipt(&mut self, receipt: Receipt) {
+        let check = &mut self.continuity;
+        check.asked_at = None;
+        let before = check.history.receipt.as_ref();
+        let is_newer = before.is_none_or(|it| it.offsets.end <= receipt.offsets.start);
+        if is_newer && check.standing != Standing::Void {
+            check.history.receipt = Some(receipt);
+            check.is_unsaved = self.is_exactly_once;
+        }
+    }
+}
+
+impl Receipt {
+    /// The receipt for a batch of ours that was read back.
+    pub fn of(seen: &Seen) -> Self {
+        Self {
+            offsets: seen.offsets.clone(),
+            producer: Some(seen.identity.pair()),
+            sequence: seen.base_sequence,
+            stamp_ms: seen.stamp_ms,
+            is_stamp_certain: seen.is_as_sent,
+        }
+    }
+
+    /// Whether the batch at its offset is the same. None if compaction has removed that batch, if
+    /// the server builds batches anew without their producers, or if only a doubtful stamp differs.
+    fn is_same(&self, seen: &Seen) -> Option<bool> {
+        if !seen.offsets.contains(&self.offsets.start) || seen.identity.producer_id < 0 {
+            return None;
+        }
+        let has_same_numbers = self.producer == Some(seen.identity.pair())
+            && (self.sequence, &self.offsets) == (seen.base_sequence, &seen.offsets);
+        if has_same_numbers && self.stamp_ms != seen.stamp_ms {
+            return (self.is_stamp_certain && seen.is_as_sent).then_some(false);
+        }
+        Some(has_same_numbers)
+    }
+}

@@ -1,0 +1,124 @@
+//! Applies the check of [`super::continuity`] to whole topics, and raises `central.lost`.
+//!
+//! A loss is stored with the plan of its partition, so the alarm outlives a restart and a takeover.
+
+use alarm_codes::AlarmCode;
+use edge_site::{TopicId, TopicPartition};
+use uplink::Alarm;
+
+use super::{
+    Forwarder, Producer,
+    continuity::fingerprint,
+    partition::Partition,
+    partitions_of,
+    plan::Loss,
+    types::{LinkId, Ms, Question, TopicIds},
+};
+
+/// Topics that are retried within this time of clearing a loss were sent again by the same job.
+const CLEARING_MS: Ms = 10_000;
+
+impl Forwarder {
+    /// Takes the cluster id of an answer. In another cluster, nobody has deleted the topics that are
+    /// missing, so they are created at once.
+    pub(super) fn take_cluster(&mut self, cluster: Option<u32>) {
+        if self.cluster.zip(cluster).is_some_and(|(a, b)| a != b) {
+            for topic in self.topics.values_mut().filter(|it| it.was_there) {
+                topic.was_there = false;
+                topic.resume();
+            }
+        }
+        self.cluster = cluster.or(self.cluster);
+    }
+
+    /// Takes the ids of a topic. If they came over a link, its partitions go on with their check.
+    pub(super) fn take_ids(&mut self, id: TopicId, ids: TopicIds, link: Option<LinkId>) {
+        let Some(topic) = self.topics.get(&id) else {
+            return;
+        };
+        let name = fingerprint(topic.central_name());
+        let mut all = Vec::new();
+        for partition in partitions_of(&mut self.partitions, id) {
+            let history = &mut partition.continuity.history;
+            if std::mem::replace(&mut history.name, name) != name {
+                // The operator has chosen another topic, which never had the earlier records.
+                history.receipt = None;
+            }
+            partition.take_ids(ids.cluster, ids.topic);
+            let is_of_link =
+                link.is_some() && link == Self::link_of(topic.local.class, partition.leader);
+            if is_of_link && partition.continuity.question() == Some(Question::Topic) {
+                partition.proof.asked = None;
+                partition.note_ids_compared();
+            }
+            all.push(partition.tp);
+        }
+        for tp in all {
+            self.settle(tp);
+        }
+    }
+
+    /// True if a partition is about to begin a sequence, and a new producer id is asked for first.
+    /// An id from before the newest connection may be that of a cluster that is gone.
+    pub(super) fn renews_producer_for(&mut self, tp: TopicPartition) -> bool {
+        let begins = |p: &Partition| p.identity.is_none() || p.is_inherited;
+        let renews = self.is_producer_stale
+            && self.idempotent()
+            && self.partitions.get(&tp).is_some_and(begins);
+        if renews {
+            self.producer = Producer::Wanted;
+        }
+        renews
+    }
+
+    /// Clears the alarm for a topic. Its idle partitions have not noticed the loss yet, and must
+    /// not raise the alarm again once their records were sent again.
+    pub(super) fn clear_loss(&mut self, id: TopicId, now: Ms) {
+        if self.losses().next().is_some() {
+            self.clearing_until = now + CLEARING_MS;
+        }
+        if now >= self.clearing_until {
+            return;
+        }
+        for partition in partitions_of(&mut self.partitions, id) {
+            let history = &mut partition.continuity.history;
+            let is_changed = history.loss.take().is_some() || history.receipt.take().is_some();
+            if is_changed && partition.is_exactly_once {
+                self.plans.note_outdated(partition.tp);
+            }
+        }
+    }
+
+    fn losses(&self) -> impl Iterator<Item = (TopicPartition, Loss)> {
+        let partitions = self.partitions.values();
+        partitions.filter_map(|p| Some((p.tp, p.continuity.history.loss?)))
+    }
+
+    /// The alarm `central.lost`, while it stands.
+    pub(super) fn loss_alarm(&self) -> Option<Alarm> {
+        let mut losses = self.losses();
+        let (tp, loss) = losses.next()?;
+        let topic = self.topics.get(&tp.topic)?;
+        let cause = match loss {
+            Loss::OtherCluster => "another cluster has taken its place",
+            Loss::OtherTopic => "the topic was created anew",
+            Loss::Truncated => "its log was truncated or replaced",
+        };
+        let others = match losses.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let name = self.settings.label.name();
+        let message = format!(
+            "{name} lacks messages that it had acknowledged, in partition {} of {}{others}: {cause}",
+            tp.partition,
+            topic.central_name()
+        );
+        let hint = format!(
+            "send them again with `edge-broker uplink resend {name} --missing`, or accept the loss \
+             with `edge-broker central retry {}`",
+            topic.local.name
+        );
+        Some(Alarm::new(AlarmCode::CentralLost, message, hint))
+    }
+}

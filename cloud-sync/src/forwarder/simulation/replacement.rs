@@ -1,0 +1,100 @@
+//! Central is formatted anew, with or without its cluster id, or returns with an older disk.
+//!
+//! It then hands out producer ids again. Other gateways get them first, and write batches with the
+//! very numbers that ours had or will have.
+
+use std::collections::BTreeMap;
+
+use edge_site::TopicPartition;
+
+use super::{
+    central::{Central, CentralPartition},
+    world::World,
+};
+use crate::forwarder::types::{Ms, Plan};
+
+const DOWN_MS: Ms = 180_000;
+
+/// An image of central's disk.
+#[derive(Default)]
+pub(super) struct Disk {
+    partitions: BTreeMap<String, Vec<CentralPartition>>,
+    last_producer: i64,
+}
+
+impl Central {
+    pub fn disk(&self) -> Disk {
+        let topics = self.topics.iter();
+        Disk {
+            partitions: topics
+                .map(|(name, it)| (name.clone(), it.partitions.clone()))
+                .collect(),
+            last_producer: self.next_producer,
+        }
+    }
+}
+
+impl World {
+    /// Returns whether a batch is lost of which the site's log has the receipt.
+    pub(super) fn replace_central(&mut self, older: &Disk) -> bool {
+        self.link_is_cut = true;
+        self.cut(0);
+        self.pass(DOWN_MS);
+        self.cut(0);
+        self.central.was_replaced = true;
+        let is_formatted = self.chance.one_in(2);
+        let has_others = !self.chance.one_in(3);
+        let empty = Disk::default();
+        let disk = if is_formatted { &empty } else { older };
+        let mut has_lost = false;
+        for tp in self.locals.keys().copied().collect::<Vec<_>>() {
+            has_lost |= self.replace_partition(tp, disk, has_others);
+        }
+        if is_formatted {
+            self.central.id += self.chance.below(2);
+            for topic in self.central.topics.values_mut() {
+                topic.id += 1;
+                topic.exists &= has_others;
+            }
+        }
+        self.central.elect(&mut self.chance);
+        self.link_is_cut = false;
+        has_lost
+    }
+
+    fn replace_partition(&mut self, tp: TopicPartition, disk: &Disk, has_others: bool) -> bool {
+        let name = self.name_of(tp);
+        let index = tp.partition as usize;
+        let topic = self.central.topics.get_mut(&name).unwrap();
+        let Some(partition) = topic.partitions.get_mut(index) else {
+            return false;
+        };
+        let saved = disk.partitions.get(&name).and_then(|all| all.get(index));
+        let before = std::mem::replace(partition, saved.cloned().unwrap_or_default());
+        // The judge excuses only the records that were acknowledged.
+        let local = &self.locals[&tp];
+        partition.seen.extend(0..local.acknowledged);
+        let plan = self.site.plans.get(&tp).and_then(|it| Plan::from_bytes(it));
+        let receipt = plan.and_then(|it| it.history.receipt);
+        let newest = self.core.partitions[&tp].continuity.history.receipt.iter();
+        let is_distinct = newest
+            .chain(&receipt)
+            .all(|it| it.is_stamp_certain && it.producer.is_some());
+        let has_lost = receipt.is_some_and(|it| it.offsets.end > partition.producers.end());
+        // On an older disk, only a lost receipt tells our batches from those of another holder of
+        // their id. The manual names that limit.
+        let can_tell = disk.partitions.is_empty()
+            || if has_lost {
+                is_distinct
+            } else {
+                local.durable == local.end
+            };
+        if has_others && can_tell {
+            let more = self.chance.below(5) as i32;
+            partition
+                .producers
+                .imitate(&before.producers, disk.last_producer, more);
+        }
+        has_lost
+    }
+}
