@@ -1,5 +1,8 @@
 //! Exactly once with another gateway as central, over a link with a round trip of 150 ms.
 
+mod held_up;
+mod replaced;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,6 +25,25 @@ fn far_central() -> (Gateway, Relay, Setup) {
     let relay = Relay::start(address, central.kafka_address(), link);
     let setup = Setup::fresh().config(CONFIG).central(&address.to_string());
     (central, relay, setup)
+}
+
+/// Publishes messages one by one, and waits until the gateway knows that central has each.
+fn forward(gateway: &Gateway, values: &[&str]) {
+    for value in values {
+        gateway.ask(&["publish", "plant/temp", value]);
+        let end = gateway.log("mqtt").last().unwrap().offset + 1;
+        wait_until("it is forwarded", PATIENCE, || {
+            let status = gateway.status();
+            let mut topics = status["topics"].as_array().unwrap().iter();
+            topics.any(|it| it["name"] == "mqtt" && it["partitions"][0]["forwarded"] == end)
+        });
+    }
+}
+
+/// The setup of a gateway with further keys of `[central]`.
+fn forwarding(setup: Setup, central: &Gateway, keys: &str) -> Setup {
+    let setup = setup.config(&format!("{CONFIG}\n{keys}\n"));
+    setup.central(&central.kafka_address().to_string())
 }
 
 fn start_load(gateway: &Gateway) -> Load {

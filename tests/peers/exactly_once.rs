@@ -3,6 +3,8 @@
 //! Central is compared with the gateways' logs, so a message that a device repeated is expected
 //! twice, and is counted apart. `EDGE_DEATHS` and `EDGE_TAKEOVERS` scale the long tests.
 
+mod replaced;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};

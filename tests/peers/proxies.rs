@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::forwarding::read_until;
+use crate::forwarding::{read_until, versions};
 use crate::shared_kafka::shared_kafka;
 use test_support::gateway::Setup;
+use test_support::kafka::Kafka;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
 use test_support::process::Process;
+use test_support::relay::Link;
 use test_support::{
     assert_contains_all, eventually, proved, reserved_address, scratch, wait_until,
 };
@@ -123,4 +125,33 @@ fn both_kinds_of_uplink_go_through_both_kinds_of_proxy() {
         assert_eq!(checked.matches(&step).count(), 2, "{checked}");
     }
     proved!("Kafka and MQTT through tinyproxy and microsocks; a wrong password is named");
+}
+
+/// The proxy takes 300 kB at once, and needs 75 s to deliver them at 32 kbit/s.
+#[test]
+fn long_a_large_message_passes_a_proxy_on_a_slow_link_once() {
+    let scratch = scratch();
+    let expiry = "producer.id.expiration.ms=20000\nproducer.id.expiration.check.interval.ms=1000\n";
+    let kafka = Kafka::start_with(&scratch.path().join("kafka"), &versions()[0], expiry);
+    let relay = kafka.relay(Link::Modem(4_000));
+    let proxy = Proxy::http(scratch.path());
+    let config = format!("[central]\ncompression = 'none'\n{}", proxy.keys());
+    let setup = Setup::fresh().central(&relay.address.to_string());
+    let gateway = setup.config(&config).start();
+    let mut camera = gateway.connect(&Hello::v5("camera"));
+    let sizes = [5, 300_000, 6];
+    for bytes in sizes {
+        let picture: String = (0..bytes).map(|_| fastrand::alphanumeric()).collect();
+        camera.publish_acked("picture", picture.as_bytes());
+    }
+    wait_until("all are forwarded", 4 * TIME, || {
+        std::thread::sleep(Duration::from_secs(2));
+        gateway.status()["forward"]["forwarded"] == 3
+    });
+    let there = kafka.read("mqtt").into_iter().map(|it| it.payload.len());
+    assert_eq!(there.collect::<Vec<_>>(), sizes);
+    proved!(
+        "300 kB through tinyproxy at 32 kbit/s, with a producer expiry of 20 s: once, with {} bytes",
+        relay.bytes()
+    );
 }

@@ -105,12 +105,10 @@ impl Kafka {
     /// the storage tool.
     pub fn new(dir: &Path, libs: &Path, listener: &str, more: &str, flags: &[String]) -> Kafka {
         fs::create_dir_all(dir).unwrap();
-        // A UUID in base64, whose last letter has four spare bits.
-        let id: String = (0..21).map(|_| fastrand::alphanumeric()).collect();
         let kafka = Kafka {
             dir: dir.canonicalize().unwrap(),
             libs: libs.canonicalize().unwrap(),
-            cluster_id: id + "A",
+            cluster_id: cluster_id(),
             door: reserved_address(),
             relayed: (reserved_address(), reserved_address()),
             relay: Mutex::default(),
@@ -192,6 +190,21 @@ impl Kafka {
     /// Kills it; its data stays.
     pub fn kill(&mut self) {
         self.process = None;
+    }
+
+    /// Kills it, and formats its folder anew under the same addresses.
+    pub fn format_anew(&mut self, keeps_cluster_id: bool) {
+        self.kill();
+        fs::remove_dir_all(self.data()).unwrap();
+        if !keeps_cluster_id {
+            self.cluster_id = cluster_id();
+        }
+        self.format(&fs::read_to_string(self.config()).unwrap(), &[]);
+    }
+
+    /// The folder of its logs.
+    pub fn data(&self) -> PathBuf {
+        self.dir.join("data")
     }
 
     /// Stops its process. Its connections stay open, and nothing is read from them.
@@ -306,6 +319,14 @@ impl Kafka {
     fn class_path(&self) -> String {
         format!("{}/*", self.libs.display())
     }
+}
+
+/// A UUID in base64, whose last letter has four spare bits.
+fn cluster_id() -> String {
+    (0..21)
+        .map(|_| fastrand::alphanumeric())
+        .chain(['A'])
+        .collect()
 }
 
 fn jars(version: &str) -> PathBuf {
