@@ -148,7 +148,7 @@ settings::settings! {
         qos: u8 = 1, Int(0, 1),
             "1 = at least once | 0 = messages that are under way when the link fails are lost";
         content_type: String = String::new(), Text,
-            "for messages that name none, as \"application/json\"; it needs MQTT 5 or azure-iot-hub";
+            "for messages that name none, as \"application/json\"; needs MQTT 5 or azure-iot-hub";
         content_encoding: String = String::new(), Text,
             "for azure-iot-hub, whose routes read a payload only with both: utf-8 | utf-16 | \
              utf-32; \"\" = only what the message says";

@@ -59,7 +59,7 @@ impl Signer {
 
 impl Keys {
     /// Reads a shared credentials file, the CSV that the console offers for download, or the JSON
-    /// of `aws sts`, `aws sso`, `aws configure export-credentials` or AWS IoT's credentials provider.
+    /// of `aws sts`, `aws sso`, `aws configure export-credentials` or AWS IoT.
     fn parse(text: &str, profile: &str) -> Result<Keys, String> {
         let mut keys = Keys::default();
         let json: Value = serde_json::from_str(text).unwrap_or_default();
