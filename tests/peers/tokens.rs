@@ -56,12 +56,12 @@ impl Cloud {
             .config(&config)
     }
 
-    fn client(&self, secret: &str, scope: &str) -> String {
+    fn client(&self, secret: &str, audience: &str) -> String {
         let (TokenServer { url, ca_file, .. }, file) = (&*self.server, self.dir.join("secret"));
         let file = secret_file(&file, secret);
         format!(
             "token_url = {url:?}\ntoken_ca_file = {ca_file:?}\nclient_id = {CLIENT:?}\n\
-             secret_file = {file:?}\nscope = {scope:?}"
+             secret_file = {file:?}\nscope = 'write'\ntoken_parameters = ['audience={audience}']"
         )
     }
 

@@ -95,14 +95,16 @@ impl TokenServer {
         stream.get_mut().flush()
     }
 
-    /// The scope becomes the audience.
+    /// Like Auth0, it wants the audience as a parameter.
     fn respond(&self, request: &str) -> (&'static str, String) {
         if !request.contains(&BASE64.encode(format!("{CLIENT}:{SECRET}").as_bytes())) {
             let body = json!({"error": "invalid_client", "error_description": "wrong secret"});
             return ("401 Unauthorized", body.to_string());
         }
         self.issued.fetch_add(1, Ordering::Relaxed);
-        let audience = request.split_once("&scope=").map_or("nobody", |it| it.1);
+        let audience = request
+            .split_once("&scope=write&audience=")
+            .map_or("nobody", |it| it.1);
         let token = self.token(audience, self.life_s);
         (
             "200 OK",

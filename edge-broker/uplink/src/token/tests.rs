@@ -89,6 +89,25 @@ fn a_server_that_wants_the_secret_in_the_body_gets_it_there() {
 }
 
 #[test]
+fn further_parameters_are_encoded_into_the_request() {
+    let (tokens, requests, _file) = served(&[(200, r#"{"access_token": "a"}"#)]);
+    let TokenSource::Server(mut client) = tokens.source else {
+        unreachable!("it has a server")
+    };
+    client.parameters = vec!["audience=https://k?a=b&c".into()];
+    assert_eq!(
+        get(&Tokens::new(TokenSource::Server(client))),
+        Ok("a".into())
+    );
+    assert!(
+        requests
+            .recv()
+            .unwrap()
+            .ends_with("&audience=https%3A%2F%2Fk%3Fa%3Db%26c")
+    );
+}
+
+#[test]
 fn a_refusal_has_the_reason_and_not_the_secret() {
     let body = format!(r#"{{"error": "invalid_client", "error_description": "{SECRET}\r\nno"}}"#);
     let told = get(&served(&[(401, &body), (401, &body)]).0).unwrap_err();
