@@ -2,6 +2,7 @@
 
 mod server;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use test_support::bridged::{
@@ -19,29 +20,45 @@ use crate::websocket::{connected, exchange};
 #[test]
 fn a_full_queue_costs_no_message() {
     let rabbit = RabbitMq::start();
-    let hello = Hello::v3(NARROW_CLIENT).persistent();
+    let mut hello = Hello::v3(NARROW_CLIENT).persistent();
+    hello.keep_alive_s = 0;
     let mut consumer = Client::connect(rabbit.mqtt, &hello);
     consumer.subscribe(&[("north/plant/count", 1)]);
     consumer.leave();
     let gateway = connected(&format!("mqtt://{}", rabbit.mqtt), OUT);
-    publish_numbers(gateway.mqtt(), "plant/count", 0..8, 0);
+    let publish = |numbers| publish_numbers(gateway.mqtt(), "plant/count", numbers, 0);
+    let waiting = || gateway.status()["uplinks"][0]["waiting"].as_u64().unwrap();
+    publish(0..5);
+    wait_until("the queue is full", PATIENCE, || waiting() == 0);
+    publish(5..8);
     std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(waiting(), 3);
     let (mut consumer, _) = Client::resume(rabbit.mqtt, &hello);
-    publish_numbers(gateway.mqtt(), "plant/count", 8..9, 0);
-    let mut next = 0;
-    while next < 9 {
-        let packet = consumer.try_wait(PATIENCE / 2, Packet::is_publish);
+    consume(&mut consumer, 0..5);
+    publish(8..9);
+    wait_until("nothing waits", PATIENCE, || waiting() == 0);
+    assert_eq!(dead_letters(&gateway, 0), []);
+    consume(&mut consumer, 5..9);
+
+    // In a burst, it refuses later messages while earlier ones are still in flight.
+    consumer.leave();
+    publish(9..30);
+    std::thread::sleep(Duration::from_secs(3));
+    consume(&mut Client::resume(rabbit.mqtt, &hello).0, 9..30);
+    assert_eq!(dead_letters(&gateway, 0), []);
+    proved!("RabbitMQ with a queue that is twice full for 3 s: all messages, and no dead letter");
+}
+
+/// Reads until these numbers have come in their order. Repeats may stand between them.
+fn consume(consumer: &mut Client, mut numbers: Range<usize>) {
+    while !numbers.is_empty() {
+        let packet = consumer.try_wait(PATIENCE, Packet::is_publish);
         let Ok(Packet::Publish { payload, id, .. }) = packet else {
-            panic!(
-                "{next} has not come; dead letters: {:?}",
-                dead_letters(&gateway, 0)
-            );
+            panic!("{numbers:?} have not come: {packet:?}");
         };
         consumer.ack(0x40, id);
-        next += usize::from(payload == next.to_string().as_bytes());
+        numbers.start += usize::from(payload == numbers.start.to_string().as_bytes());
     }
-    assert_eq!(dead_letters(&gateway, 0), []);
-    proved!("RabbitMQ with a queue that is full for 3 s: all 9 messages, and no dead letter");
 }
 
 /// RabbitMQ keeps no session for a client that only publishes.
