@@ -6,9 +6,13 @@
 //!         retained set ─┘                 │
 //!  log ◀─ inbox ◀─────────────────────────┘
 //! ```
-//! Each of these owns its state. `lifecycle`, `outbound` and `inbound` pass events between them.
+//! Each of these owns its state. `lifecycle`, `failures`, `outbound` and `inbound` pass events
+//! between them.
 
+mod aside;
 mod connection;
+mod evidence;
+mod failures;
 mod inbound;
 mod inbox;
 mod keep_alive;
@@ -20,6 +24,7 @@ mod rate;
 mod reconnect;
 mod report;
 mod retained;
+mod search;
 mod subscriptions;
 mod topic;
 mod types;
@@ -33,7 +38,9 @@ use door::limits::SaidLately;
 use edge_site::{Marks, TopicPartition};
 use uplink::Ms;
 
+use self::aside::Aside;
 use self::connection::{Connection, End, Phase};
+use self::evidence::Evidence;
 use self::inbox::Inbox;
 use self::outbox::Outbox;
 use self::rate::Rate;
@@ -67,6 +74,10 @@ pub(super) struct Session {
     /// Numbers the passes over the retained messages.
     retained_passes: u64,
     window: Window,
+    evidence: Evidence,
+    aside: Aside,
+    /// The keep-alive of the next CONNECT. The pings keep to the configured one.
+    announced_keep_alive_s: u16,
     /// A limit for the window, after the broker has complained about its size.
     in_flight_max: usize,
     rate: Rate,
@@ -103,6 +114,9 @@ impl Session {
             retained: checkpoint.is_retained_due.then(|| RetainedSet::new(0)),
             retained_passes: 0,
             window: Window::new(limits.in_flight_bytes_max, seed as u16),
+            evidence: Evidence::default(),
+            aside: Aside::default(),
+            announced_keep_alive_s: settings.config.keep_alive_s,
             in_flight_max: usize::MAX,
             rate: Rate::new(limits.messages_per_s_max, limits.bytes_per_s_max),
             throttled: None,
@@ -255,6 +269,7 @@ impl Session {
 
     /// Does all that is due, and returns the work for the shell.
     pub(super) fn poll_outputs(&mut self, now: Ms) -> VecDeque<Output> {
+        self.poll_postponed(now);
         self.outbox.poll(&mut self.outputs, now);
         self.poll_connection(now);
         self.send_messages(now);
@@ -303,7 +318,7 @@ impl Session {
                     .as_ref()
                     .and_then(|retained| retained.paused_until)
                     .filter(|at| *at > now),
-                Some(self.rate.free_at()).filter(|at| *at > now),
+                Some(self.rate.free_at().max(connection.waits_until)).filter(|at| *at > now),
             ],
             Phase::Connecting | Phase::Subscribing => [None; 4],
         };
@@ -312,6 +327,7 @@ impl Session {
             connection.dead_at(self.window.way_ms()),
             self.inbox.paused_until(now),
             self.outbox.deadline(),
+            self.aside.retry_at,
         ];
         of_phase.into_iter().chain(always).flatten().min()
     }

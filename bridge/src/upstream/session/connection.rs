@@ -6,7 +6,7 @@ use uplink::Ms;
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
 use crate::codec::client::{Decoder, PINGREQ, ServerProperties, encode_connect};
-use crate::codec::packet::{Publish, Version};
+use crate::codec::packet::{Publish, Reason, Version};
 use crate::codec::{Delivered, encode_publish};
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::{Dialect, Login, Settings};
@@ -58,6 +58,10 @@ pub(super) struct Connection {
     pub(super) is_proven: bool,
     /// The broker has acknowledged a message.
     pub(super) was_useful: bool,
+    /// The next message waits until this time.
+    pub(super) waits_until: Ms,
+    /// The code of the broker's DISCONNECT.
+    pub(super) disconnected_by: Option<Reason>,
 }
 
 impl Connection {
@@ -65,11 +69,14 @@ impl Connection {
     pub(super) fn new(
         settings: &Settings,
         (dialect, login): (Dialect, &Login),
+        announced_keep_alive_s: u16,
         publish_bytes_max: usize,
         now: Ms,
     ) -> Connection {
         let mut to_send = BytesMut::new();
-        encode_connect(&settings.connect(dialect, login), &mut to_send);
+        let mut connect = settings.connect(dialect, login);
+        connect.keep_alive_s = announced_keep_alive_s;
+        encode_connect(&connect, &mut to_send);
         Connection {
             dialect,
             phase: Phase::Connecting,
@@ -84,6 +91,8 @@ impl Connection {
             state_id: None,
             is_proven: false,
             was_useful: false,
+            waits_until: 0,
+            disconnected_by: None,
         }
     }
 

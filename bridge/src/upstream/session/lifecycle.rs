@@ -8,8 +8,7 @@ use super::connection::{Connection, End, Phase};
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
 use super::retained::RetainedSet;
-use super::types::{Outcome, Output};
-use super::window::STRIKES_MAX;
+use super::types::Output;
 use crate::codec::Delivered;
 use crate::codec::client::{DISCONNECT, ServerConnAck, explain};
 use crate::codec::packet::{QoS, Reason};
@@ -27,7 +26,7 @@ impl Session {
         &self.settings.addresses[self.reconnect.address]
     }
 
-    fn error(&self, stage: Stage, reason: &str) -> ConnectError {
+    pub(super) fn error(&self, stage: Stage, reason: &str) -> ConnectError {
         ConnectError::new(stage, &self.address().to_string(), reason)
     }
 
@@ -40,9 +39,13 @@ impl Session {
         match dialed {
             Ok(_) if self.is_stopping => self.close(false),
             Ok(login) => {
-                let (how, bytes_max) =
-                    ((self.reconnect.dialect(), &login), self.incoming_bytes_max);
-                self.connection = Some(Connection::new(&self.settings, how, bytes_max, now));
+                self.connection = Some(Connection::new(
+                    &self.settings,
+                    (self.reconnect.dialect(), &login),
+                    self.announced_keep_alive_s,
+                    self.incoming_bytes_max,
+                    now,
+                ));
             }
             Err(error) => self.fail(error, now),
         }
@@ -83,6 +86,8 @@ impl Session {
             return self.close(false);
         }
         if let Some(error) = self.settings.refusal(self.address(), dialect, connack) {
+            // A keep-alive that was extended may be more than the broker allows.
+            self.announced_keep_alive_s = self.settings.config.keep_alive_s;
             self.close(false);
             return self.fail(error, now);
         }
@@ -174,9 +179,12 @@ impl Session {
     pub(super) fn handle_disconnect(&mut self, reason: Reason, text: Option<String>, now: Ms) {
         let text = text.map(|text| format!(", {text}")).unwrap_or_default();
         let words = format!("the broker disconnected: {}{text}", explain(reason));
+        self.connection
+            .iter_mut()
+            .for_each(|it| it.disconnected_by = Some(reason));
         let end = match reason {
             Reason::TAKEN_OVER => End::Dismissed(Loss::TakenOver, words),
-            Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED => {
+            Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED | Reason::SERVER_BUSY => {
                 self.slow_down(explain(reason), now);
                 End::Dismissed(Loss::Expected, words)
             }
@@ -184,10 +192,8 @@ impl Session {
                 self.in_flight_max = (self.window.len() / 2).max(1);
                 End::Dismissed(Loss::Expected, words)
             }
-            // The broker is busy, stops or moves, or the connection has had its time.
-            Reason(0x89 | 0x8b | 0x8d | 0x9c | 0x9d | 0xa0) => {
-                End::Dismissed(Loss::Expected, words)
-            }
+            // The broker stops or moves, or the connection has had its time.
+            Reason(0x8b | 0x8d | 0x9c | 0x9d | 0xa0) => End::Dismissed(Loss::Expected, words),
             _ => End::Closed(words),
         };
         self.end(end, now);
@@ -224,58 +230,29 @@ impl Session {
 
     /// Ends the connection, and decides what follows from the way in which it ended.
     pub(super) fn end(&mut self, end: End, now: Ms) {
-        let Some(connection) = &self.connection else {
+        let Some(mut connection) = self.connection.take() else {
             return;
         };
-        let (phase, age_ms, was_useful) = (
-            connection.phase,
-            now - connection.began_at,
-            connection.was_useful,
-        );
+        let phase = connection.phase;
         log::debug!(
             "uplink {}: the connection ends: {end:?}",
             self.settings.label.name()
         );
-        self.close(matches!(end, End::Planned | End::Ignored));
+        let is_polite = matches!(end, End::Planned | End::Ignored);
+        self.close_socket(is_polite.then_some(&mut connection));
         let is_taken_over = matches!(end, End::Dismissed(Loss::TakenOver, _));
         if matches!(phase, Phase::Connecting | Phase::Subscribing) && !is_taken_over {
             return self.fail_setup(phase, &end, now);
         }
         self.inbox.state = self.settings.local_state(false);
-        let (loss, words) = self.assign_blame(end, now);
-        self.reconnect.handle_loss(loss, age_ms, was_useful, now);
-        if let Some(poison) = self.window.handle_end() {
-            self.reconnect.excuse_closes();
-            let reason = format!("it ended {STRIKES_MAX} connections, the last time with: {words}");
-            self.settle(&poison, Outcome::Poison(reason), now);
-        }
-        self.window
-            .retain_again(|message| !self.outbox.take_back(message));
-    }
-
-    fn assign_blame(&mut self, end: End, now: Ms) -> (Loss, String) {
-        match end {
-            End::Planned => (Loss::Expected, String::new()),
-            End::Dismissed(loss, words) => (loss, words),
-            End::Closed(words) => {
-                self.window.suspect_all();
-                (Loss::Closed, words)
-            }
-            End::Ignored => {
-                let words = "no PUBACK came for 30 s, although pings were answered".to_owned();
-                self.window.suspect_ignored();
-                self.slow_down(words.clone(), now);
-                (Loss::Expected, words)
-            }
-            End::Silent => {
-                let error = self.error(Stage::Request, "a ping was not answered");
-                self.reconnect.report(&[error], &self.settings.label, now);
-                (Loss::Expected, String::new())
-            }
-        }
+        self.handle_loss(&connection, end, now);
     }
 
     fn fail_setup(&mut self, phase: Phase, end: &End, now: Ms) {
+        self.window.clear_suspects();
+        if phase == Phase::Connecting && !matches!(end, End::Silent) {
+            self.announced_keep_alive_s = self.settings.config.keep_alive_s;
+        }
         let awaited = match phase {
             Phase::Connecting => "CONNECT",
             _ if self.subscriptions.is_settled() => {
@@ -313,11 +290,16 @@ impl Session {
         }
     }
 
-    /// Has the socket closed. A polite end cancels the will, so it sends that message itself.
     fn close(&mut self, is_polite: bool) {
+        let mut connection = self.connection.take().filter(|_| is_polite);
+        self.close_socket(connection.as_mut());
+    }
+
+    /// Has the socket closed. A polite end cancels the will, so it sends that message itself.
+    fn close_socket(&mut self, politely: Option<&mut Connection>) {
         self.inbox.handle_end();
         let mut last = Bytes::new();
-        if let Some(mut connection) = self.connection.take().filter(|_| is_polite) {
+        if let Some(connection) = politely {
             let (state, retain) = (self.settings.remote_state(false), connection.granted.retain);
             if let Some(state) = state.filter(|_| connection.phase != Phase::Connecting) {
                 connection.publish(
@@ -329,7 +311,7 @@ impl Session {
                 );
             }
             connection.to_send.put_slice(DISCONNECT);
-            last = connection.to_send.freeze();
+            last = connection.to_send.split().freeze();
         }
         self.outputs.push_back(Output::Close(last));
     }

@@ -4,7 +4,7 @@ use uplink::Ms;
 
 use super::Session;
 use super::connection::{End, Phase};
-use super::lifecycle::DRAIN_MS;
+use super::evidence::refusal;
 use super::retained::RetainedSet;
 use super::types::{Outcome, Outgoing, Output};
 use crate::codec::client::explain;
@@ -36,6 +36,12 @@ impl Session {
 
     /// Fills the window.
     pub(super) fn send_messages(&mut self, now: Ms) {
+        if let Some(suspects) = self.aside.poll(now) {
+            suspects
+                .into_iter()
+                .rev()
+                .for_each(|it| self.window.put_back(it));
+        }
         while self.may_send(now) {
             let Some(message) = self.next_message() else {
                 return;
@@ -52,13 +58,16 @@ impl Session {
                 && connection.to_send.len() < UNSENT_BYTES_HIGH
                 && !connection.keep_alive.is_in_doubt(now)
                 && self.window.len() < connection.granted.in_flight_max.min(self.in_flight_max)
-                && !self.window.is_probing()
+                && self.window.is_open()
                 && !self.window.is_out_of_ids()
                 && self.rate.free_at() <= now
         })
     }
 
     fn next_message(&mut self) -> Option<Outgoing> {
+        if self.outbox.goes_first() {
+            return self.outbox.take();
+        }
         while let Some(message) = self.window.take_again() {
             if self.outbox.is_wanted(&message) {
                 return Some(message);
@@ -67,7 +76,7 @@ impl Session {
         let retained = self
             .retained
             .as_mut()
-            .filter(|_| !self.outbox.has_backlog());
+            .filter(|_| !self.outbox.has_backlog() && !self.aside.is_full());
         self.outbox.take().or_else(|| retained?.take())
     }
 
@@ -86,10 +95,19 @@ impl Session {
                 .map(Outcome::Unfit),
         };
         if let Some(outcome) = outcome {
-            self.settle(&message, outcome, now);
+            self.settle(message, outcome, now);
             return None;
         }
-        let is_alone = message.is_suspect || self.outbox.has_poison() && how.qos != QoS::AtMostOnce;
+        let is_alone =
+            message.suspicion.is_alone || self.outbox.has_suspect() && how.qos != QoS::AtMostOnce;
+        if is_alone {
+            let age_ms = self.evidence.age_ms_min(&message.suspicion, now);
+            connection.waits_until = connection.began_at + age_ms;
+            if now < connection.waits_until {
+                connection.is_proven = false;
+                return Some(message);
+            }
+        }
         if is_alone && !(self.window.is_empty() && connection.is_proven) {
             if self.window.is_empty() && !connection.keep_alive.awaits_pong() {
                 connection.ping(now);
@@ -124,16 +142,17 @@ impl Session {
             retained.leave_out(&message.publish.topic);
         }
         match how.qos {
-            QoS::AtMostOnce => self.settle(&message, Outcome::Written, now),
+            QoS::AtMostOnce => self.settle(message, Outcome::Written, now),
             _ => self.window.add(message, (how.pkid, bytes), is_alone, now),
         }
     }
 
-    pub(super) fn settle(&mut self, message: &Outgoing, outcome: Outcome, now: Ms) {
+    pub(super) fn settle(&mut self, message: Outgoing, outcome: Outcome, now: Ms) {
         match (message.source, outcome) {
-            (Some(source), outcome) => self.outbox.settle(source, message.offset, outcome),
+            (Some(source), outcome) => self.outbox.settle(source, &message, outcome),
+            (None, Outcome::Suspected(cause, _)) => self.aside.hold(message, cause, now),
             // It is still retained here, and a dead letter for it would repeat with each session.
-            (None, Outcome::Unfit(why) | Outcome::Refused(why) | Outcome::Poison(why)) => {
+            (None, Outcome::Unfit(why) | Outcome::Denied(why)) => {
                 let topic = name(&message.publish.topic);
                 self.warn("retained", now, || {
                     format!("the retained message of {topic} is not sent again: {why}")
@@ -148,28 +167,20 @@ impl Session {
             return;
         };
         let is_of_state = connection.state_id.take_if(|id| *id == pkid).is_some();
-        let refusal = |what| format!("the broker refuses {what}: {}", explain(reason));
-        match reason {
-            _ if !reason.is_error() => self.handle_pass(pkid, now),
-            _ if is_of_state => self.warn("state", now, || refusal("state_topic")),
-            Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED => {
-                if self.window.postpone(pkid) && connection.phase == Phase::Ready {
-                    connection.drain(now + DRAIN_MS);
-                    self.slow_down(explain(reason), now);
-                }
+        if !reason.is_error() {
+            self.handle_pass(pkid, now);
+        } else if is_of_state {
+            self.warn("state", now, || {
+                format!("the broker refuses state_topic: {}", explain(reason))
+            });
+        } else if let Some(outcome) = refusal(reason) {
+            if let Some(message) = self.window.answer(pkid, now) {
+                // Some brokers close the connection after each refusal.
+                self.reconnect.excuse_closes();
+                self.settle(message, outcome, now);
             }
-            Reason::NOT_AUTHORIZED
-            | Reason::TOPIC_NAME_INVALID
-            | Reason::PACKET_TOO_LARGE
-            | Reason::PAYLOAD_FORMAT_INVALID => {
-                if let Some(message) = self.window.answer(pkid, now) {
-                    // Some brokers close the connection after each refusal.
-                    self.reconnect.excuse_closes();
-                    self.settle(&message, Outcome::Refused(refusal("it")), now);
-                }
-            }
-            // The code does not say whether the message or the broker is at fault, like a close.
-            _ => self.end(End::Closed(refusal("it")), now),
+        } else {
+            self.window.postpone(pkid, reason);
         }
     }
 
@@ -181,8 +192,12 @@ impl Session {
             .iter_mut()
             .for_each(|connection| connection.was_useful = true);
         self.rate.handle_pass(now);
-        self.outbox.confirm_poison();
-        self.settle(&message, Outcome::Acknowledged, now);
+        self.evidence.handle_pass(&message, now);
+        self.outbox.handle_pass(&message, now);
+        if let Some(suspect) = self.aside.handle_pass() {
+            self.window.put_back(suspect);
+        }
+        self.settle(message, Outcome::Acknowledged, now);
     }
 
     pub(super) fn handle_pong(&mut self, now: Ms) {
@@ -198,11 +213,6 @@ impl Session {
         }
     }
 
-    pub(super) fn slow_down(&mut self, why: String, now: Ms) {
-        self.rate.halve(now);
-        self.throttled = Some((now, why));
-    }
-
     /// Asks for what a working connection needs next: subscriptions, and messages to send.
     pub(super) fn poll_ready(&mut self, now: Ms) {
         let has_backlog = self.outbox.has_backlog();
@@ -216,8 +226,9 @@ impl Session {
         if has_backlog || !self.subscriptions.is_settled() {
             return;
         }
-        self.retained
-            .take_if(|retained| retained.is_exhausted() && !self.window.has_retained());
+        self.retained.take_if(|retained| {
+            retained.is_exhausted() && !self.window.has_retained() && self.aside.held.is_empty()
+        });
         let read = |retained: &mut RetainedSet| retained.poll_read(now);
         self.outputs.extend(self.retained.as_mut().and_then(read));
     }

@@ -20,6 +20,8 @@ const WAITING_BYTES_MAX: usize = 2 << 20;
 const READS_MAX: usize = 2;
 /// The wait after a read of the log, or a write of dead letters, has failed.
 const PAUSE_MS: Ms = 1000;
+/// Other messages wait so long at most for a suspect that is being read again.
+const SUSPECT_MS: Ms = 1000;
 
 /// Partitions that take turns.
 #[derive(Default)]
@@ -53,8 +55,10 @@ pub(super) struct Outbox {
     changed: BTreeSet<TopicPartition>,
     /// The partitions that still have messages from before this connection to send.
     behind: BTreeSet<TopicPartition>,
-    /// The topics that hold a poison message.
-    poisoned: BTreeSet<TopicId>,
+    /// The topics that hold a suspect until any other message passes.
+    suspecting: BTreeSet<TopicId>,
+    /// The partition of a suspect that goes next, before others use up what the broker takes now.
+    first: Option<TopicPartition>,
     /// The times at which a partition, or its topic, is to be tried again.
     timers: BTreeSet<(Ms, TopicPartition)>,
     reads: usize,
@@ -90,7 +94,7 @@ impl Outbox {
             }
         }
         for (id, gone) in known {
-            self.poisoned.remove(&id);
+            self.suspecting.remove(&id);
             let partitions = gone.partitions.into_keys();
             self.changed
                 .extend(partitions.map(|partition| TopicPartition {
@@ -153,8 +157,13 @@ impl Outbox {
         !self.behind.is_empty()
     }
 
-    pub(super) fn has_poison(&self) -> bool {
-        !self.poisoned.is_empty()
+    pub(super) fn has_suspect(&self) -> bool {
+        !self.suspecting.is_empty()
+    }
+
+    /// Whether its next message comes before all others.
+    pub(super) fn goes_first(&self) -> bool {
+        self.first.is_some()
     }
 
     pub(super) fn handle_read(
@@ -219,34 +228,33 @@ impl Outbox {
 
     fn retry(&mut self, id: TopicId, is_by_hand: bool) {
         if let Some(topic) = self.topics.get_mut(&id) {
-            self.waiting_bytes -= topic.waiting_bytes();
             topic.retry(is_by_hand);
-            self.waiting_bytes += topic.waiting_bytes();
-            if !topic.is_holding() {
-                self.poisoned.remove(&id);
-            }
         }
         self.touch_topic(id);
     }
 
     /// The next message to send.
     pub(super) fn take(&mut self) -> Option<Outgoing> {
-        for turns in &mut self.sendable {
-            while let Some(tp) = turns.turn() {
-                if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.is_open())
-                    && let Some(partition) = topic.partitions.get_mut(&tp.partition)
-                    && let Some(mut message) = partition.take()
-                {
-                    message.source = Some((tp, topic.epoch));
-                    topic.taken += 1;
-                    self.waiting_bytes -= message.bytes();
-                    self.changed.insert(tp);
+        if let Some(tp) = self.first {
+            return self.take_from(tp).inspect(|_| self.first = None);
+        }
+        for class in 0..self.sendable.len() {
+            while let Some(tp) = self.sendable[class].turn() {
+                if let Some(message) = self.take_from(tp) {
                     return Some(message);
                 }
-                turns.set(tp, false);
+                self.sendable[class].set(tp, false);
             }
         }
         None
+    }
+
+    fn take_from(&mut self, tp: TopicPartition) -> Option<Outgoing> {
+        let topic = self.topics.get_mut(&tp.topic).filter(|it| it.is_open())?;
+        self.changed.insert(tp);
+        let mut message = topic.take(tp.partition, &mut self.waiting_bytes)?;
+        message.source = Some((tp, topic.epoch));
+        Some(message)
     }
 
     /// Whether the uplink still takes the topic of a message.
@@ -257,8 +265,8 @@ impl Outbox {
             .is_none_or(|(tp, epoch)| epoch_of(tp) == Some(epoch))
     }
 
-    /// Takes a message back if its topic is about to be parked, and so reads it again later.
-    /// Nothing may be in flight, or a PUBACK could keep the topic from being parked.
+    /// Takes a message back if its topic is about to begin a search, and so reads it again later.
+    /// Nothing may be in flight, or a PUBACK could keep the topic from doing that.
     pub(super) fn take_back(&mut self, message: &Outgoing) -> bool {
         let Some((tp, epoch)) = message.source else {
             return false;
@@ -266,50 +274,45 @@ impl Outbox {
         let closing = self
             .topics
             .get_mut(&tp.topic)
-            .filter(|it| it.epoch == epoch && !it.is_open());
+            .filter(|it| it.epoch == epoch && it.is_closing());
         let Some(topic) = closing else { return false };
         topic.taken -= 1;
         self.changed.insert(tp);
         true
     }
 
-    pub(super) fn settle(&mut self, (tp, epoch): Source, offset: i64, outcome: Outcome) {
+    pub(super) fn settle(&mut self, (tp, epoch): Source, message: &Outgoing, outcome: Outcome) {
         let topic = self.topics.get_mut(&tp.topic);
         let Some(topic) = topic.filter(|it| it.epoch == epoch) else {
             return;
         };
-        let Some(partition) = topic.partitions.get_mut(&tp.partition) else {
-            return;
-        };
-        topic.taken -= 1;
+        let has_passed = matches!(outcome, Outcome::Acknowledged | Outcome::Written);
+        let has_expired = outcome == Outcome::Expired;
+        let concerns_all = message.suspicion.is_probe || has_passed && topic.is_holding();
+        self.forwarded += u64::from(has_passed);
+        if topic.settle(tp.partition, message, outcome) && has_expired {
+            *self.expired.entry(tp.topic).or_default() += 1;
+        }
         self.changed.insert(tp);
-        match outcome {
-            Outcome::Acknowledged | Outcome::Written => {
-                partition.settle(offset);
-                (topic.forwarded, self.forwarded) = (topic.forwarded + 1, self.forwarded + 1);
-                if outcome == Outcome::Acknowledged && topic.handle_pass() {
-                    self.touch_topic(tp.topic);
-                }
-            }
-            Outcome::Expired => {
-                partition.settle(offset);
-                *self.expired.entry(tp.topic).or_default() += 1;
-            }
-            Outcome::Unfit(reason) => partition.add_letter(offset, reason),
-            Outcome::Refused(reason) => topic.hold((tp.partition, offset), reason, false),
-            Outcome::Poison(reason) => {
-                topic.hold((tp.partition, offset), reason, true);
-                self.poisoned.insert(tp.topic);
-            }
+        if concerns_all {
+            self.touch_topic(tp.topic);
         }
     }
 
-    /// The broker has acknowledged a message, so the poison messages before it are at fault.
-    pub(super) fn confirm_poison(&mut self) {
-        while let Some(id) = self.poisoned.pop_first() {
-            self.topics.entry(id).and_modify(Topic::make_letters);
-            self.touch_topic(id);
+    /// The broker has acknowledged a message, which ends the search of one topic.
+    pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
+        let own = message.source.filter(|_| message.suspicion.is_probe);
+        let Some(topic) = own
+            .map(|(tp, _)| tp.topic)
+            .or_else(|| self.suspecting.pop_first())
+        else {
+            return;
+        };
+        if let Some(partition) = self.topics.get_mut(&topic).and_then(Topic::end_search) {
+            let tp = *self.first.insert(TopicPartition { topic, partition });
+            self.timers.insert((now + SUSPECT_MS, tp));
         }
+        self.touch_topic(topic);
     }
 
     /// Acts on all that has changed.
@@ -345,6 +348,7 @@ impl Outbox {
     }
 
     fn handle_timer(&mut self, tp: TopicPartition, now: Ms) {
+        self.first.take_if(|first| *first == tp);
         if let Some(partition) = partition_in(&mut self.topics, tp) {
             partition.paused_until.take_if(|at| *at <= now);
             self.changed.insert(tp);
@@ -366,9 +370,10 @@ impl Outbox {
         let timer = topic.retry_at.filter(|at| Some(*at) != retry_at);
         self.timers.extend(timer.map(|at| (at, tp)));
         if has_changed {
-            self.poisoned.remove(&tp.topic);
-        }
-        if has_changed || timer.is_some() {
+            match topic.awaits_any_pass() {
+                true => self.suspecting.insert(tp.topic),
+                false => self.suspecting.remove(&tp.topic),
+            };
             self.touch_topic(tp.topic);
         }
     }

@@ -19,6 +19,8 @@ use crate::upstream::place::Place;
 const WAITING_BYTES_LOW: usize = 256 << 10;
 /// Nothing is read while so many dead letters wait to be written.
 const LETTERS_MAX: usize = 1024;
+/// So many messages that arrived ahead of their turn are remembered. Others may be sent twice.
+const AHEAD_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Partition {
@@ -33,6 +35,14 @@ pub(super) struct Partition {
     pub(super) waiting_bytes: usize,
     /// The offsets of all messages that were read and are not settled.
     open: BTreeSet<i64>,
+    /// Messages that were taken for sending, and whose outcome is not known.
+    pub(super) taken: usize,
+    /// The first offset that a search has passed over.
+    passed_over: Option<i64>,
+    /// Messages that the broker got before an earlier one. They go again only if that one passes.
+    ahead: BTreeSet<i64>,
+    /// A later message has passed those before this offset, so a denial of one is final.
+    pub(super) overtaken_before: i64,
     /// The open ones that are to become dead letters, with their reasons.
     letters: BTreeMap<i64, String>,
     /// The offsets of the letters that are being written.
@@ -65,8 +75,20 @@ impl Partition {
 
     /// The same without the records of open transactions.
     pub(super) fn first_unsent(&self) -> i64 {
-        let first_open = self.open.first().copied().unwrap_or(i64::MAX);
-        first_open.min(self.place.reads_from()).max(self.recorded)
+        self.first_open()
+            .min(self.place.reads_from())
+            .max(self.recorded)
+    }
+
+    fn first_open(&self) -> i64 {
+        let first = self.open.first().copied().unwrap_or(i64::MAX);
+        first.min(self.passed_over.unwrap_or(i64::MAX))
+    }
+
+    pub(super) fn first_untaken(&self) -> i64 {
+        self.waiting
+            .front()
+            .map_or(self.place.reads_from(), |it| it.offset)
     }
 
     pub(super) fn has_waiting(&self) -> bool {
@@ -100,14 +122,45 @@ impl Partition {
         self.place = read.place;
     }
 
-    pub(super) fn take(&mut self) -> Option<Outgoing> {
-        let message = self.waiting.pop_front()?;
-        self.waiting_bytes -= message.bytes();
-        if self.waiting.is_empty() {
-            // Thousands of idle partitions must not each keep the room of their last backlog.
-            self.waiting.shrink_to(4);
+    /// The next message that the broker lacks. It takes all that leaves the memory off `all_bytes`.
+    pub(super) fn take(&mut self, all_bytes: &mut usize) -> Option<Outgoing> {
+        loop {
+            let has_arrived = self.ahead.contains(&self.waiting.front()?.offset);
+            let message = self
+                .waiting
+                .pop_front_if(|_| !has_arrived || self.taken == 0)?;
+            let bytes = message.bytes();
+            self.waiting_bytes -= bytes;
+            *all_bytes -= bytes;
+            if self.waiting.is_empty() {
+                // Thousands of idle partitions must not each keep the room of their last backlog.
+                self.waiting.shrink_to(4);
+            }
+            if !has_arrived {
+                return Some(message);
+            }
+            self.settle(message.offset);
         }
-        Some(message)
+    }
+
+    /// Leaves a message to the next rewind.
+    pub(super) fn pass_over(&mut self, offset: i64) {
+        self.open.remove(&offset);
+        self.passed_over = Some(self.passed_over.map_or(offset, |first| first.min(offset)));
+    }
+
+    /// The broker has got a message.
+    pub(super) fn handle_pass(&mut self, offset: i64) {
+        if self.first_open() < offset {
+            self.ahead.split_off(&offset);
+            if self.ahead.len() >= AHEAD_MAX {
+                self.ahead.pop_first();
+            }
+            self.ahead.insert(offset);
+        } else if !self.ahead.is_empty() {
+            self.ahead.clear();
+        }
+        self.settle(offset);
     }
 
     pub(super) fn settle(&mut self, offset: i64) {
@@ -125,7 +178,13 @@ impl Partition {
             return None;
         }
         let letter = |offset: &i64| Some((*offset, self.letters.get(offset)?.clone()));
-        let letters: Vec<_> = self.open.iter().map_while(letter).collect();
+        let is_at_mark = |offset: &&i64| self.passed_over.is_none_or(|first| **offset < first);
+        let letters: Vec<_> = self
+            .open
+            .iter()
+            .take_while(is_at_mark)
+            .map_while(letter)
+            .collect();
         self.writing = letters.iter().map(|(offset, _)| *offset).collect();
         (!letters.is_empty()).then_some(letters)
     }
@@ -140,6 +199,8 @@ impl Partition {
 
     /// Forgets all from the first message on that may still be sent. It is read again later.
     pub(super) fn rewind(&mut self) {
+        self.open.extend(self.passed_over.take());
+        self.taken = 0;
         let mut open = self.open.iter().copied();
         if let Some(first) = open.find(|offset| !self.letters.contains_key(offset)) {
             let first = first.min(self.place.reads_from());

@@ -6,8 +6,10 @@ use uplink::Ms;
 const BURST_US: u64 = 20_000;
 /// The time that a second's worth of messages is spread over. It leaves room for that burst.
 const SECOND_US: u64 = 1_030_000;
-/// A rate that was halved grows by a quarter after each such time in which messages pass.
+/// A rate that was halved grows by a quarter after this time, and then after shorter ones.
 const RAISE_MS: Ms = 10_000;
+/// The shortest of those times. After a cut it applies at once, since no broker has complained.
+const RAISE_MS_MIN: Ms = 1000;
 /// The first halving goes no lower, however little was being sent.
 const FIRST_PER_S_MIN: u64 = 10;
 /// A lowered rate that has grown to this is lifted.
@@ -19,6 +21,13 @@ pub(super) struct Rate {
     /// The rate that is left after the broker has throttled the uplink.
     pub(super) lowered: Option<u64>,
     raise_at: Ms,
+    raise_ms: Ms,
+    /// The broker's complaints since the last message that passed.
+    pub(super) complaints: u32,
+    /// It was halved, and no message has passed since. A lower rate would not help then.
+    is_halved: bool,
+    /// The broker has complained since the rate was last as configured.
+    pub(super) is_throttled: bool,
     free_at_us: u64,
     /// The current second, and the messages that were sent in it.
     second: (u64, u64),
@@ -33,6 +42,10 @@ impl Rate {
             bytes_per_s_max,
             lowered: None,
             raise_at: 0,
+            raise_ms: RAISE_MS,
+            complaints: 0,
+            is_halved: false,
+            is_throttled: false,
             free_at_us: 0,
             second: (0, 0),
             peak: 0,
@@ -59,16 +72,40 @@ impl Rate {
         self.peak = self.peak.max(earlier + 1);
     }
 
-    pub(super) fn halve(&mut self, now: Ms) {
-        let first = self.peak.max(2 * FIRST_PER_S_MIN).min(self.ceiling());
-        self.lowered = Some((self.lowered.unwrap_or(first) / 2).max(1));
-        (self.peak, self.raise_at) = (0, now + RAISE_MS);
+    /// The broker says that it is busy, so nothing is sent for a time, and less afterwards.
+    pub(super) fn handle_complaint(&mut self, pause_ms: Ms, now: Ms) {
+        self.complaints = self.complaints.saturating_add(1);
+        self.is_throttled = true;
+        self.free_at_us = self.free_at_us.max((now + pause_ms) * 1000);
+        self.halve(RAISE_MS, now);
+    }
+
+    /// Connections keep ending with messages in flight, which is how some brokers throttle.
+    pub(super) fn handle_closes(&mut self, now: Ms) {
+        self.halve(RAISE_MS_MIN, now);
+    }
+
+    /// A message that the broker does not take explains the last closes.
+    pub(super) fn excuse_closes(&mut self) {
+        self.lowered.take_if(|_| !self.is_throttled);
+    }
+
+    fn halve(&mut self, raise_ms: Ms, now: Ms) {
+        if !std::mem::replace(&mut self.is_halved, true) || self.lowered.is_none() {
+            let used = self.peak.max(2 * FIRST_PER_S_MIN);
+            self.lowered = Some((used.min(self.lowered.unwrap_or(self.ceiling())) / 2).max(1));
+        }
+        self.peak = 0;
+        (self.raise_ms, self.raise_at) = (raise_ms, now + raise_ms);
     }
 
     pub(super) fn handle_pass(&mut self, now: Ms) {
+        (self.complaints, self.is_halved) = (0, false);
         if let Some(per_s) = self.lowered.filter(|_| now >= self.raise_at) {
             self.lowered = Some(per_s + per_s.div_ceil(4)).filter(|new| *new < self.ceiling());
-            self.raise_at = now + RAISE_MS;
+            self.is_throttled &= self.lowered.is_some();
+            self.raise_ms = (self.raise_ms * 3 / 4).max(RAISE_MS_MIN);
+            self.raise_at = now + self.raise_ms;
         }
     }
 

@@ -16,6 +16,8 @@ const GUESSES_MIN: u8 = 3;
 const GUESSES_MIN_AGAINST_EXPERIENCE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
 const LONG_MS: Ms = 60_000;
+/// The longest pause for a busy broker.
+const BUSY_MS_MAX: Ms = 8000;
 
 /// The way in which a working connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,6 +183,16 @@ impl Reconnect {
             false => self.backoff.wait(failures),
         };
         self.next_at = Some(now + wait_ms);
+    }
+
+    /// The pause after so many answers in a row by which the broker says that it is busy.
+    pub(super) fn busy_ms(&mut self, complaints: u32) -> Ms {
+        self.backoff.wait_within(complaints, BUSY_MS_MAX)
+    }
+
+    /// Whether several short connections in a row were closed.
+    pub(super) fn keeps_closing(&self) -> bool {
+        self.closes >= 2
     }
 
     /// A message that the broker does not take explains the last closes.

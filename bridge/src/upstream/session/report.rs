@@ -50,9 +50,14 @@ impl Session {
         let trouble = partitions().find_map(|partition| partition.trouble.clone());
         let (state, reason) = match (topic.parked_at, topic.retry_at, &topic.refusal) {
             (Some(_), _, Some(last)) => (TopicState::Parked, Some(self.parking_reason(last))),
-            (None, Some(_), Some(why)) => (TopicState::HeldUp, Some(poison_reason(why))),
+            (None, Some(_), Some(why)) => (TopicState::HeldUp, Some(suspect_reason(why))),
             _ if trouble.is_some() => (TopicState::HeldUp, trouble),
             _ if topic.taken > 0 && !self.window.is_empty() => (TopicState::Sending, None),
+            _ if partitions().any(|it| it.mark() < it.first_unsent()) => {
+                let why = "the records of an open Kafka transaction wait for its end, and later \
+                           ones count as waiting until then";
+                (TopicState::Waiting, Some(why.to_owned()))
+            }
             _ if waiting > 0 => (TopicState::Waiting, None),
             _ => (TopicState::Idle, None),
         };
@@ -176,8 +181,8 @@ impl Session {
     }
 }
 
-fn poison_reason(why: &str) -> String {
-    format!("a message is held back, and becomes a dead letter if the next one passes: {why}")
+fn suspect_reason(why: &str) -> String {
+    format!("a message is held back, and becomes a dead letter if only others pass: {why}")
 }
 
 /// The alarm for topics that cannot go on and are not parked.

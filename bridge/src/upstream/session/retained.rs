@@ -4,12 +4,11 @@
 //! the new session, in either direction, so the broker gets none twice and no outdated one.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{DefaultHasher, Hasher};
 
 use bytes::Bytes;
 use uplink::Ms;
 
-use super::types::{Outgoing, Output, RetainedPage};
+use super::types::{Outgoing, Output, RetainedPage, hash};
 
 /// So many topics are remembered. Beyond that, a retained message may be sent twice.
 const CROSSED_MAX: usize = 100_000;
@@ -28,12 +27,6 @@ pub(super) struct RetainedSet {
     is_reading: bool,
     is_read: bool,
     pub(super) paused_until: Option<Ms>,
-}
-
-fn hash(topic: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(topic);
-    hasher.finish()
 }
 
 impl RetainedSet {

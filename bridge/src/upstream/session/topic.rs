@@ -1,23 +1,28 @@
-//! Decides whether the messages of a topic that the broker refuses are bad, or its policy is.
+//! Decides whether the messages of a topic that the broker does not take are bad, or the broker is.
 //!
-//! A refused message is held until the answer is known. If a later one passes, it becomes a dead
-//! letter. If a hundred in a row are refused, the topic is parked with all that it holds.
+//! A denied message is held until the answer is known. If a later one passes, it becomes a dead
+//! letter. After a hundred denials in a row, or a message that keeps failing for no stated reason,
+//! the cursor stays and a [`Search`] begins. It ends when a message passes, or with the next retry.
 
 use std::collections::BTreeMap;
 
 use uplink::{Backoff, Ms};
 
+use super::evidence::Cause;
 use super::partition::Partition;
+use super::search::{Search, Step};
+use super::types::{Outcome, Outgoing};
 
-/// So many refusals in a row park a topic.
-const REFUSALS_MAX: u32 = 100;
-/// So many poison messages in a row park a topic at first; each parking doubles the number. A
-/// broker that closes for every message then most likely recovers while the topic is parked, and
-/// not between two messages, which would make dead letters of those before.
-const POISON_MAX_AT_FIRST: usize = 5;
+/// So many denials in a row park a topic.
+const DENIALS_MAX: u32 = 100;
+/// So many probes that fail behind a suspect park a topic.
+const FAILED_PROBES_MAX: u32 = 2;
 /// With its jitter, the first wait is 30 s on average.
 const PARK_MS_MIN: Ms = 40_000;
 const PARK_MS_MAX: Ms = 900_000;
+/// The waits for a broker that may only be busy, and so recovers without anybody's help.
+const BUSY_MS_MIN: Ms = 20_000;
+const BUSY_MS_MAX: Ms = 120_000;
 
 #[derive(Default)]
 pub(super) struct Topic {
@@ -30,14 +35,21 @@ pub(super) struct Topic {
     pub(super) taken: usize,
     pub(super) forwarded: u64,
     held: Vec<Held>,
-    /// Refusals since the last message that passed.
-    refusals: u32,
-    /// Waits since the last message that passed.
-    waits: u32,
+    /// Denials since the last message that passed.
+    denials: u32,
+    /// Searches since the last message that passed in its turn.
+    searches: u32,
+    /// It was parked for denials, and no message has passed since.
+    was_denied: bool,
+    /// It begins when no message is taken any more, and then `retry_at` is set.
+    search: Option<Search>,
+    /// The suspect of the last search, if another message has passed.
+    overtaken: Option<((u32, i64), Cause)>,
+    is_retry_due: bool,
     /// Since when it is parked.
     pub(super) parked_at: Option<Ms>,
     pub(super) retry_at: Option<Ms>,
-    /// The newest refusal, while messages are held or the topic is parked.
+    /// The newest refusal, while messages are held or a search runs.
     pub(super) refusal: Option<String>,
 }
 
@@ -45,7 +57,6 @@ struct Held {
     partition: u32,
     offset: i64,
     reason: String,
-    is_poison: bool,
 }
 
 impl Topic {
@@ -56,13 +67,27 @@ impl Topic {
         }
     }
 
-    /// Whether it may send. Before it is parked, it waits for the answers that are under way.
+    /// Whether it waits for the answers under way, in order to begin a search.
+    pub(super) fn is_closing(&self) -> bool {
+        let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
+        self.retry_at.is_none() && (has_too_many || self.search.is_some())
+    }
+
+    /// Whether it may read and send.
     pub(super) fn is_open(&self) -> bool {
-        self.parked_at.is_none() && !self.has_too_many_refusals()
+        let may_probe = |search: &Search| self.taken == 0 && !search.is_over();
+        !self.is_closing() && !self.is_retry_due && self.search.as_ref().is_none_or(may_probe)
     }
 
     pub(super) fn is_holding(&self) -> bool {
-        !self.held.is_empty()
+        !self.held.is_empty() || self.search.is_some()
+    }
+
+    /// Whether a message of any topic that passes would speak against its suspect.
+    pub(super) fn awaits_any_pass(&self) -> bool {
+        self.search
+            .as_ref()
+            .is_some_and(|it| it.cause == Cause::Unknown)
     }
 
     pub(super) fn waiting_bytes(&self) -> usize {
@@ -72,81 +97,146 @@ impl Topic {
             .sum()
     }
 
-    fn poison_count(&self) -> usize {
-        self.held.iter().filter(|held| held.is_poison).count()
+    /// The next message of a partition. It takes all that leaves the memory off `waiting_bytes`.
+    pub(super) fn take(&mut self, number: u32, waiting_bytes: &mut usize) -> Option<Outgoing> {
+        let partition = self.partitions.get_mut(&number)?;
+        loop {
+            let mut message = partition.take(waiting_bytes)?;
+            if let Some(search) = &mut self.search {
+                let step = search.step(number, &message);
+                if step != Step::Probe {
+                    partition.pass_over(message.offset);
+                    self.is_retry_due |= step == Step::Retry;
+                    continue;
+                }
+                message.suspicion.is_probe = true;
+            }
+            let overtaken = self
+                .overtaken
+                .take_if(|it| it.0 == (number, message.offset));
+            message.suspicion.failed_before = overtaken.map(|(_, cause)| cause);
+            message.suspicion.is_alone = overtaken.is_some();
+            partition.taken += 1;
+            self.taken += 1;
+            return Some(message);
+        }
     }
 
-    fn has_too_many_refusals(&self) -> bool {
-        let poison_max = POISON_MAX_AT_FIRST << self.waits.min(5);
-        self.is_holding() && (self.refusals >= REFUSALS_MAX || self.poison_count() >= poison_max)
+    /// Takes the outcome of a message. Returns false if the message is to be read again.
+    pub(super) fn settle(&mut self, number: u32, message: &Outgoing, outcome: Outcome) -> bool {
+        let offset = message.offset;
+        let Some(partition) = self.partitions.get_mut(&number) else {
+            return false;
+        };
+        partition.taken -= 1;
+        self.taken -= 1;
+        match (outcome, &mut self.search) {
+            (outcome @ (Outcome::Acknowledged | Outcome::Written), _) => {
+                partition.handle_pass(offset);
+                self.forwarded += 1;
+                if outcome == Outcome::Acknowledged && self.search.is_none() {
+                    (self.denials, self.searches, self.was_denied) = (0, 0, false);
+                    self.make_letters();
+                }
+            }
+            (outcome, Some(search)) => {
+                if outcome != Outcome::Expired {
+                    search.handle_failure(message);
+                }
+                partition.pass_over(offset);
+                return false;
+            }
+            (Outcome::Expired, None) => partition.settle(offset),
+            (Outcome::Denied(reason), None) if offset >= partition.overtaken_before => {
+                self.denials += 1;
+                self.refusal = Some(reason.clone());
+                self.held.push(Held {
+                    partition: number,
+                    offset,
+                    reason,
+                });
+            }
+            (Outcome::Denied(reason) | Outcome::Unfit(reason), None) => {
+                partition.add_letter(offset, reason)
+            }
+            (Outcome::Suspected(cause, reason), None) => {
+                let search = self.search.insert(Search::new(cause, self.searches));
+                search.suspect = Some((number, offset));
+                search.handle_failure(message);
+                self.refusal = Some(reason);
+            }
+        }
+        true
     }
 
-    pub(super) fn hold(
-        &mut self,
-        (partition, offset): (u32, i64),
-        reason: String,
-        is_poison: bool,
-    ) {
-        self.refusals += 1;
-        self.refusal = Some(reason.clone());
-        self.held.push(Held {
-            partition,
-            offset,
-            reason,
-            is_poison,
-        });
-    }
-
-    /// One of its messages has passed. Returns whether any were held.
-    pub(super) fn handle_pass(&mut self) -> bool {
-        (self.refusals, self.waits) = (0, 0);
-        let was_holding = self.is_holding();
-        self.make_letters();
-        was_holding
+    /// A message has passed during the search. Returns the partition of the suspect.
+    pub(super) fn end_search(&mut self) -> Option<u32> {
+        let search = self.search.as_ref()?;
+        self.is_retry_due = true;
+        self.overtaken = search.suspect.map(|suspect| (suspect, search.cause));
+        if search.cause == Cause::Denied {
+            (self.searches, self.was_denied) = (0, false);
+            for partition in self.partitions.values_mut() {
+                partition.overtaken_before = partition.first_untaken();
+            }
+        }
+        search.suspect.map(|(partition, _)| partition)
     }
 
     /// Makes dead letters of the messages that are held.
-    pub(super) fn make_letters(&mut self) {
+    fn make_letters(&mut self) {
         for held in std::mem::take(&mut self.held) {
             if let Some(partition) = self.partitions.get_mut(&held.partition) {
                 partition.add_letter(held.offset, held.reason);
             }
         }
-        (self.retry_at, self.refusal) = (None, None);
+        self.refusal = None;
     }
 
     /// Decides about the messages that are held, if no later one is going to. Returns whether its
     /// partitions have changed.
     pub(super) fn decide(&mut self, now: Ms) -> bool {
-        if !self.is_holding() || self.taken > 0 {
+        if self.taken > 0 {
             return false;
         }
-        if self.has_too_many_refusals() {
-            self.park(now);
-        } else if self.partitions.values().any(Partition::has_more) {
-            return false;
-        } else if self.poison_count() > 0 {
-            // Only a message that passes can show that the broker is not at fault.
-            if self.retry_at.is_none() {
-                self.wait(now);
+        let has_more = self.partitions.values().any(Partition::has_more);
+        if std::mem::take(&mut self.is_retry_due) {
+            self.rewind();
+            (self.search, self.retry_at, self.parked_at) = (None, None, None);
+            (self.refusal, self.denials) = (None, 0);
+        } else if self.is_closing() || self.search.is_none() && self.was_denied && !has_more {
+            self.begin_search(now);
+        } else if let Some(search) = &mut self.search {
+            if search.failed_probes >= FAILED_PROBES_MAX {
+                self.parked_at.get_or_insert(now);
+            }
+            if !has_more {
+                search.handle_idle();
+            }
+            // What it has read ahead must not keep other topics from being read.
+            if search.is_over() {
+                self.rewind();
             }
             return false;
-        } else if self.waits > 0 {
-            self.park(now);
+        } else if has_more {
+            return false;
         } else {
             self.make_letters();
         }
         true
     }
 
-    fn wait(&mut self, now: Ms) {
-        self.waits += 1;
-        self.retry_at = Some(now + Backoff::new(PARK_MS_MIN, PARK_MS_MAX, now).wait(self.waits));
-    }
-
-    fn park(&mut self, now: Ms) {
-        self.parked_at = Some(now);
-        self.wait(now);
+    fn begin_search(&mut self, now: Ms) {
+        let mut backoff = Backoff::new(BUSY_MS_MIN, BUSY_MS_MAX, now);
+        if self.search.is_none() {
+            backoff = Backoff::new(PARK_MS_MIN, PARK_MS_MAX, now);
+            self.search = Some(Search::new(Cause::Denied, self.searches));
+            self.parked_at = Some(now);
+            self.was_denied = true;
+        }
+        self.searches += 1;
+        self.retry_at = Some(now + backoff.wait(self.searches));
+        self.overtaken = None;
         self.rewind();
     }
 
@@ -157,13 +247,9 @@ impl Topic {
 
     /// Sends the refused messages again. After a person has asked for that, they count as new.
     pub(super) fn retry(&mut self, is_by_hand: bool) {
-        if self.retry_at.take().is_none() || self.taken > 0 {
-            return;
-        }
-        self.rewind();
-        (self.parked_at, self.refusal, self.refusals) = (None, None, 0);
-        if is_by_hand {
-            self.waits = 0;
+        self.is_retry_due |= self.retry_at.is_some();
+        if is_by_hand && self.is_retry_due {
+            (self.searches, self.was_denied) = (0, false);
         }
     }
 }

@@ -1,9 +1,12 @@
 //! The values that pass between the session and its shell.
 
+use std::hash::{DefaultHasher, Hasher};
+
 use bytes::{BufMut, Bytes, BytesMut};
 use edge_site::{LossCause, TopicId, TopicPartition};
 use uplink::Ms;
 
+use super::evidence::{Cause, Suspicion};
 use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
 use crate::upstream::place::Place;
@@ -83,10 +86,7 @@ pub(in crate::upstream) struct Outgoing {
     pub(in crate::upstream) expires_at: Option<Ms>,
     /// A message of the retained set has none.
     pub(super) source: Option<Source>,
-    /// It was in flight when the broker closed a connection, so it is sent alone.
-    pub(super) is_suspect: bool,
-    /// The connections that probably ended because of it.
-    pub(super) strikes: u8,
+    pub(super) suspicion: Suspicion,
 }
 
 impl Outgoing {
@@ -103,6 +103,19 @@ impl Outgoing {
     pub(in crate::upstream) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.publish.bytes()
     }
+
+    /// A number that is equal for messages with the same topic and flag, and about the same size.
+    pub(super) fn kind(&self) -> u64 {
+        let size = (self.publish.payload.len() >> 8).next_power_of_two() as u64;
+        hash(&self.publish.topic) ^ (size << 1) ^ u64::from(self.publish.retain)
+    }
+}
+
+/// Stands for a topic or a payload in memory. It may differ in another version of the program.
+pub(in crate::upstream) fn hash(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    hasher.finish()
 }
 
 /// The end of a message's way.
@@ -112,12 +125,12 @@ pub(super) enum Outcome {
     /// It was sent at QoS 0.
     Written,
     Expired,
-    /// It breaks a known limit, and was not sent.
+    /// It can never pass, for a fault of its own.
     Unfit(String),
-    /// The broker answered it with a refusal.
-    Refused(String),
-    /// It ended several connections. That is its own fault only if another message passes.
-    Poison(String),
+    /// The broker refuses its topic.
+    Denied(String),
+    /// It keeps failing on a healthy link, and no other message has passed since.
+    Suspected(Cause, String),
 }
 
 /// The state of the session at the broker that outlives a run of the gateway.

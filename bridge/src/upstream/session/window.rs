@@ -12,9 +12,12 @@ use uplink::Ms;
 use uplink::pace::Pace;
 
 use super::types::Outgoing;
+use crate::codec::packet::Reason;
 
-/// A message that has ended so many connections is poison.
-pub(super) const STRIKES_MAX: u8 = 3;
+/// Timeouts halve the assumed rate of the link so often at most, which leaves 32 bytes a second.
+const SLOWDOWNS_MAX: u32 = 6;
+/// A timeout behind a smaller message says nothing about the rate.
+const LARGE_BYTES: usize = 4 << 10;
 
 pub(super) struct Window {
     in_flight: VecDeque<InFlight>,
@@ -24,23 +27,29 @@ pub(super) struct Window {
     pub(super) bytes: usize,
     bytes_max: usize,
     pace: Pace,
+    /// The times that a timeout has halved the rate which `pace` assumes.
+    slowdowns: u32,
+    /// The messages that may be in flight. It starts at one after the broker was busy.
+    count_max: usize,
+    /// The broker has postponed a message in flight with this code, so no further one is sent.
+    pub(super) postponed_by: Option<Reason>,
     last_id: u16,
 }
 
-struct InFlight {
-    message: Outgoing,
+pub(super) struct InFlight {
+    pub(super) message: Outgoing,
     pkid: u16,
     bytes: usize,
     /// The size of all packets in flight when it was sent, with its own.
     bytes_ahead: usize,
-    sent_at: Ms,
+    pub(super) sent_at: Ms,
     /// The time at which the broker answered a ping that was sent after it.
-    arrived_at: Option<Ms>,
+    pub(super) arrived_at: Option<Ms>,
     /// It was sent alone, after an answered ping.
-    is_alone: bool,
+    pub(super) is_alone: bool,
     /// A later message has been answered.
-    is_overtaken: bool,
-    /// The broker has answered that it cannot take it now.
+    pub(super) is_overtaken: bool,
+    /// The broker has answered that it cannot take it now, or an earlier one of its partition.
     is_postponed: bool,
 }
 
@@ -52,6 +61,9 @@ impl Window {
             bytes: 0,
             bytes_max,
             pace: Pace::new(),
+            slowdowns: 0,
+            count_max: usize::MAX,
+            postponed_by: None,
             last_id: first_id,
         }
     }
@@ -71,7 +83,28 @@ impl Window {
 
     /// The time that the link may need for the packets in flight.
     pub(super) fn way_ms(&self) -> Ms {
-        self.pace.way_ms(self.bytes)
+        self.pace.way_ms(self.bytes) << self.slowdowns
+    }
+
+    /// Whether the oldest message in flight may take long on a slow link.
+    pub(super) fn is_large(&self) -> bool {
+        self.in_flight
+            .front()
+            .is_some_and(|one| one.bytes >= LARGE_BYTES)
+    }
+
+    /// No answer has come in time. A proxy may have taken the bytes, and still be passing them on.
+    pub(super) fn handle_timeout(&mut self, now: Ms) {
+        if let Some(oldest) = self.in_flight.front().filter(|_| self.is_large()) {
+            self.pace
+                .learn(oldest.bytes, now - oldest.sent_at, self.bytes_max);
+            self.slowdowns = (self.slowdowns + 1).min(SLOWDOWNS_MAX);
+        }
+    }
+
+    /// Allows one message in flight, and one more with each answer.
+    pub(super) fn start_slowly(&mut self) {
+        self.count_max = 1;
     }
 
     /// Whether the ids have gone round to a message that is still in flight.
@@ -105,9 +138,20 @@ impl Window {
             .any(|message| message.source.is_none())
     }
 
-    /// Whether the message in flight must stay the only one.
-    pub(super) fn is_probing(&self) -> bool {
-        self.in_flight.front().is_some_and(|one| one.is_alone)
+    /// Whether another message may join those in flight.
+    pub(super) fn is_open(&self) -> bool {
+        let is_alone = self.in_flight.front().is_some_and(|one| one.is_alone);
+        !is_alone && self.postponed_by.is_none() && self.len() < self.count_max
+    }
+
+    /// The oldest message in flight, unless the broker has answered it.
+    pub(super) fn oldest(&mut self) -> Option<&mut InFlight> {
+        self.in_flight.front_mut().filter(|one| !one.is_postponed)
+    }
+
+    /// The first message that is to be sent again.
+    pub(super) fn first_again(&mut self) -> Option<&mut Outgoing> {
+        self.again.front_mut()
     }
 
     pub(super) fn add(
@@ -131,23 +175,36 @@ impl Window {
         });
     }
 
-    /// Takes the message that a PUBACK answers, if there is one.
+    /// Takes the message that a PUBACK answers, if there is one. A message that has overtaken a
+    /// postponed one of its partition stays, and is sent again behind it.
     pub(super) fn answer(&mut self, pkid: u16, now: Ms) -> Option<Outgoing> {
         let at = self.in_flight.iter().position(|one| one.pkid == pkid)?;
+        let source = self.in_flight[at].message.source;
+        let mut earlier = self.in_flight.range(..at);
+        if earlier.any(|one| one.is_postponed && one.message.source == source) {
+            self.in_flight[at].is_postponed = true;
+            return None;
+        }
         self.in_flight
             .range_mut(..at)
             .for_each(|earlier| earlier.is_overtaken = true);
         let one = self.in_flight.remove(at)?;
         self.bytes -= one.bytes;
+        self.count_max = self.count_max.saturating_add(1);
+        if self.slowdowns > 0 && now - one.sent_at < self.pace.way_ms(one.bytes_ahead) / 2 {
+            self.slowdowns -= 1;
+        }
         self.pace
             .learn(one.bytes_ahead, now - one.sent_at, self.bytes_max);
         Some(one.message)
     }
 
-    /// Keeps a message for the next connection. Returns false if none has this id.
-    pub(super) fn postpone(&mut self, pkid: u16) -> bool {
-        let found = self.in_flight.iter_mut().find(|one| one.pkid == pkid);
-        found.map(|one| one.is_postponed = true).is_some()
+    /// Keeps a message that the broker cannot take now.
+    pub(super) fn postpone(&mut self, pkid: u16, code: Reason) {
+        if let Some(one) = self.in_flight.iter_mut().find(|one| one.pkid == pkid) {
+            one.is_postponed = true;
+            self.postponed_by.get_or_insert(code);
+        }
     }
 
     /// Whether the broker has answered every message.
@@ -173,47 +230,28 @@ impl Window {
         arrived_at.map_or(0, |at| now - at)
     }
 
-    /// The broker has closed the connection. The oldest message is the most likely cause, because
-    /// those before it were answered. Whether it really was shows when it is sent alone.
+    /// The connection was closed, and any message in flight may be the cause.
     pub(super) fn suspect_all(&mut self) {
-        if let Some(oldest) = self.in_flight.front_mut()
-            && (oldest.is_alone || oldest.message.strikes == 0)
-        {
-            oldest.message.strikes += 1;
-        }
-        self.in_flight
-            .iter_mut()
-            .for_each(|one| one.message.is_suspect = true);
-    }
-
-    /// The broker ignores the oldest message. That counts against the message if it answers later
-    /// ones, or if the message is a suspect for that reason.
-    pub(super) fn suspect_ignored(&mut self) {
-        if let Some(oldest) = self
-            .in_flight
-            .front_mut()
-            .filter(|it| it.is_overtaken || it.is_alone)
-        {
-            oldest.message.strikes += 1;
-            oldest.message.is_suspect = true;
+        for one in &mut self.in_flight {
+            one.message.suspicion.is_alone = true;
         }
     }
 
-    /// The broker cannot be reached, so its last close says nothing about any message.
+    /// The link or the broker has failed by itself, so earlier closes say nothing about a message.
     pub(super) fn clear_suspects(&mut self) {
-        for message in &mut self.again {
-            (message.is_suspect, message.strikes) = (false, 0);
+        let in_flight = self.in_flight.iter_mut().map(|one| &mut one.message);
+        for message in in_flight.chain(&mut self.again) {
+            message.suspicion.clear();
         }
     }
 
-    /// The connection has ended. Returns the oldest message if it has turned out to be poison.
-    pub(super) fn handle_end(&mut self) -> Option<Outgoing> {
+    /// All messages in flight are to be sent again.
+    pub(super) fn requeue(&mut self) {
         while let Some(one) = self.in_flight.pop_back() {
             self.again.push_front(one.message);
         }
         self.bytes = 0;
+        self.postponed_by = None;
         self.pace.restart();
-        self.again
-            .pop_front_if(|oldest| oldest.strikes >= STRIKES_MAX)
     }
 }

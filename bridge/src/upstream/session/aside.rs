@@ -1,0 +1,51 @@
+//! Holds the suspects that have no place at the cursor, and so cannot be read again from there.
+//!
+//! As in a `search`, a suspect goes again when another message has passed, or after a wait.
+
+use std::collections::VecDeque;
+
+use uplink::{Backoff, Ms};
+
+use super::evidence::Cause;
+use super::types::Outgoing;
+
+/// While it holds so many, only the messages that were in flight with them can join them.
+const HELD_MAX: usize = 4;
+const WAIT_MS_MIN: Ms = 20_000;
+const WAIT_MS_MAX: Ms = 120_000;
+
+#[derive(Default)]
+pub(super) struct Aside {
+    pub(super) held: VecDeque<Outgoing>,
+    pub(super) retry_at: Option<Ms>,
+    waits: u32,
+}
+
+impl Aside {
+    pub(super) fn is_full(&self) -> bool {
+        self.held.len() >= HELD_MAX
+    }
+
+    pub(super) fn hold(&mut self, mut message: Outgoing, cause: Cause, now: Ms) {
+        message.suspicion.clear();
+        message.suspicion.is_alone = true;
+        message.suspicion.failed_before = Some(cause);
+        self.held.push_back(message);
+        let wait_ms = Backoff::new(WAIT_MS_MIN, WAIT_MS_MAX, now).wait(self.waits + 1);
+        self.retry_at = Some(now + wait_ms);
+    }
+
+    /// Another message has passed. Returns the suspect that goes next.
+    pub(super) fn handle_pass(&mut self) -> Option<Outgoing> {
+        self.waits = 0;
+        self.held.pop_front()
+    }
+
+    /// Returns all suspects if their wait is over. They then count as new.
+    pub(super) fn poll(&mut self, now: Ms) -> Option<VecDeque<Outgoing>> {
+        self.retry_at.take_if(|at| *at <= now)?;
+        self.waits += 1;
+        self.held.iter_mut().for_each(|it| it.suspicion.clear());
+        Some(std::mem::take(&mut self.held))
+    }
+}

@@ -1,0 +1,238 @@
+//! Decides whether a failure is the fault of a message, or that of the link or the broker.
+//!
+//! A close looks the same in all three cases, and behind a proxy the socket does not even show how
+//! much of a message has arrived. So a message that two closes have followed is sent only on a
+//! connection that has already lasted much longer than the last close took to come. A close is a
+//! *strike* if it then comes as quickly. A link that flaps ends the wait, and clears all strikes.
+//!
+//! Three strikes may still be a busy broker. They count only if another message passes afterwards
+//! (`search`), and the suspect then gets three more.
+
+use std::collections::VecDeque;
+
+use uplink::Ms;
+
+use super::types::{Outcome, Outgoing};
+use crate::codec::client::explain;
+use crate::codec::packet::Reason;
+
+/// After so many closes in a row, a message waits for a connection that lasts.
+const CLOSES_MAX: u8 = 2;
+const STRIKES_MAX: u8 = 3;
+/// The least age of a connection for each strike. They differ, so that no period of cuts fits all.
+const AGES_MS: [Ms; 3] = [750, 1500, 3000];
+/// A broker that closes because of a packet's header does so within this time.
+const PROMPT_MS: Ms = 2000;
+/// Error codes that name no cause equal three strikes after so many answers and so much time.
+const CODES_MAX: u8 = 10;
+const CODES_MS: Ms = 60_000;
+/// The bounds of the wait that is added after a suspicion has turned out to be wrong.
+const CAUTION_MS_MIN: Ms = 4000;
+const CAUTION_MS_MAX: Ms = 60_000;
+/// A wrong suspicion and a message that was given up are remembered for so long.
+const MEMORY_MS: Ms = 600_000;
+const GIVEN_UP_MAX: usize = 64;
+
+/// The way in which the broker does not take a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It refuses the topic, for its name or for lack of a right.
+    Denied,
+    /// It closes the connection, ignores the message, or gives an unspecified error.
+    Unknown,
+    /// It answers 0x83, with which many brokers say that they or the topic's queue are busy.
+    Busy,
+}
+
+/// What is known against one message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Suspicion {
+    /// It is sent alone, after an answered ping.
+    pub(super) is_alone: bool,
+    /// It is sent ahead of its turn, only to see whether the broker takes any message.
+    pub(super) is_probe: bool,
+    /// It has failed in this way before, and then another message has passed.
+    pub(super) failed_before: Option<Cause>,
+    closes: u8,
+    strikes: u8,
+    codes: u8,
+    /// The time from sending it to the last close.
+    close_ms: Ms,
+    first_code_at: Ms,
+}
+
+impl Suspicion {
+    /// The link or the broker has failed by itself, which explains the earlier failures, too.
+    pub(super) fn clear(&mut self) {
+        *self = Suspicion {
+            is_probe: self.is_probe,
+            ..Suspicion::default()
+        };
+    }
+
+    fn outcome(&self, cause: Cause, reason: String) -> Outcome {
+        match self.failed_before == Some(cause) {
+            true => Outcome::Unfit(format!("{reason}; another message passed in between")),
+            false => Outcome::Suspected(cause, reason),
+        }
+    }
+
+    /// The broker has answered pings behind the message, and has not answered the message.
+    pub(super) fn handle_ignored(&mut self, words: &str) -> Option<Outcome> {
+        self.is_alone = true;
+        self.strikes += 1;
+        (self.is_probe || self.strikes >= STRIKES_MAX)
+            .then(|| self.outcome(Cause::Unknown, format!("again and again {words}")))
+    }
+}
+
+/// A close, as the oldest message in flight has met it.
+pub(super) struct Close {
+    pub(super) was_alone: bool,
+    /// The socket had taken all of the message.
+    pub(super) was_written: bool,
+    /// The age of the connection when the message was sent, and the time from then to the close.
+    pub(super) before_ms: Ms,
+    pub(super) after_ms: Ms,
+    /// The code of the broker's DISCONNECT.
+    pub(super) reason: Option<Reason>,
+}
+
+/// The outcome for a code that names a fault of the message.
+pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
+    let words = || format!("the broker refuses it: {}", explain(reason));
+    match reason {
+        Reason::NOT_AUTHORIZED | Reason::TOPIC_NAME_INVALID => Some(Outcome::Denied(words())),
+        Reason::PACKET_TOO_LARGE | Reason::PAYLOAD_FORMAT_INVALID => Some(Outcome::Unfit(words())),
+        _ => None,
+    }
+}
+
+/// What earlier suspects have shown about the link and the broker.
+#[derive(Default)]
+pub(super) struct Evidence {
+    caution_ms: Ms,
+    caution_until: Ms,
+    /// The kinds of the messages that were given up for closes. None of them has passed since.
+    given_up: VecDeque<u64>,
+    given_up_until: Ms,
+}
+
+impl Evidence {
+    fn caution_ms(&self, now: Ms) -> Ms {
+        match now < self.caution_until {
+            true => self.caution_ms,
+            false => 0,
+        }
+    }
+
+    fn raise_caution(&mut self, ms: Ms, now: Ms) {
+        self.caution_ms = ms
+            .max(self.caution_ms(now))
+            .clamp(CAUTION_MS_MIN, CAUTION_MS_MAX);
+        self.caution_until = now + MEMORY_MS;
+    }
+
+    /// The age that a connection must have before a suspect is sent on it.
+    pub(super) fn age_ms_min(&self, suspicion: &Suspicion, now: Ms) -> Ms {
+        let least = AGES_MS.get(usize::from(suspicion.strikes));
+        let least = least.filter(|_| suspicion.closes >= CLOSES_MAX);
+        least.map_or(0, |ms| {
+            ms + self.caution_ms(now).max(3 * suspicion.close_ms)
+        })
+    }
+
+    /// A connection of this age has ended while the next message had not been sent.
+    pub(super) fn handle_cut(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
+        if next.closes >= CLOSES_MAX {
+            self.raise_caution(2 * age_ms, now);
+        }
+    }
+
+    pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
+        let it = &message.suspicion;
+        if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.failed_before.is_some() {
+            self.raise_caution(2 * self.caution_ms(now), now);
+        }
+        if !self.given_up.is_empty() {
+            let kind = message.kind();
+            self.given_up
+                .retain(|known| *known != kind && now < self.given_up_until);
+        }
+    }
+
+    /// Takes a close. Returns whether it is a strike, and the outcome of the message if it has one.
+    pub(super) fn handle_close(
+        &mut self,
+        message: &mut Outgoing,
+        close: &Close,
+        words: &str,
+        now: Ms,
+    ) -> (bool, Option<Outcome>) {
+        let kind = message.kind();
+        let it = &mut message.suspicion;
+        let is_prompt = close.after_ms <= PROMPT_MS;
+        let is_strike = close.was_alone
+            && it.closes >= CLOSES_MAX
+            && (close.was_written || is_prompt)
+            && close.before_ms >= 2 * close.after_ms;
+        it.strikes = if is_strike { it.strikes + 1 } else { 0 };
+        it.closes = it.closes.saturating_add(1);
+        it.close_ms = close.after_ms;
+        if !close.was_alone || it.closes < CLOSES_MAX {
+            return (false, None);
+        }
+        let reason = format!("it ends one connection after another, the last time with: {words}");
+        let outcome = if let Some(named) = close.reason.and_then(refusal) {
+            named
+        } else if it.is_probe {
+            return (false, Some(Outcome::Suspected(Cause::Unknown, reason)));
+        } else if is_prompt && self.is_known(kind, now) {
+            self.given_up_until = now + MEMORY_MS;
+            Outcome::Unfit(format!(
+                "{reason}; so did those of its topic and size before it"
+            ))
+        } else if it.strikes >= STRIKES_MAX {
+            if it.failed_before == Some(Cause::Unknown) {
+                self.given_up.truncate(GIVEN_UP_MAX - 1);
+                self.given_up.push_front(kind);
+                self.given_up_until = now + MEMORY_MS;
+            }
+            it.outcome(Cause::Unknown, reason)
+        } else {
+            return (is_strike, None);
+        };
+        (true, Some(outcome))
+    }
+
+    /// Whether two messages of a kind have shown that the broker closes for it, as a broker of MQTT
+    /// 3.1.1 does for a topic that it denies.
+    fn is_known(&self, kind: u64, now: Ms) -> bool {
+        let count = self.given_up.iter().filter(|known| **known == kind).count();
+        count >= 2 && now < self.given_up_until && self.caution_ms(now) == 0
+    }
+
+    /// Takes an error code that names no fault of the message.
+    pub(super) fn handle_code(&self, it: &mut Suspicion, code: Reason, now: Ms) -> Option<Outcome> {
+        let cause = match code {
+            Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED | Reason::SERVER_BUSY => {
+                it.clear();
+                return None;
+            }
+            Reason::IMPLEMENTATION_SPECIFIC => Cause::Busy,
+            _ => Cause::Unknown,
+        };
+        if it.codes == 0 {
+            it.first_code_at = now;
+        }
+        it.codes = it.codes.saturating_add(1);
+        let is_long = now >= it.first_code_at + CODES_MS + 10 * self.caution_ms(now);
+        (it.is_probe || it.codes >= CODES_MAX && is_long).then(|| {
+            let reason = format!(
+                "the broker answers it again and again with {}",
+                explain(code)
+            );
+            it.outcome(cause, reason)
+        })
+    }
+}

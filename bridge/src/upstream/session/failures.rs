@@ -1,0 +1,163 @@
+//! Acts on a connection that has ended, and on a broker that is busy.
+
+use uplink::{Ms, Stage};
+
+use super::Session;
+use super::connection::{Connection, End};
+use super::evidence::Close;
+use super::lifecycle::DRAIN_MS;
+use super::reconnect::Loss;
+use super::types::Outcome;
+use crate::codec::client::explain;
+
+/// After each run of so many busy answers, a new connection is made. It may reach another node.
+const COMPLAINTS_PER_CONNECTION: u32 = 8;
+/// The pings that may wait for the socket behind a message that it has taken completely.
+const PING_BYTES_MAX: usize = 16;
+
+impl Session {
+    /// Decides what follows for the messages, and for the next connection.
+    pub(super) fn handle_loss(&mut self, connection: &Connection, end: End, now: Ms) {
+        let age_ms = now - connection.began_at;
+        let had_messages = !self.window.is_empty();
+        let was_too_slow = self.extend_keep_alive(connection, now);
+        let (loss, outcome) = match end {
+            End::Planned => (Loss::Expected, None),
+            End::Closed(words) if !was_too_slow => self.judge_close(connection, &words, now),
+            End::Ignored => (Loss::Expected, self.judge_ignored(now)),
+            End::Closed(_) => self.blame_nobody(Loss::Closed),
+            End::Dismissed(loss, _) => self.blame_nobody(loss),
+            End::Silent => {
+                let error = self.error(Stage::Request, "a ping was not answered");
+                self.reconnect.report(&[error], &self.settings.label, now);
+                self.window.handle_timeout(now);
+                self.blame_nobody(Loss::Expected)
+            }
+        };
+        self.reconnect
+            .handle_loss(loss, age_ms, connection.was_useful, now);
+        if let Some(code) = self.window.postponed_by {
+            self.slow_down(explain(code), now);
+        } else if loss == Loss::Closed && had_messages && self.reconnect.keeps_closing() {
+            self.rate.handle_closes(now);
+        }
+        self.window.requeue();
+        self.settle_oldest(outcome, now);
+    }
+
+    fn blame_nobody(&mut self, loss: Loss) -> (Loss, Option<Outcome>) {
+        self.window.clear_suspects();
+        (loss, None)
+    }
+
+    /// Many brokers count only whole packets as signs of life, and no ping can overtake a message.
+    /// So if one was on its way for longer than the keep-alive, the next CONNECT announces more.
+    fn extend_keep_alive(&mut self, connection: &Connection, now: Ms) -> bool {
+        let announced_s = self.announced_keep_alive_s;
+        let oldest = self.window.oldest().filter(|it| it.arrived_at.is_none());
+        let is_late = oldest.is_some_and(|it| now - it.sent_at >= Ms::from(announced_s) * 1000);
+        if is_late && self.window.is_large() {
+            let most_s = self.settings.limits.keep_alive_s.1;
+            self.announced_keep_alive_s = announced_s.saturating_mul(4).min(most_s);
+            return true;
+        }
+        if connection.was_useful && self.window.is_empty() {
+            self.announced_keep_alive_s = self.settings.config.keep_alive_s;
+        }
+        false
+    }
+
+    /// The oldest message is the most likely cause, because those before it were answered.
+    fn judge_close(
+        &mut self,
+        connection: &Connection,
+        words: &str,
+        now: Ms,
+    ) -> (Loss, Option<Outcome>) {
+        self.window.suspect_all();
+        let Some(oldest) = self.window.oldest() else {
+            if let Some(next) = self.window.first_again() {
+                self.evidence
+                    .handle_cut(&next.suspicion, now - connection.began_at, now);
+            }
+            return self.blame_nobody(Loss::Closed);
+        };
+        let close = Close {
+            was_alone: oldest.is_alone,
+            was_written: connection.to_send.len() <= PING_BYTES_MAX,
+            before_ms: oldest.sent_at - connection.began_at,
+            after_ms: now - oldest.sent_at,
+            reason: connection.disconnected_by,
+        };
+        let is_probe = oldest.message.suspicion.is_probe;
+        let (is_strike, outcome) =
+            self.evidence
+                .handle_close(&mut oldest.message, &close, words, now);
+        if is_strike || is_probe && outcome.is_some() {
+            self.reconnect.excuse_closes();
+            return (Loss::Expected, outcome);
+        }
+        (Loss::Closed, outcome)
+    }
+
+    /// That counts against the oldest message if the broker answers later ones, or if the message
+    /// is a suspect already.
+    fn judge_ignored(&mut self, now: Ms) -> Option<Outcome> {
+        let words = "no PUBACK came for 30 s, although pings were answered";
+        self.slow_down(words.to_owned(), now);
+        let oldest = self
+            .window
+            .oldest()
+            .filter(|it| it.is_overtaken || it.is_alone)?;
+        oldest.message.suspicion.handle_ignored(words)
+    }
+
+    /// Sends postponed messages again after a pause, once all in flight are answered.
+    pub(super) fn poll_postponed(&mut self, now: Ms) {
+        let Some(code) = self
+            .window
+            .postponed_by
+            .filter(|_| self.window.is_answered())
+        else {
+            return;
+        };
+        self.window.requeue();
+        self.window.start_slowly();
+        self.slow_down(explain(code), now);
+        let oldest = self.window.first_again();
+        let outcome = oldest.and_then(|it| self.evidence.handle_code(&mut it.suspicion, code, now));
+        self.settle_oldest(outcome, now);
+        if self
+            .rate
+            .complaints
+            .is_multiple_of(COMPLAINTS_PER_CONNECTION)
+        {
+            self.connection
+                .iter_mut()
+                .for_each(|it| it.drain(now + DRAIN_MS));
+        }
+    }
+
+    /// Gives the oldest message its outcome, if it has one. Nothing may be in flight.
+    fn settle_oldest(&mut self, outcome: Option<Outcome>, now: Ms) {
+        debug_assert!(self.window.is_empty());
+        if let Some(outcome) = outcome
+            && let Some(message) = self.window.take_again()
+        {
+            if !matches!(outcome, Outcome::Suspected(..)) {
+                self.rate.excuse_closes();
+            }
+            self.settle(message, outcome, now);
+        }
+        self.window
+            .retain_again(|message| !self.outbox.take_back(message));
+    }
+
+    pub(super) fn slow_down(&mut self, why: String, now: Ms) {
+        let pause_ms = self
+            .reconnect
+            .busy_ms(self.rate.complaints.saturating_add(1));
+        self.rate.handle_complaint(pause_ms, now);
+        self.throttled = Some((now, why));
+    }
+}

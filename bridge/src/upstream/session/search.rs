@@ -1,0 +1,104 @@
+//! Looks behind the messages that the broker does not take for one that it does.
+//!
+//! The topic is read on while its cursor stays, and single messages are sent as *probes*. Those
+//! that resemble a failed one are passed over, so a search costs little on the link. Afterwards the
+//! topic is read again from its cursor.
+
+use std::collections::BTreeSet;
+
+use super::evidence::Cause;
+use super::types::{Outgoing, hash};
+use crate::codec::packet::QoS;
+
+/// The probes of a first search. Each further one may send twice as many, up to 32 times.
+const DENIED_PROBES: u32 = 1000;
+/// The same if each failure costs connections or a pause.
+const COSTLY_PROBES: u32 = 4;
+const DOUBLINGS_MAX: u32 = 5;
+
+pub(super) struct Search {
+    pub(super) cause: Cause,
+    /// The partition and the offset of the message that has failed, unless it was denied.
+    pub(super) suspect: Option<(u32, i64)>,
+    /// The kinds of the messages that have failed.
+    failed: BTreeSet<u64>,
+    pub(super) failed_probes: u32,
+    probes_left: u32,
+    /// Probes that may resemble a failed message, since its content may have been at fault.
+    similar_left: u32,
+    /// It has reached the end of the topic once.
+    was_idle: bool,
+}
+
+/// What a search does with a message.
+#[derive(PartialEq, Eq)]
+pub(super) enum Step {
+    PassOver,
+    Probe,
+    /// The broker may have recovered since the last failure, so the suspect gets its turn first.
+    Retry,
+}
+
+impl Search {
+    /// A search that follows so many others without success.
+    pub(super) fn new(cause: Cause, earlier: u32) -> Search {
+        let (probes, similar) = match cause {
+            Cause::Denied => (DENIED_PROBES, 0),
+            Cause::Unknown | Cause::Busy => (COSTLY_PROBES, COSTLY_PROBES / 2),
+        };
+        Search {
+            cause,
+            suspect: None,
+            failed: BTreeSet::new(),
+            failed_probes: 0,
+            probes_left: probes << earlier.min(DOUBLINGS_MAX),
+            similar_left: similar << earlier.min(DOUBLINGS_MAX),
+            was_idle: false,
+        }
+    }
+
+    fn kind(&self, message: &Outgoing) -> u64 {
+        match self.cause {
+            Cause::Denied => hash(&message.publish.topic) ^ u64::from(message.publish.retain),
+            Cause::Unknown => message.kind(),
+            Cause::Busy => hash(&message.publish.topic),
+        }
+    }
+
+    pub(super) fn handle_failure(&mut self, message: &Outgoing) {
+        self.failed.insert(self.kind(message));
+        self.failed_probes += u32::from(message.suspicion.is_probe);
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.probes_left == 0 || self.cause == Cause::Busy && self.similar_left == 0
+    }
+
+    pub(super) fn handle_idle(&mut self) {
+        self.was_idle = true;
+        if self.failed_probes > 0 {
+            self.similar_left = 0;
+        }
+    }
+
+    pub(super) fn step(&mut self, partition: u32, message: &Outgoing) -> Step {
+        let is_behind = |(of, offset)| of != partition || offset < message.offset;
+        let is_similar = self.failed.contains(&self.kind(message));
+        // A queue may be full for one topic only, so other topics prove nothing about a busy code.
+        let is_useful = match is_similar {
+            true => self.similar_left > 0,
+            false => self.cause != Cause::Busy,
+        };
+        let is_denied = self.cause == Cause::Denied;
+        let may_go = is_denied || message.publish.qos != QoS::AtMostOnce;
+        if !(is_useful && may_go && self.suspect.is_none_or(is_behind)) {
+            return Step::PassOver;
+        }
+        if self.was_idle && !is_denied {
+            return Step::Retry;
+        }
+        self.probes_left -= 1;
+        self.similar_left -= u32::from(is_similar);
+        Step::Probe
+    }
+}
