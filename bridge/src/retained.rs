@@ -18,6 +18,7 @@
 mod capacity;
 mod index;
 mod listing;
+mod lookup;
 mod record;
 mod recovery;
 mod site;

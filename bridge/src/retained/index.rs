@@ -239,6 +239,13 @@ impl RetainedIndex {
         Some((logged.offset, logged.is_message, logged.stamp()))
     }
 
+    /// The offset, the timestamp and the payload's size of a topic's message in the log.
+    pub(crate) fn logged(&self, topic: &[u8]) -> Option<(i64, i64, usize)> {
+        let it = self.entries.get(topic)?.logged.as_ref()?;
+        it.is_message
+            .then_some((it.offset, it.stored_ms, it.payload_bytes as usize))
+    }
+
     /// The first missing records are being read in their order, and have come up to an offset.
     pub(super) fn pass_missing(&mut self, offset: i64) {
         if let Some(first) = self.missing.first_mut() {

@@ -7,6 +7,7 @@ mod intake;
 mod reader;
 mod shared;
 mod socket;
+mod standing;
 
 use std::collections::HashMap;
 use std::future::{pending, poll_fn};

@@ -10,6 +10,7 @@
 //! between them.
 
 mod aside;
+mod checkpoint;
 mod connection;
 mod evidence;
 mod failures;
@@ -17,11 +18,14 @@ mod inbound;
 mod inbox;
 mod keep_alive;
 mod lifecycle;
+mod newest;
 mod outbound;
 mod outbox;
 mod partition;
+mod persistence;
 mod rate;
 mod reconnect;
+mod replay;
 mod report;
 mod retained;
 mod search;
@@ -39,17 +43,22 @@ use edge_site::{Marks, TopicPartition};
 use uplink::Ms;
 
 use self::aside::Aside;
+pub(super) use self::checkpoint::Checkpoint;
+use self::checkpoint::Served;
 use self::connection::{Connection, End, Phase};
 use self::evidence::Evidence;
 use self::inbox::Inbox;
+use self::newest::Newest;
+pub(super) use self::newest::{Retention, Standing, Value};
 use self::outbox::Outbox;
+use self::persistence::Persistence;
 use self::rate::Rate;
 use self::reconnect::Reconnect;
+use self::replay::REPLAY_MS;
+pub(super) use self::replay::{Arrival, Incoming, Replayed};
 use self::retained::RetainedSet;
 use self::subscriptions::Subscriptions;
-pub(super) use self::types::{
-    Checkpoint, LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage,
-};
+pub(super) use self::types::{LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, hash};
 use self::window::Window;
 use super::settings::Settings;
 use crate::codec::client::ServerPacket;
@@ -85,8 +94,12 @@ pub(super) struct Session {
     throttled: Option<(Ms, String)>,
     subscriptions: Subscriptions,
     inbox: Inbox,
-    /// A broker has accepted a session that it was asked to keep.
-    had_session: bool,
+    persistence: Persistence,
+    /// The session expiry in the last CONNACK.
+    granted_expiry_s: Option<u32>,
+    newest: Newest,
+    /// All that is served once no retained messages are due.
+    served: Served,
     /// The checkpoint that the shell has been given.
     checkpoint: Checkpoint,
     outputs: VecDeque<Output>,
@@ -106,12 +119,18 @@ impl Session {
     ) -> Session {
         let (limits, mut inbox) = (&settings.limits, Inbox::default());
         inbox.state = settings.local_state(false);
+        let served = Served::default().within(&settings);
+        let old_lines = checkpoint.served.within(&settings);
+        let retained = match checkpoint.is_retained_due {
+            true => Some(RetainedSet::new(0, None)),
+            false => (old_lines != served).then(|| RetainedSet::new(0, Some(old_lines))),
+        };
         Session {
             incoming_bytes_max,
             reconnect: Reconnect::new(&settings, seed, now),
             connection: None,
             outbox: Outbox::default(),
-            retained: checkpoint.is_retained_due.then(|| RetainedSet::new(0)),
+            retained,
             retained_passes: 0,
             window: Window::new(limits.in_flight_bytes_max, seed as u16),
             evidence: Evidence::default(),
@@ -122,7 +141,14 @@ impl Session {
             throttled: None,
             subscriptions: Subscriptions::new(settings.mapping.subscriptions(), &checkpoint),
             inbox,
-            had_session: checkpoint.had_session,
+            persistence: Persistence {
+                keeps: checkpoint.keeps,
+                had_session: checkpoint.had_session && checkpoint.served.has_broker(&settings),
+                is_checking: false,
+            },
+            granted_expiry_s: None,
+            newest: Newest::default(),
+            served,
             checkpoint,
             outputs: VecDeque::new(),
             said: SaidLately::new(LOG_REPEAT_MS),
@@ -144,9 +170,12 @@ impl Session {
     pub(super) fn handle_read(
         &mut self,
         request: &ReadRequest,
-        read: Result<Read, String>,
+        mut read: Result<Read, String>,
         now: Ms,
     ) {
+        if let Ok(read) = &mut read {
+            self.newest.handle_read(&mut read.messages);
+        }
         self.outbox.handle_read(request, read, now);
     }
 
@@ -221,6 +250,9 @@ impl Session {
             ServerPacket::Unusable(head, flaw) => self.handle_unusable(&head, flaw, now),
             ServerPacket::PubRel(pkid) => self.reply(&Reply::PubComp(pkid, Reason::SUCCESS)),
             ServerPacket::SubAck(pkid, codes) => {
+                self.connection
+                    .iter_mut()
+                    .for_each(|it| it.replays_until = now + REPLAY_MS);
                 self.subscriptions.handle_answer(pkid, &codes, now)
             }
             ServerPacket::UnsubAck(pkid) => self.subscriptions.handle_answer(pkid, &[], now),
@@ -276,6 +308,8 @@ impl Session {
         self.outbox.poll(&mut self.outputs, now);
         if self.phase() == Some(Phase::Ready) {
             self.poll_ready(now);
+        } else {
+            self.restore_retained(now);
         }
         self.outputs
             .extend(self.inbox.poll_store().map(Output::Store));
@@ -285,14 +319,18 @@ impl Session {
 
     /// Hands out the checkpoint if it has changed.
     fn poll_checkpoint(&mut self) {
+        let old_lines = self.retained.as_ref().and_then(|it| it.except.as_ref());
         let mut checkpoint = Checkpoint {
-            is_retained_due: self.retained.is_some(),
+            is_retained_due: self.retained.is_some() && old_lines.is_none(),
             is_unconfirmed: self.subscriptions.is_unconfirmed,
-            had_session: self.had_session,
-            filters: Vec::new(),
+            had_session: self.persistence.had_session,
+            keeps: self.persistence.keeps,
+            ..Checkpoint::default()
         };
+        let served = old_lines.unwrap_or(&self.served);
         let (kept, filters) = (&self.checkpoint, &self.subscriptions.known);
-        if (checkpoint.flags(), filters) != (kept.flags(), &kept.filters) {
+        if (checkpoint.flags(), served, filters) != (kept.flags(), &kept.served, &kept.filters) {
+            checkpoint.served.clone_from(served);
             checkpoint.filters.clone_from(filters);
             self.checkpoint = checkpoint.clone();
             self.outputs.push_back(Output::Checkpoint(checkpoint));
@@ -334,7 +372,10 @@ impl Session {
 
     /// The memory of the messages that it holds.
     pub(super) fn held_bytes(&self) -> usize {
-        self.outbox.waiting_bytes + self.window.bytes + self.inbox.bytes()
+        self.outbox.waiting_bytes
+            + self.window.bytes
+            + self.inbox.bytes()
+            + self.newest.restores_bytes
     }
 
     /// Logs a warning, unless one of its kind was logged lately.

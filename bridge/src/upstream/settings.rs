@@ -5,7 +5,7 @@ use bytes::Bytes;
 use uplink::{ConnectError, Label, Stage};
 
 use super::address::Address;
-use super::config::{MqttVersion, UpstreamConfig, with_site};
+use super::config::{MqttVersion, Profile, UpstreamConfig, with_site};
 use super::mapping::Mapping;
 use super::profile::Limits;
 use crate::codec::client::{ServerConnAck, explain};
@@ -13,6 +13,8 @@ use crate::codec::packet::{Connect, ConnectProperties, Publish, QoS, Reason, Ver
 
 /// Messages that the broker may send before the first of them is acknowledged.
 const RECEIVE_MAXIMUM: u16 = 256;
+/// AWS IoT Core takes one retained message a second for each topic.
+const AWS_RETAINED_PAUSE_MS: u64 = 1100;
 
 /// Everything about an uplink that stays the same while it runs.
 pub(super) struct Settings {
@@ -91,6 +93,16 @@ impl Settings {
         };
         let all = [Dialect::V5, Dialect::Bridge, Dialect::V311];
         all.into_iter().filter(is_allowed).collect()
+    }
+
+    /// IoT Hub takes the retain flag, but keeps nothing. There a repeat would be a new event.
+    pub(super) fn broker_may_retain(&self) -> bool {
+        self.config.profile != Profile::AzureIotHub
+    }
+
+    /// The least time between two retained messages of one topic, if the service has one.
+    pub(super) fn retained_pause_ms(&self) -> Option<u64> {
+        (self.config.profile == Profile::AwsIot).then_some(AWS_RETAINED_PAUSE_MS)
     }
 
     /// The message for `state_topic` at this gateway, if there is such a topic.

@@ -3,26 +3,24 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use door::filter_matches;
-use edge_site::{AckLevel, LossCause, TopicError, Unpacked};
+use door::{filter_matches, lock, wall_ms};
+use edge_site::{AckLevel, LossCause, TopicError};
 
 use super::Shared;
-use crate::codec::packet::{Publish, PublishProperties, QoS};
+use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
-use crate::hub::Hub;
-use crate::message::{MqttRecord, name};
+use crate::message::{Message, name};
 use crate::publish::{Audience, HandedIn, hand_in};
-use crate::retained::Source;
 use crate::router::cause_of;
-use crate::upstream::mapping::VIA;
+use crate::upstream::session::{Arrival, Incoming};
 
 /// The wait before the store is asked again.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Returns when each message is stored, or counted as lost. That may take as long as the disk is
 /// full.
-pub(super) async fn store(shared: &Shared, messages: Vec<Publish>) {
+pub(super) async fn store(shared: &Shared, messages: Vec<Incoming>) {
     let mut rest = admit(shared, messages).await;
     while !rest.is_empty() {
         // The oldest refused message is tried alone, so that later ones are not stored in each try.
@@ -89,22 +87,40 @@ fn to_repeat(tried: impl Iterator<Item = (Publish, Tried)>) -> Vec<Publish> {
     repeated.map(|(publish, _)| publish).collect()
 }
 
-/// Leaves out the messages that no client could publish here, and retained ones that are unchanged.
-async fn admit(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
-    let (hub, mut admitted) = (&shared.hub, Vec::with_capacity(messages.len()));
-    // The index does not know the messages of this batch yet, so only the first can be compared.
+/// Leaves out the messages that no client could publish here, and retained ones that are no news.
+async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
+    let sender = &shared.settings.mapping.sender;
+    let mut admitted: Vec<Publish> = Vec::with_capacity(messages.len());
+    // The index does not know the retained messages of this batch yet.
     let mut retained = HashSet::new();
-    for mut publish in messages {
-        if let Some(why) = topic_problem(shared, &publish.topic) {
-            lose(shared, &publish, LossCause::NotPermitted, why);
-        } else if !(publish.retain
-            && retained.insert(publish.topic.clone())
-            && is_unchanged(hub, &publish).await)
-        {
-            hub.retained
-                .limit(&mut publish, &shared.settings.mapping.sender);
-            admitted.push(publish);
+    for mut incoming in messages {
+        let topic = &incoming.publish.topic;
+        if let Some(why) = topic_problem(shared, topic) {
+            lose(shared, &incoming.publish, LossCause::NotPermitted, why);
+            continue;
         }
+        if incoming.arrival != Arrival::Always {
+            let known = if retained.contains(topic) {
+                let last = admitted.iter().rfind(|it| it.retain && it.topic == topic);
+                last.filter(|it| !it.payload.is_empty())
+                    .map(|publish| Message {
+                        publish: publish.clone(),
+                        client_id: sender.clone(),
+                        stored_ms: wall_ms(),
+                        parcel: 0,
+                    })
+            } else {
+                shared.hub.retained.current(topic).await
+            };
+            if !lock(&shared.replayed).admits(&incoming, known.as_ref(), sender, wall_ms()) {
+                continue;
+            }
+        }
+        shared.hub.retained.limit(&mut incoming.publish, sender);
+        if incoming.publish.retain {
+            retained.insert(incoming.publish.topic.clone());
+        }
+        admitted.push(incoming.publish);
     }
     admitted
 }
@@ -126,38 +142,6 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
     } else {
         None
-    }
-}
-
-/// Whether the topic has this retained message already, as after each SUBSCRIBE in MQTT 3.1.1. One
-/// that expires is never the same, because it starts its time anew.
-async fn is_unchanged(hub: &Hub, publish: &Publish) -> bool {
-    let moment = hub.retained.now();
-    hub.retained.caught_up(moment).await;
-    let source = hub.retained.index().find(&publish.topic, moment);
-    let is_same = |known: &Publish| {
-        let content = |it: &Publish| {
-            let mut properties = it.properties.as_deref().cloned().unwrap_or_default();
-            properties.user.retain(|(name, _)| name != VIA);
-            properties
-        };
-        let (new, none) = (content(publish), PublishProperties::default());
-        known.payload == publish.payload
-            && new.expiry_s.is_none()
-            && (new == none || new == content(known))
-    };
-    match source {
-        Some(Source::Memory(known)) => is_same(&known.publish),
-        Some(Source::Logged(offset)) => {
-            let batches = hub.retained.read(offset, 1).await.unwrap_or_default();
-            let known = batches.first().and_then(|batch| {
-                let unpacked = Unpacked::new(batch, offset);
-                let (_, record) = unpacked.records().next().filter(|(at, _)| *at == offset)?;
-                MqttRecord::new(record.ok()?)?.message()
-            });
-            known.is_some_and(|known| is_same(&known.publish))
-        }
-        Some(Source::Spooled(_)) | None => false,
     }
 }
 

@@ -11,12 +11,12 @@ use edge_site::{
 };
 use routes::MqttTopics;
 
-use super::Shared;
+use super::{Shared, standing};
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord, name};
 use crate::retained::{Moment, PAGE};
 use crate::upstream::place::{Batches, Place};
-use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage};
+use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 
 /// The stored bytes of one read.
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -50,12 +50,14 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         marks,
         committed: Committed { end, aborted },
     };
-    let unpack = move || unpack(&shared, tp, request.place, &batches);
-    Ok(if bytes <= INLINE_BYTES_MAX {
-        unpack()
+    let mut read = if bytes <= INLINE_BYTES_MAX {
+        unpack(&shared, tp, request.place, &batches)
     } else {
-        background::unblock(unpack).await
-    })
+        let shared = shared.clone();
+        background::unblock(move || unpack(&shared, tp, request.place, &batches)).await
+    };
+    standing::find(&shared, &mut read.messages, false).await;
+    Ok(read)
 }
 
 fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batches) -> Read {
@@ -73,9 +75,9 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
                 place.move_to(offset);
                 return read.ending_at(place);
             }
-            match record.map(|record| wanted(shared, record, topics.as_ref())) {
-                Ok(message) => {
-                    let outgoing = message.and_then(|it| outgoing(shared, it, tp, offset));
+            match record {
+                Ok(record) => {
+                    let outgoing = to_send(shared, record, topics.as_ref(), tp, offset);
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -84,6 +86,29 @@ fn unpack(shared: &Shared, tp: TopicPartition, mut place: Place, batches: &Batch
         }
     }
     read.ending_at(place)
+}
+
+/// The message of a record as the broker gets it, if the uplink sends it.
+pub(super) fn to_send<'r>(
+    shared: &Shared,
+    record: RecordView<'r>,
+    topics: Option<&'r MqttTopics>,
+    tp: TopicPartition,
+    offset: i64,
+) -> Option<Outgoing> {
+    let message = wanted(shared, record, topics)?;
+    // The output of a rule has the flag of its input, but is not retained here itself.
+    let is_retained_here = message.publish.retain && MqttRecord::new(record).is_some();
+    let retention = (is_retained_here && shared.settings.broker_may_retain()).then(|| {
+        Box::new(Retention {
+            topic: message.publish.topic.clone(),
+            stored_ms: message.stored_ms,
+            ..Retention::default()
+        })
+    });
+    let mut outgoing = outgoing(shared, message, tp, offset)?;
+    outgoing.retention = retention;
+    Some(outgoing)
 }
 
 /// The message of a record, if an `out` line matches it. `topics` is for those of Kafka clients.
@@ -173,6 +198,7 @@ pub(super) async fn read_retained(
 ) -> Option<RetainedPage> {
     let (retained, mapping) = (&shared.hub.retained, &shared.settings.mapping);
     retained.caught_up(moment).await;
+    let frame = retained.index().frame;
     let page = retained.index().page(b"#", moment, after.as_ref(), &PAGE);
     let mut found = page.found;
     found.retain(|(topic, _)| mapping.out_line(topic, b"").is_some());
@@ -185,7 +211,11 @@ pub(super) async fn read_retained(
             format!("the retained messages cannot be read: {error}")
         });
     };
-    read.inspect_err(warn).ok()
+    let mut page = read.inspect_err(warn).ok()?;
+    for retention in page.messages.iter_mut().flat_map(|it| &mut it.retention) {
+        retention.frame = frame;
+    }
+    Some(page)
 }
 
 /// Reads the retained messages at some offsets, each batch once. If they are large, it leaves out
@@ -226,17 +256,19 @@ fn retained_in(
 ) -> Vec<(Bytes, Outgoing)> {
     let (hub, unpacked) = (&shared.hub, Unpacked::new(batch, 0));
     let messages = unpacked.records().filter_map(|(offset, record)| {
-        let (topic, message) = (
-            offsets.remove(&offset)?,
-            wanted(shared, record.ok()?, None)?,
-        );
+        let topic = offsets.remove(&offset)?;
+        let record = record.ok()?;
+        let sender = Bytes::copy_from_slice(MqttRecord::new(record)?.client_id);
         // A message whose route leads to a topic that stays on the site must not leave this way.
-        let target = hub.router.target(&topic, &message.client_id)?;
+        let target = hub.router.target(&topic, &sender)?;
         let log = hub
             .retained
             .topic()
             .filter(|_| shared.cursor.takes(&target.topic))?;
-        Some((topic, outgoing(shared, message, log.partition(0), offset)?))
+        Some((
+            topic,
+            to_send(shared, record, None, log.partition(0), offset)?,
+        ))
     });
     messages.collect()
 }

@@ -10,11 +10,12 @@ use edge_site::{ClockTrust, Cursor, PartitionPlan};
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
 
+use super::standing::Values;
 use super::{Event, STOP_TIMEOUT};
 use crate::hub::Hub;
 use crate::upstream::config::UpstreamConfig;
 use crate::upstream::dial::Endpoint;
-use crate::upstream::session::{Checkpoint, Session};
+use crate::upstream::session::{Checkpoint, Replayed, Session};
 use crate::upstream::settings::Settings;
 
 /// Results on their way to the loop. A task that brings more waits.
@@ -32,6 +33,8 @@ pub(in crate::upstream) struct Shared {
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
     pub(super) letters_turn: smol::lock::Mutex<()>,
+    pub(super) values: Mutex<Values>,
+    pub(super) replayed: Mutex<Replayed>,
     /// Messages that were not sent because they had left this site before.
     pub(super) circled: AtomicU64,
     /// Records that were not sent because they are no MQTT messages.
@@ -60,6 +63,8 @@ impl Shared {
             session: Mutex::default(),
             events: bounded(EVENTS_MAX),
             letters_turn: smol::lock::Mutex::default(),
+            values: Mutex::default(),
+            replayed: Mutex::default(),
             circled: AtomicU64::new(0),
             without_topic: AtomicU64::new(0),
             started: Instant::now(),

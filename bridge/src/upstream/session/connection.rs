@@ -5,6 +5,7 @@ use uplink::Ms;
 
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
+use super::replay::Queue;
 use crate::codec::client::{Decoder, PINGREQ, ServerProperties, encode_connect};
 use crate::codec::packet::{Publish, Reason, Version};
 use crate::codec::{Delivered, encode_publish};
@@ -58,6 +59,11 @@ pub(super) struct Connection {
     pub(super) is_proven: bool,
     /// The broker has acknowledged a message.
     pub(super) was_useful: bool,
+    /// The messages that have waited for the uplink at the broker.
+    pub(super) queue: Queue,
+    /// The last time at which retained messages were asked for, and when their replay is over.
+    pub(super) subscribed_at: Ms,
+    pub(super) replays_until: Ms,
     /// The next message waits until this time.
     pub(super) waits_until: Ms,
     /// The code of the broker's DISCONNECT.
@@ -91,6 +97,9 @@ impl Connection {
             state_id: None,
             is_proven: false,
             was_useful: false,
+            queue: Queue::Empty,
+            subscribed_at: now,
+            replays_until: 0,
             waits_until: 0,
             disconnected_by: None,
         }

@@ -1,16 +1,23 @@
 //! Decides what becomes of a message from the broker.
 
+use door::filter_matches;
 use edge_site::LossCause;
 use uplink::Ms;
 
 use super::Session;
-use super::types::Output;
+use super::replay::{Arrival, Incoming, Queue, REPLAY_MS};
+use super::types::{Outgoing, Output};
 use crate::codec::client::Flaw;
 use crate::codec::packet::{Publish, QoS};
 use crate::message::name;
+use crate::upstream::mapping::VIA;
+use crate::upstream::settings::Dialect;
 
 impl Session {
     pub(super) fn handle_publish(&mut self, received: &Publish, now: Ms) {
+        if let Some(connection) = &mut self.connection {
+            connection.queue.handle_publish(now - connection.began_at);
+        }
         let (mut publish, mapping) = (received.unpinned(), &self.settings.mapping);
         let Some(line) = mapping.incoming(&mut publish) else {
             let why = "no in line matches it";
@@ -18,7 +25,9 @@ impl Session {
         };
         let (may_echo, packet) = (line.echoes.is_some(), (received.qos, received.pkid));
         // A broker may ignore No Local. The message itself then says that it is from here.
-        if may_echo && mapping.has_circled(&publish) {
+        let is_own = may_echo && mapping.has_circled(&publish);
+        let is_replaying = self.is_replaying(may_echo, now);
+        if is_own && !(publish.retain && is_replaying) {
             self.inbox.add(packet, None, now);
             return self.warn("echo", now, || {
                 format!(
@@ -31,13 +40,102 @@ impl Session {
         publish.qos = publish.qos.min(QoS::AtLeastOnce);
         let dialect = self.reconnect.dialect();
         publish.retain &= !(may_echo && self.subscriptions.distrusts_retained(dialect));
-        if let Some(retained) = self.retained.as_mut().filter(|_| publish.retain) {
-            retained.leave_out(&received.topic);
+        let mut arrival = Arrival::Always;
+        if publish.retain {
+            arrival = self.handle_retained_publish(received, &publish, may_echo, now);
+        }
+        if is_own {
+            // The lines may lead to another topic here than the one that the message came from.
+            let if_cleared = self
+                .settings
+                .mapping
+                .out_line(&publish.topic, b"")
+                .is_some();
+            arrival = Arrival::Own { if_cleared };
+            forget_last_site(&mut publish);
         }
         let comes_again = received.qos != QoS::AtMostOnce && !self.settings.config.clean_session;
-        if !self.inbox.add(packet, Some(publish), now) && !comes_again {
+        if !self
+            .inbox
+            .add(packet, Some(Incoming { publish, arrival }), now)
+            && !comes_again
+        {
             let lost = Output::Dropped(LossCause::QueueLimit, None, 1);
             self.outputs.push_back(lost);
+        }
+    }
+
+    /// Whether a retained message may be the answer to a SUBSCRIBE.
+    fn is_replaying(&self, may_echo: bool, now: Ms) -> bool {
+        let is_recent = self
+            .connection
+            .as_ref()
+            .is_some_and(|it| now < it.replays_until);
+        let is_asked_for = !(may_echo && self.subscriptions.is_deferred);
+        is_asked_for && (is_recent || !self.subscriptions.is_settled())
+    }
+
+    fn handle_retained_publish(
+        &mut self,
+        received: &Publish,
+        local: &Publish,
+        may_echo: bool,
+        now: Ms,
+    ) -> Arrival {
+        let is_replaying = self.is_replaying(may_echo, now);
+        let Some(connection) = &mut self.connection else {
+            return Arrival::Always;
+        };
+        if let Some(retained) = &mut self.retained {
+            retained.leave_out(&received.topic);
+        }
+        let may_have_waited = connection.queue != Queue::Empty;
+        let sent_at = may_echo.then(|| self.newest.handle_incoming(local, may_have_waited));
+        if connection.dialect == Dialect::V311 {
+            // In plain MQTT 3.1.1 only a replayed message has the flag.
+            return Arrival::IfChanged;
+        }
+        if !is_replaying
+            || sent_at
+                .flatten()
+                .is_some_and(|at| at > connection.subscribed_at)
+        {
+            return Arrival::Always;
+        }
+        connection.replays_until = now + REPLAY_MS;
+        let all = self.subscriptions.all.iter();
+        let matching = all.filter(|one| filter_matches(&one.filter, &received.topic));
+        Arrival::InReplay {
+            connection: connection.began_at,
+            subscriptions: u8::try_from(matching.count()).unwrap_or(u8::MAX),
+            may_have_waited,
+        }
+    }
+
+    /// The broker has got a message. If it is retained, it may have crossed one from there.
+    pub(super) fn note_retained_there(&mut self, message: &Outgoing) {
+        let mapping = &self.settings.mapping;
+        let Some(retention) = message
+            .retention
+            .as_ref()
+            .filter(|_| !mapping.ins.is_empty())
+        else {
+            return;
+        };
+        let mut local = message.publish.clone();
+        let echoes = mapping
+            .incoming(&mut local)
+            .is_some_and(|line| line.echoes.is_some());
+        if echoes && local.topic == retention.topic {
+            forget_last_site(&mut local);
+            let offset = message.source.map_or(i64::MAX, |_| message.offset);
+            self.newest.handle_pass(retention.frame, offset, local);
+        }
+    }
+
+    pub(super) fn restore_retained(&mut self, now: Ms) {
+        for incoming in self.newest.take_restores() {
+            self.inbox.add((QoS::AtMostOnce, 0), Some(incoming), now);
         }
     }
 
@@ -67,5 +165,17 @@ impl Session {
                 )
             });
         }
+    }
+}
+
+/// Takes this site out of `edge-via` again, so that other uplinks may still send the message.
+fn forget_last_site(publish: &mut Publish) {
+    if let Some(properties) = &mut publish.properties {
+        properties.user.retain_mut(|(name, sites)| {
+            if name == VIA {
+                sites.truncate(sites.iter().rposition(|byte| *byte == b',').unwrap_or(0));
+            }
+            name != VIA || !sites.is_empty()
+        });
     }
 }

@@ -7,6 +7,7 @@
 
 use uplink::Ms;
 
+use super::replay::{Arrival, Incoming};
 use crate::codec::packet::{Publish, QoS, Reason, Reply};
 use crate::message::ENTRY_BYTES;
 
@@ -18,7 +19,7 @@ const PAUSE_MS_MAX: Ms = 5000;
 /// Messages that are stored together, and the acknowledgements that follow.
 #[derive(Default)]
 struct Batch {
-    messages: Vec<Publish>,
+    messages: Vec<Incoming>,
     acks: Vec<Reply>,
     bytes: usize,
 }
@@ -59,7 +60,7 @@ impl Inbox {
     pub(super) fn add(
         &mut self,
         (qos, pkid): (QoS, u16),
-        message: Option<Publish>,
+        message: Option<Incoming>,
         now: Ms,
     ) -> bool {
         let is_stuck = self.full_since.is_some() && self.paused_until(now).is_none();
@@ -74,7 +75,7 @@ impl Inbox {
             QoS::AtLeastOnce => Some(Reply::PubAck(pkid, Reason::SUCCESS, Vec::new())),
             QoS::ExactlyOnce => Some(Reply::PubRec(pkid, Reason::SUCCESS)),
         });
-        self.waiting.bytes += ENTRY_BYTES + message.as_ref().map_or(0, Publish::bytes);
+        self.waiting.bytes += ENTRY_BYTES + message.as_ref().map_or(0, |it| it.publish.bytes());
         self.waiting.messages.extend(message);
         if self.bytes() >= BYTES_MAX {
             self.full_since.get_or_insert(now);
@@ -83,12 +84,17 @@ impl Inbox {
     }
 
     /// The next messages to store. There may be none, if only acknowledgements wait.
-    pub(super) fn poll_store(&mut self) -> Option<Vec<Publish>> {
+    pub(super) fn poll_store(&mut self) -> Option<Vec<Incoming>> {
         if self.storing.is_some() || self.is_empty() {
             return None;
         }
         let batch = self.storing.insert(std::mem::take(&mut self.waiting));
-        batch.messages.extend(self.state.take());
+        let arrival = Arrival::IfChanged;
+        batch.messages.extend(
+            self.state
+                .take()
+                .map(|publish| Incoming { publish, arrival }),
+        );
         Some(std::mem::take(&mut batch.messages))
     }
 

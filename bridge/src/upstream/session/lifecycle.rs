@@ -6,7 +6,9 @@ use uplink::{ConnectError, Ms, Stage};
 use super::Session;
 use super::connection::{Connection, End, Phase};
 use super::keep_alive::KeepAlive;
+use super::persistence::{Finding, Keeps};
 use super::reconnect::Loss;
+use super::replay::Queue;
 use super::retained::RetainedSet;
 use super::types::Output;
 use crate::codec::Delivered;
@@ -91,21 +93,23 @@ impl Session {
             self.close(false);
             return self.fail(error, now);
         }
-        if !connack.session_present {
-            self.begin_anew(connack, now);
-        }
-        self.had_session = !self.settings.config.clean_session;
+        self.handle_session(connack, now);
         match self.reconnect.confirm_dialect(now) {
             true => self.set_up(connack, now),
             false => self.close(true),
         }
     }
 
-    /// The broker has no session for the uplink.
-    fn begin_anew(&mut self, connack: &ServerConnAck, now: Ms) {
-        if self.had_session && !self.settings.config.clean_session {
+    /// Acts on what CONNACK says about the uplink's session.
+    fn handle_session(&mut self, connack: &ServerConnAck, now: Ms) {
+        let is_clean = self.settings.config.clean_session;
+        let finding = self
+            .persistence
+            .handle_connack(connack.session_present, is_clean);
+        self.granted_expiry_s = connack.properties.session_expiry_s;
+        if finding == Finding::Lost {
             let address = self.address().to_string();
-            let result = match self.subscriptions.known.is_empty() {
+            let result = match self.subscriptions.all.is_empty() {
                 true => "and perhaps also messages that it had acknowledged",
                 false => "so messages for the in lines may be missing",
             };
@@ -116,10 +120,16 @@ impl Session {
                 )
             });
         }
-        self.subscriptions.known.clear();
-        let is_due = self.settings.limits.retain && !connack.properties.refuses_retain;
-        self.retained_passes += 1;
-        self.retained = is_due.then(|| RetainedSet::new(self.retained_passes));
+        if !connack.session_present {
+            self.subscriptions.known.clear();
+        }
+        let may_retain = self.settings.limits.retain && self.settings.broker_may_retain();
+        if !may_retain || connack.properties.refuses_retain {
+            self.retained = None;
+        } else if finding != Finding::Unchanged {
+            self.retained_passes += 1;
+            self.retained = Some(RetainedSet::new(self.retained_passes, None));
+        }
     }
 
     /// Subscribes, and says that the uplink is connected.
@@ -134,6 +144,11 @@ impl Session {
             connection.keep_alive =
                 KeepAlive::new(interval_s.min(self.settings.config.keep_alive_s), now);
         }
+        connection.subscribed_at = now;
+        if connack.session_present && !self.subscriptions.all.is_empty() {
+            connection.queue = Queue::Unknown;
+        }
+        self.subscriptions.are_shared_off = broker.refuses_shared;
         self.outbox.mark_backlog();
         self.subscriptions
             .begin(connection, &mut self.window, self.outbox.has_backlog());
@@ -158,6 +173,10 @@ impl Session {
             return;
         }
         connection.phase = Phase::Ready;
+        if self.persistence.keeps == Keeps::InDoubt {
+            self.persistence.is_checking = true;
+            return connection.drain(now + DRAIN_MS);
+        }
         let (dialect, was_reachable) = (connection.dialect.name(), self.reconnect.is_reachable);
         self.inbox.state = self.settings.local_state(true);
         let down_ms = self.reconnect.handle_ready(now);
@@ -283,6 +302,7 @@ impl Session {
     }
 
     fn fail(&mut self, error: ConnectError, now: Ms) {
+        self.persistence.is_checking = false;
         let label = &self.settings.label;
         log::debug!("uplink {}: {}", label.name(), error.describe(label));
         if self.reconnect.handle_failure(error, label, now) {

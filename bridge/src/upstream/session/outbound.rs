@@ -5,6 +5,8 @@ use uplink::Ms;
 use super::Session;
 use super::connection::{End, Phase};
 use super::evidence::refusal;
+use super::newest::Flag;
+use super::replay::Queue;
 use super::retained::RetainedSet;
 use super::types::{Outcome, Outgoing, Output};
 use crate::codec::client::explain;
@@ -77,15 +79,32 @@ impl Session {
             .retained
             .as_mut()
             .filter(|_| !self.outbox.has_backlog() && !self.aside.is_full());
-        self.outbox.take().or_else(|| retained?.take())
+        self.outbox
+            .take()
+            .or_else(|| retained?.take(&self.settings.mapping))
     }
 
     /// Sends or settles a message. Returns it if it has to wait.
-    fn send(&mut self, message: Outgoing, now: Ms) -> Option<Outgoing> {
+    fn send(&mut self, mut message: Outgoing, now: Ms) -> Option<Outgoing> {
         let Some(connection) = &mut self.connection else {
             return Some(message);
         };
-        let how = delivery(&message, connection.granted.retain, now);
+        // A broker that throttles may do so for the retained messages of one topic.
+        let pause_ms = self
+            .settings
+            .retained_pause_ms()
+            .or(self.rate.is_throttled.then_some(0));
+        match self.newest.flag(&message, pause_ms, now) {
+            _ if !connection.granted.retain => message.unretain(),
+            Flag::Set => {}
+            Flag::Outdated if message.source.is_none() => return None,
+            Flag::Outdated => message.unretain(),
+            Flag::NotBefore(at) => {
+                connection.waits_until = at;
+                return Some(message);
+            }
+        }
+        let how = delivery(&message, now);
         let bytes = publish_bytes(connection.version(), &message.publish, how);
         let outcome = match message.expires_at.is_some_and(|at| at <= now) {
             true => Some(Outcome::Expired),
@@ -137,6 +156,7 @@ impl Session {
         connection.publish(&message.publish, how);
         self.published += 1;
         self.rate.handle_sent(bytes, now);
+        self.newest.handle_sent(&message, now);
         let replaces_retained = how.retain && message.source.is_some();
         if let Some(retained) = self.retained.as_mut().filter(|_| replaces_retained) {
             retained.leave_out(&message.publish.topic);
@@ -148,6 +168,9 @@ impl Session {
     }
 
     pub(super) fn settle(&mut self, message: Outgoing, outcome: Outcome, now: Ms) {
+        if matches!(outcome, Outcome::Acknowledged | Outcome::Written) {
+            self.note_retained_there(&message);
+        }
         match (message.source, outcome) {
             (Some(source), outcome) => self.outbox.settle(source, &message, outcome),
             (None, Outcome::Suspected(cause, _)) => self.aside.hold(message, cause, now),
@@ -207,6 +230,7 @@ impl Session {
         let Some(pinged_at) = connection.keep_alive.handle_pong() else {
             return;
         };
+        connection.queue.handle_pong();
         connection.is_proven = self.window.is_empty();
         if self.window.handle_pong(pinged_at, now) >= IGNORED_MS {
             self.end(End::Ignored, now);
@@ -215,10 +239,19 @@ impl Session {
 
     /// Asks for what a working connection needs next: subscriptions, and messages to send.
     pub(super) fn poll_ready(&mut self, now: Ms) {
-        let has_backlog = self.outbox.has_backlog();
-        if let Some(connection) = &mut self.connection {
-            self.subscriptions
-                .poll(connection, &mut self.window, has_backlog, now);
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        let is_quiet = self.inbox.is_empty() && !connection.keep_alive.awaits_pong();
+        if connection.queue == Queue::Unknown && is_quiet {
+            connection.queue = Queue::Pinged;
+            connection.ping(now);
+        }
+        let has_backlog = self.outbox.has_backlog() || connection.queue != Queue::Empty;
+        self.subscriptions
+            .poll(connection, &mut self.window, has_backlog, now);
+        if !has_backlog || self.newest.must_restore() {
+            self.restore_retained(now);
         }
         while let Some(request) = self.outbox.poll_read() {
             self.outputs.push_back(Output::Read(request));
@@ -235,10 +268,10 @@ impl Session {
 }
 
 /// The flags of a message, and the seconds that it has left.
-fn delivery(message: &Outgoing, may_retain: bool, now: Ms) -> Delivered<'static> {
+fn delivery(message: &Outgoing, now: Ms) -> Delivered<'static> {
     Delivered {
         qos: message.publish.qos,
-        retain: message.publish.retain && may_retain,
+        retain: message.publish.retain,
         expiry_s: message
             .expires_at
             .map(|at| at.saturating_sub(now).div_ceil(1000) as u32),

@@ -4,6 +4,7 @@ use alarm_codes::AlarmCode;
 use uplink::{Alarm, CentralStatus, Ms, Report, TopicState, TopicStatus};
 
 use super::Session;
+use super::persistence::Keeps;
 use super::topic::Topic;
 use crate::codec::client::explain;
 use crate::codec::packet::Version;
@@ -177,7 +178,23 @@ impl Session {
                 "a backlog drains at {per_s} messages a second at most, less the new ones"
             ));
         }
+        notes.extend(self.short_session());
         notes
+    }
+
+    /// A session that ends sooner than was asked for loses the messages of the `in` lines.
+    fn short_session(&self) -> Option<String> {
+        let asked_s = self.settings.limits.session_expiry_s;
+        if self.subscriptions.all.is_empty() || self.settings.config.clean_session {
+            return None;
+        }
+        let key = self.settings.label.key("session_expiry_s");
+        let granted_s = self.granted_expiry_s.filter(|it| *it < asked_s);
+        let granted_s = granted_s.or((self.persistence.keeps == Keeps::Nothing).then_some(0))?;
+        Some(format!(
+            "the broker keeps the session for {granted_s} s, although {key} is {asked_s}; a longer \
+             outage loses the messages for the in lines"
+        ))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Sends all retained messages to a broker that has lost its session, and so may have lost them.
+//! Sends all retained messages to a broker that has lost its session, and so may have lost them,
+//! or those of new `out` lines.
 //!
 //! They follow the backlog. A topic is left out if a retained message of it has crossed the link in
 //! the new session, in either direction, so the broker gets none twice and no outdated one.
@@ -8,7 +9,9 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use uplink::Ms;
 
+use super::checkpoint::Served;
 use super::types::{Outgoing, Output, RetainedPage, hash};
+use crate::upstream::mapping::Mapping;
 
 /// So many topics are remembered. Beyond that, a retained message may be sent twice.
 const CROSSED_MAX: usize = 100_000;
@@ -20,6 +23,8 @@ const PAUSE_MS: Ms = 5000;
 pub(super) struct RetainedSet {
     /// Tells the reads of this pass from those of an earlier one.
     number: u64,
+    /// If only some lines are new, these are the others.
+    pub(super) except: Option<Served>,
     /// Hashes of the topics to leave out, as the broker names them.
     crossed: BTreeSet<u64>,
     waiting: VecDeque<Outgoing>,
@@ -30,9 +35,10 @@ pub(super) struct RetainedSet {
 }
 
 impl RetainedSet {
-    pub(super) fn new(number: u64) -> RetainedSet {
+    pub(super) fn new(number: u64, except: Option<Served>) -> RetainedSet {
         RetainedSet {
             number,
+            except,
             ..RetainedSet::default()
         }
     }
@@ -72,9 +78,15 @@ impl RetainedSet {
         }
     }
 
-    pub(super) fn take(&mut self) -> Option<Outgoing> {
+    pub(super) fn take(&mut self, mapping: &Mapping) -> Option<Outgoing> {
+        let is_served = |message: &Outgoing| {
+            let line = mapping.out_line(&message.retention.as_ref()?.topic, b"")?;
+            Some(self.except.as_ref()?.has_line(line))
+        };
         let mut all = std::iter::from_fn(|| self.waiting.pop_front());
-        all.find(|message| !self.crossed.contains(&hash(&message.publish.topic)))
+        all.find(|it| {
+            !self.crossed.contains(&hash(&it.publish.topic)) && is_served(it) != Some(true)
+        })
     }
 
     /// Whether every message has been taken.

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use uplink::Ms;
 
+use super::checkpoint::Checkpoint;
 use super::connection::Connection;
-use super::types::Checkpoint;
 use super::window::Window;
 use crate::codec::client::{encode_subscribe, encode_unsubscribe};
 use crate::codec::packet::{Reason, RetainHandling};
@@ -38,8 +38,10 @@ pub(super) struct Subscriptions {
     pub(super) retry_at: Option<Ms>,
     /// The broker would send echoes, so the subscriptions that match them are not made.
     pub(super) are_echoes_off: bool,
+    /// The broker has no shared subscriptions, and may disconnect a client that asks for one.
+    pub(super) are_shared_off: bool,
     /// The subscriptions that match echoes are to be made again behind the backlog.
-    is_deferred: bool,
+    pub(super) is_deferred: bool,
     /// One of those is new, and the broker has not confirmed the request that brings its retained
     /// messages. The session there may lack it, although its filter is known.
     pub(super) is_unconfirmed: bool,
@@ -69,11 +71,15 @@ impl Subscriptions {
         self.is_deferred && self.is_unconfirmed && dialect != Dialect::V5
     }
 
+    fn is_unsupported(&self, at: usize) -> bool {
+        self.are_shared_off && self.all[at].filter.starts_with(b"$share/")
+    }
+
     fn places(&self, echoes: bool) -> Vec<usize> {
         let is_wanted =
             |one: &Subscription| one.echoes == echoes && !(echoes && self.are_echoes_off);
         (0..self.all.len())
-            .filter(|at| is_wanted(&self.all[*at]))
+            .filter(|at| is_wanted(&self.all[*at]) && !self.is_unsupported(*at))
             .collect()
     }
 
@@ -85,17 +91,22 @@ impl Subscriptions {
         has_backlog: bool,
     ) {
         self.pending.clear();
+        for at in 0..self.all.len() {
+            if self.is_unsupported(at) {
+                self.refused.insert(at, Reason::SHARED_NOT_SUPPORTED);
+            }
+        }
         self.are_echoes_off = connection.dialect == Dialect::V311;
         let is_v5 = connection.dialect == Dialect::V5;
         let (plain, echoing) = (self.places(false), self.places(true));
         let filter = |at: &usize| self.all[*at].filter.clone();
         let wanted: Vec<_> = plain.iter().chain(&echoing).map(filter).collect();
         self.is_unconfirmed |= echoing.iter().any(|at| !self.known.contains(&filter(at)));
-        self.is_deferred = !echoing.is_empty() && (has_backlog || self.is_unconfirmed && is_v5);
+        self.is_deferred = !echoing.is_empty() && has_backlog;
         self.keep_only(wanted, connection, window);
-        self.subscribe(&plain, RetainHandling::IfNew, connection, window);
+        self.subscribe(&plain, RetainHandling::Always, connection, window);
         if !self.is_deferred {
-            self.subscribe(&echoing, RetainHandling::IfNew, connection, window);
+            self.subscribe(&echoing, RetainHandling::Always, connection, window);
         } else if self.is_unconfirmed || is_v5 {
             self.subscribe(&echoing, RetainHandling::Never, connection, window);
         }
@@ -122,14 +133,13 @@ impl Subscriptions {
     ) {
         if self.is_deferred && !has_backlog {
             self.is_deferred = false;
-            if self.is_unconfirmed || connection.dialect != Dialect::V5 {
-                self.subscribe(
-                    &self.places(true),
-                    RetainHandling::Always,
-                    connection,
-                    window,
-                );
-            }
+            connection.subscribed_at = now;
+            self.subscribe(
+                &self.places(true),
+                RetainHandling::Always,
+                connection,
+                window,
+            );
         }
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             let places = [self.places(false), self.places(true)].concat();

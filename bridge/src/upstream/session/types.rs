@@ -2,11 +2,14 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use edge_site::{LossCause, TopicId, TopicPartition};
 use uplink::Ms;
 
+use super::checkpoint::Checkpoint;
 use super::evidence::{Cause, Suspicion};
+use super::newest::Retention;
+use super::replay::Incoming;
 use crate::codec::packet::Publish;
 use crate::message::ENTRY_BYTES;
 use crate::upstream::place::Place;
@@ -25,7 +28,7 @@ pub(in crate::upstream) enum Output {
     /// Copy records to the dead letters, each with its reason, and answer by `handle_letters`.
     Letters(TopicPartition, Vec<(i64, String)>),
     /// Store messages from the broker, in their order, and answer by `handle_stored`.
-    Store(Vec<Publish>),
+    Store(Vec<Incoming>),
     /// Move the cursor to these offsets.
     Progress(Vec<(TopicPartition, i64)>),
     /// Count messages in the ledger.
@@ -84,6 +87,7 @@ pub(in crate::upstream) struct Outgoing {
     pub(in crate::upstream) publish: Publish,
     pub(in crate::upstream) offset: i64,
     pub(in crate::upstream) expires_at: Option<Ms>,
+    pub(in crate::upstream) retention: Option<Box<Retention>>,
     /// A message of the retained set has none.
     pub(super) source: Option<Source>,
     pub(super) suspicion: Suspicion,
@@ -97,6 +101,12 @@ impl Outgoing {
             expires_at,
             ..Outgoing::default()
         }
+    }
+
+    /// Takes its retain flag off.
+    pub(super) fn unretain(&mut self) {
+        self.publish.retain = false;
+        self.retention = None;
     }
 
     /// The memory that it takes.
@@ -131,54 +141,4 @@ pub(super) enum Outcome {
     Denied(String),
     /// It keeps failing on a healthy link, and no other message has passed since.
     Suspected(Cause, String),
-}
-
-/// The state of the session at the broker that outlives a run of the gateway.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::upstream) struct Checkpoint {
-    /// The broker has lost its session, and has not got all retained messages since.
-    pub(super) is_retained_due: bool,
-    /// The broker has not confirmed a subscription to topics that the uplink also sends.
-    pub(super) is_unconfirmed: bool,
-    /// A broker has accepted a session that it was asked to keep.
-    pub(super) had_session: bool,
-    /// The filters that the session may be subscribed to.
-    pub(super) filters: Vec<Bytes>,
-}
-
-/// The filters that fit into this size are stored.
-const CHECKPOINT_BYTES_MAX: usize = 60_000;
-
-impl Checkpoint {
-    /// Its flags in the order of their stored bits.
-    pub(super) fn flags(&self) -> [bool; 3] {
-        [self.is_retained_due, self.is_unconfirmed, self.had_session]
-    }
-
-    /// The stored form: a byte of flags, then each filter with a NUL after it.
-    pub(in crate::upstream) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::new();
-        let flags = (0..).zip(self.flags()).map(|(bit, on)| u8::from(on) << bit);
-        bytes.put_u8(flags.sum());
-        for filter in &self.filters {
-            if bytes.len() + filter.len() < CHECKPOINT_BYTES_MAX {
-                bytes.put_slice(filter);
-                bytes.put_u8(0);
-            }
-        }
-        bytes.freeze()
-    }
-
-    pub(in crate::upstream) fn decode(bytes: &[u8]) -> Checkpoint {
-        let (flags, rest) = bytes.split_first().unwrap_or((&0, &[]));
-        let filters = rest
-            .split(|byte| *byte == 0)
-            .filter(|text| !text.is_empty());
-        Checkpoint {
-            is_retained_due: flags & 1 != 0,
-            is_unconfirmed: flags & 2 != 0,
-            had_session: flags & 4 != 0,
-            filters: filters.map(Bytes::copy_from_slice).collect(),
-        }
-    }
 }

@@ -1,0 +1,74 @@
+//! Compares outgoing retained messages with those that the gateway retains now.
+
+use door::lock;
+
+use super::Shared;
+use crate::upstream::session::{Outgoing, Standing, Value, hash};
+
+/// So many values are remembered, so that a backlog does not read them for each of its messages.
+const VALUES_MAX: usize = 16_384;
+/// What a record of `_retained` adds to a message, at most.
+const RECORD_BYTES: usize = 512;
+
+/// Values by their offsets in `_retained`. Each offset has one slot, which it shares with others.
+#[derive(Default)]
+pub(super) struct Values(Vec<Option<(i64, Value)>>);
+
+impl Values {
+    fn slot(&mut self, offset: i64) -> &mut Option<(i64, Value)> {
+        self.0.resize(VALUES_MAX, None);
+        &mut self.0[offset as usize % VALUES_MAX]
+    }
+}
+
+/// Gives each retained message its standing. Unless `is_exact`, one with the timestamp and the size
+/// of the current value counts as that: if it is another, the current one is right behind it.
+pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
+    let retained = &shared.hub.retained;
+    if messages.iter().all(|message| message.retention.is_none()) {
+        return;
+    }
+    retained.caught_up(retained.now()).await;
+    for message in messages {
+        let (Some(it), publish) = (&mut message.retention, &message.publish) else {
+            continue;
+        };
+        let payload = &publish.payload;
+        let logged = {
+            let index = retained.index();
+            it.frame = index.frame;
+            index.logged(&it.topic)
+        };
+        it.standing = match logged {
+            None if retained.may_lack(publish.bytes() + it.topic.len() + RECORD_BYTES) => {
+                Standing::Replaced
+            }
+            None => Standing::of(payload, None),
+            Some((_, ms, bytes)) if !is_exact && (ms, bytes) == (it.stored_ms, payload.len()) => {
+                Standing::Current
+            }
+            Some((offset, ..)) => match value_at(shared, offset).await {
+                None => Standing::Replaced,
+                value => Standing::of(payload, value),
+            },
+        };
+    }
+}
+
+async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
+    let known = *lock(&shared.values).slot(offset);
+    if let Some((_, value)) = known.filter(|(at, _)| *at == offset) {
+        return Some(value);
+    }
+    let message = shared.hub.retained.message_at(offset).await?;
+    let line = shared
+        .settings
+        .mapping
+        .out_line(&message.publish.topic, &message.client_id);
+    let value = Value {
+        payload_hash: hash(&message.publish.payload),
+        goes_out: line.is_some(),
+    };
+    *lock(&shared.values).slot(offset) = Some((offset, value));
+    Some(value)
+}

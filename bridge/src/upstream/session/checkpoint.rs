@@ -1,0 +1,126 @@
+//! The state of the session at the broker that outlives a run of the gateway.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::persistence::Keeps;
+use crate::upstream::mapping::Line;
+use crate::upstream::settings::Settings;
+
+/// The filters that fit into this size are stored.
+const BYTES_MAX: usize = 60_000;
+/// The flag which says that the first text is not a filter, but [`Checkpoint::served`].
+const HAS_SERVED: u8 = 32;
+const DIGEST_BYTES: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::upstream) struct Checkpoint {
+    /// The broker has lost its session, and has not got all retained messages since.
+    pub(super) is_retained_due: bool,
+    /// The broker has not confirmed a subscription to topics that the uplink also sends.
+    pub(super) is_unconfirmed: bool,
+    /// A broker has accepted a session that it was asked to keep.
+    pub(super) had_session: bool,
+    pub(super) keeps: Keeps,
+    pub(super) served: Served,
+    /// The filters that the session may be subscribed to.
+    pub(super) filters: Vec<Bytes>,
+}
+
+/// Digests of the broker's addresses, and of the `out` lines whose retained messages it has got.
+///
+/// An older version takes this text for a filter and unsubscribes from it, which does no harm. Its
+/// own checkpoints lack the text, and then everything counts as served.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Served(Vec<u8>);
+
+fn digest(one: &[u8], other: &[u8]) -> String {
+    format!("{:08x}", kafka_wire::murmur2(&[one, b"\0", other].concat()))
+}
+
+fn digest_of_broker(settings: &Settings) -> String {
+    digest(
+        settings.config.mqtt.concat().as_bytes(),
+        settings.client_id.as_bytes(),
+    )
+}
+
+impl Served {
+    fn has(&self, digest: &str) -> bool {
+        self.0.is_empty()
+            || self
+                .0
+                .chunks(DIGEST_BYTES)
+                .any(|it| it == digest.as_bytes())
+    }
+
+    pub(super) fn has_broker(&self, settings: &Settings) -> bool {
+        self.has(&digest_of_broker(settings))
+    }
+
+    pub(super) fn has_line(&self, line: &Line) -> bool {
+        self.has(&digest(&line.from.filter, &line.to.filter))
+    }
+
+    /// The broker of the settings, and those of their lines that are served.
+    pub(super) fn within(&self, settings: &Settings) -> Served {
+        if !settings.broker_may_retain() {
+            return Served::default();
+        }
+        let mut text = digest_of_broker(settings);
+        for line in &settings.mapping.outs {
+            if settings.limits.retain && self.has_line(line) && text.len() < BYTES_MAX / 2 {
+                text += &digest(&line.from.filter, &line.to.filter);
+            }
+        }
+        Served(text.into_bytes())
+    }
+}
+
+impl Checkpoint {
+    /// Its flags as they are stored.
+    pub(super) fn flags(&self) -> u8 {
+        u8::from(self.is_retained_due)
+            | u8::from(self.is_unconfirmed) << 1
+            | u8::from(self.had_session) << 2
+            | (self.keeps as u8) << 3
+    }
+
+    /// The stored form: a byte of flags, then each text with a NUL after it.
+    pub(in crate::upstream) fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        let served = Some(&self.served.0[..]).filter(|text| !text.is_empty());
+        bytes.put_u8(self.flags() | served.map_or(0, |_| HAS_SERVED));
+        for text in served
+            .into_iter()
+            .chain(self.filters.iter().map(|it| &it[..]))
+        {
+            if bytes.len() + text.len() < BYTES_MAX {
+                bytes.put_slice(text);
+                bytes.put_u8(0);
+            }
+        }
+        bytes.freeze()
+    }
+
+    pub(in crate::upstream) fn decode(bytes: &[u8]) -> Checkpoint {
+        let (flags, rest) = bytes.split_first().unwrap_or((&0, &[]));
+        let mut texts = rest
+            .split(|byte| *byte == 0)
+            .filter(|text| !text.is_empty());
+        let served = (flags & HAS_SERVED != 0).then(|| texts.next()).flatten();
+        let keeps = [
+            Keeps::Unknown,
+            Keeps::Sessions,
+            Keeps::InDoubt,
+            Keeps::Nothing,
+        ];
+        Checkpoint {
+            is_retained_due: flags & 1 != 0,
+            is_unconfirmed: flags & 2 != 0,
+            had_session: flags & 4 != 0,
+            keeps: keeps[usize::from((flags >> 3) & 3)],
+            served: Served(served.unwrap_or_default().to_vec()),
+            filters: texts.map(Bytes::copy_from_slice).collect(),
+        }
+    }
+}

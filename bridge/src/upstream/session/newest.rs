@@ -1,0 +1,213 @@
+//! Keeps the newest retained value of each topic the last one, on both sides of the link.
+//!
+//! Partitions take turns, and messages are repeated, so the order on the link is not that of
+//! publishing. A message therefore loses its retain flag if it could replace a newer value.
+//!
+//! If both sides change a value, the two messages cross, and each side would end with the other's.
+//! The broker has the gateway's value then, so that is stored here once more: it is *restored*.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use uplink::Ms;
+
+use super::replay::{Arrival, Incoming};
+use super::types::{Outgoing, hash};
+use crate::codec::packet::Publish;
+use crate::message::ENTRY_BYTES;
+
+/// At least so many of the topics that were used last are remembered, and at most twice as many.
+const TOPICS_MAX: usize = 14_000;
+/// Values of this size are restored at once, without waiting for the end of the backlog.
+const RESTORES_BYTES_MAX: usize = 1 << 20;
+
+/// A retained message of the log, compared with the retained message of its topic here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::upstream) enum Standing {
+    #[default]
+    Current,
+    /// There is a newer value, which the uplink sends as well.
+    Superseded,
+    /// The topic has no value any more.
+    Cleared,
+    /// The topic has another value that the uplink does not send, such as one from the broker.
+    Replaced,
+}
+
+/// The retained message of a topic here.
+#[derive(Clone, Copy)]
+pub(in crate::upstream) struct Value {
+    pub(in crate::upstream) payload_hash: u64,
+    pub(in crate::upstream) goes_out: bool,
+}
+
+impl Standing {
+    pub(in crate::upstream) fn of(payload: &[u8], value: Option<Value>) -> Standing {
+        match value {
+            None if payload.is_empty() => Standing::Current,
+            None => Standing::Cleared,
+            Some(value) if value.payload_hash == hash(payload) => Standing::Current,
+            Some(value) if value.goes_out => Standing::Superseded,
+            Some(_) => Standing::Replaced,
+        }
+    }
+}
+
+/// What is known about an outgoing message that was retained here.
+#[derive(Debug, Default)]
+pub(in crate::upstream) struct Retention {
+    /// Its topic here.
+    pub(in crate::upstream) topic: Bytes,
+    pub(in crate::upstream) stored_ms: i64,
+    pub(in crate::upstream) standing: Standing,
+    /// The last frame of the log when its standing was found.
+    pub(in crate::upstream) frame: u64,
+}
+
+/// The frame and the offset of a message. A higher rank is a newer value.
+type Rank = (u64, i64);
+
+#[derive(Default)]
+struct Entry {
+    read: Rank,
+    sent: Rank,
+    sent_at: Option<Ms>,
+    /// The broker has sent a retained message for the topic.
+    came_in: bool,
+    /// If the topic has no value here, the uplink itself may have cleared it.
+    may_be_cleared: bool,
+    /// The place of its value among those that may have to be restored.
+    restore: Option<u32>,
+}
+
+/// Whether a message may have its retain flag.
+#[derive(PartialEq, Eq)]
+pub(super) enum Flag {
+    Set,
+    Outdated,
+    NotBefore(Ms),
+}
+
+#[derive(Default)]
+pub(super) struct Newest {
+    /// The topics by the hashes of their names here.
+    recent: HashMap<u64, Entry>,
+    older: HashMap<u64, Entry>,
+    restores: Vec<Publish>,
+    pub(super) restores_bytes: usize,
+}
+
+impl Newest {
+    fn entry(&mut self, topic: &[u8]) -> &mut Entry {
+        let key = hash(topic);
+        if self.recent.len() >= TOPICS_MAX {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        let older = || self.older.remove(&key).unwrap_or_default();
+        self.recent.entry(key).or_insert_with(older)
+    }
+
+    /// Takes the messages of one read. An outdated one keeps its flag only if the current value
+    /// follows it there.
+    pub(super) fn handle_read(&mut self, messages: &mut [Outgoing]) {
+        let mut followed = BTreeSet::new();
+        for message in messages.iter_mut().rev() {
+            let Some(it) = &mut message.retention else {
+                continue;
+            };
+            let entry = self.entry(&it.topic);
+            entry.came_in |= it.standing == Standing::Replaced;
+            let is_last = match it.standing {
+                Standing::Current | Standing::Replaced => true,
+                Standing::Cleared => entry.may_be_cleared,
+                Standing::Superseded => false,
+            };
+            if is_last && followed.insert(hash(&it.topic)) {
+                entry.read = entry.read.max((it.frame, message.offset));
+                entry.restore = None;
+            } else if followed.contains(&hash(&it.topic)) {
+                it.frame = it.frame.min(entry.read.0);
+            } else {
+                message.unretain();
+            }
+        }
+    }
+
+    /// With a `pause_ms` between two retained messages of a topic, only the newest one is retained.
+    pub(super) fn flag(&mut self, message: &Outgoing, pause_ms: Option<Ms>, now: Ms) -> Flag {
+        let Some(it) = &message.retention else {
+            return Flag::Set;
+        };
+        let entry = self.entry(&it.topic);
+        let rank = (
+            it.frame,
+            message.source.map_or(i64::MAX, |_| message.offset),
+        );
+        if rank < entry.sent || pause_ms.is_some() && rank < entry.read {
+            return Flag::Outdated;
+        }
+        let free_at = entry.sent_at.zip(pause_ms).map(|(at, ms)| at + ms);
+        free_at
+            .filter(|at| now < *at)
+            .map_or(Flag::Set, Flag::NotBefore)
+    }
+
+    pub(super) fn handle_sent(&mut self, message: &Outgoing, now: Ms) {
+        if let Some(it) = &message.retention {
+            let entry = self.entry(&it.topic);
+            entry.sent_at = Some(now);
+            if message.source.is_some() {
+                entry.sent = (it.frame, message.offset);
+            }
+        }
+    }
+
+    /// The broker has acknowledged a message on a topic that it also sends, here as `local`.
+    pub(super) fn handle_pass(&mut self, frame: u64, offset: i64, local: Publish) {
+        let place = self.restores.len() as u32;
+        let entry = self.entry(&local.topic);
+        if (entry.came_in || local.payload.is_empty()) && (frame, offset) >= entry.read {
+            entry.restore = Some(place);
+            self.restores_bytes += ENTRY_BYTES + local.bytes();
+            self.restores.push(local);
+        }
+    }
+
+    /// Takes a retained message from the broker, which is newer than what that has acknowledged
+    /// unless it `may_have_waited` there. Returns when the topic was last sent.
+    pub(super) fn handle_incoming(
+        &mut self,
+        publish: &Publish,
+        may_have_waited: bool,
+    ) -> Option<Ms> {
+        // If that is judged wrongly, the next replay corrects it, but it cannot bring a clearing.
+        let restore = self.entry(&publish.topic).restore;
+        let clears = |place: &u32| self.restores[*place as usize].payload.is_empty();
+        let restore = restore.filter(|place| may_have_waited && clears(place));
+        let entry = self.entry(&publish.topic);
+        entry.restore = restore;
+        entry.came_in = true;
+        entry.may_be_cleared |= publish.payload.is_empty();
+        entry.sent_at
+    }
+
+    pub(super) fn must_restore(&self) -> bool {
+        self.restores_bytes >= RESTORES_BYTES_MAX
+    }
+
+    /// The values to store again, if one from the broker has replaced them.
+    pub(super) fn take_restores(&mut self) -> Vec<Incoming> {
+        let mut due = Vec::new();
+        self.restores_bytes = 0;
+        for (place, publish) in (0..).zip(std::mem::take(&mut self.restores)) {
+            let entry = self.entry(&publish.topic);
+            if entry.restore.take_if(|it| *it == place).is_some() && entry.came_in {
+                let if_cleared =
+                    std::mem::replace(&mut entry.may_be_cleared, publish.payload.is_empty());
+                let arrival = Arrival::Own { if_cleared };
+                due.push(Incoming { publish, arrival });
+            }
+        }
+        due
+    }
+}
