@@ -80,6 +80,12 @@ impl Upstream {
         self.shared.publish_status(payload)
     }
 
+    /// Sends records again on the uplink's own connection.
+    #[doc(hidden)]
+    pub fn resender(&self) -> Box<dyn uplink::resend::Resender> {
+        Box::new(driver::SessionResender(self.shared.clone()))
+    }
+
     /// Stops sending, waits up to four seconds for the answers under way, and records the progress
     /// that they bring. Call it before the site stops. Idempotent.
     pub async fn stop(&self) {

@@ -5,6 +5,7 @@
 
 mod intake;
 mod reader;
+mod resender;
 mod shared;
 mod socket;
 mod standing;
@@ -21,6 +22,7 @@ use smol::future::FutureExt;
 use smol::{Task, Timer};
 use uplink::{ConnectError, Dialed, Ms, dead_letter, leadership};
 
+pub(super) use self::resender::SessionResender;
 pub(super) use self::shared::Shared;
 use self::socket::Socket;
 use super::session::{Checkpoint, LocalTopic, Output, Read, ReadRequest, RetainedPage, Session};

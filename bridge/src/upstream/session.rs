@@ -27,6 +27,7 @@ mod rate;
 mod reconnect;
 mod replay;
 mod report;
+mod resend;
 mod retained;
 mod search;
 mod subscriptions;
@@ -56,6 +57,7 @@ use self::rate::Rate;
 use self::reconnect::Reconnect;
 use self::replay::REPLAY_MS;
 pub(super) use self::replay::{Arrival, Incoming, Replayed};
+use self::resend::Resend;
 use self::retained::RetainedSet;
 use self::subscriptions::Subscriptions;
 pub(super) use self::types::{LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, hash};
@@ -85,6 +87,7 @@ pub(super) struct Session {
     window: Window,
     evidence: Evidence,
     aside: Aside,
+    resend: Resend,
     /// The keep-alive of the next CONNECT. The pings keep to the configured one.
     announced_keep_alive_s: u16,
     /// A limit for the window, after the broker has complained about its size.
@@ -135,6 +138,7 @@ impl Session {
             window: Window::new(limits.in_flight_bytes_max, seed as u16),
             evidence: Evidence::default(),
             aside: Aside::default(),
+            resend: Resend::default(),
             announced_keep_alive_s: settings.config.keep_alive_s,
             in_flight_max: usize::MAX,
             rate: Rate::new(limits.messages_per_s_max, limits.bytes_per_s_max),

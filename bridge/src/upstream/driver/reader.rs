@@ -56,6 +56,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         let shared = shared.clone();
         background::unblock(move || unpack(&shared, tp, request.place, &batches)).await
     };
+    shared.gate.pass(tp).await;
     standing::find(&shared, &mut read.messages, false).await;
     Ok(read)
 }
@@ -117,11 +118,7 @@ fn wanted<'r>(
     record: RecordView<'r>,
     topics: Option<&'r MqttTopics>,
 ) -> Option<Message> {
-    let found = topics.map_or_else(
-        || MqttRecord::new(record).or_else(|| MqttRecord::of_rule(record)),
-        |topics| produced(record, topics),
-    );
-    let Some(found) = found else {
+    let Some(found) = mqtt_record(record, topics) else {
         if !topics.is_some_and(|topics| topics.withholds(&record)) {
             shared.without_topic.fetch_add(1, Ordering::Relaxed);
         }
@@ -129,13 +126,24 @@ fn wanted<'r>(
     };
     let settings = &shared.settings;
     settings.mapping.out_line(&found.topic, found.client_id)?;
-    // A message for certain clients was imported from the queues of Mosquitto. It is sent if it
-    // waited for Mosquitto's bridge, whose own client id is this one.
-    let bridge = || format!("local.{}", settings.client_id);
-    if found.only_for.is_some() && !found.is_for(bridge().as_bytes()) {
-        return None;
-    }
-    found.message()
+    is_for_uplink(shared, &found).then(|| found.message())?
+}
+
+pub(super) fn mqtt_record<'r>(
+    record: RecordView<'r>,
+    topics: Option<&'r MqttTopics>,
+) -> Option<MqttRecord<'r>> {
+    topics.map_or_else(
+        || MqttRecord::new(record).or_else(|| MqttRecord::of_rule(record)),
+        |topics| produced(record, topics),
+    )
+}
+
+/// A message for certain clients was imported from the queues of Mosquitto. It is sent if it waited
+/// for Mosquitto's bridge, whose own client id is this one.
+pub(super) fn is_for_uplink(shared: &Shared, found: &MqttRecord) -> bool {
+    let bridge = || format!("local.{}", shared.settings.client_id);
+    found.only_for.is_none() || found.is_for(bridge().as_bytes())
 }
 
 fn produced<'r>(mut record: RecordView<'r>, topics: &'r MqttTopics) -> Option<MqttRecord<'r>> {

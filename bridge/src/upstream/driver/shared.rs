@@ -8,6 +8,7 @@ use alarm_codes::AlarmCode;
 use door::{Signal, lock, wall_ms, within};
 use edge_site::{ClockTrust, Cursor, PartitionPlan};
 use smol::channel::{Receiver, Sender, bounded};
+use uplink::resend::Gate;
 use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
 
 use super::standing::Values;
@@ -33,6 +34,7 @@ pub(in crate::upstream) struct Shared {
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
     pub(super) letters_turn: smol::lock::Mutex<()>,
+    pub(super) gate: Gate,
     pub(super) values: Mutex<Values>,
     pub(super) replayed: Mutex<Replayed>,
     /// Messages that were not sent because they had left this site before.
@@ -63,6 +65,7 @@ impl Shared {
             session: Mutex::default(),
             events: bounded(EVENTS_MAX),
             letters_turn: smol::lock::Mutex::default(),
+            gate: Gate::default(),
             values: Mutex::default(),
             replayed: Mutex::default(),
             circled: AtomicU64::new(0),

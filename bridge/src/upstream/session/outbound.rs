@@ -39,6 +39,7 @@ impl Session {
     /// Fills the window.
     pub(super) fn send_messages(&mut self, now: Ms) {
         if let Some(suspects) = self.aside.poll(now) {
+            self.resend.is_stuck |= suspects.iter().any(|it| it.chunk != 0);
             suspects
                 .into_iter()
                 .rev()
@@ -71,17 +72,25 @@ impl Session {
             return self.outbox.take();
         }
         while let Some(message) = self.window.take_again() {
-            if self.outbox.is_wanted(&message) {
+            if self.outbox.is_wanted(&message) && self.resend.is_wanted(&message) {
                 return Some(message);
             }
+        }
+        if self.aside.is_full() {
+            return self.outbox.take();
+        }
+        if self.resend.takes_turn() {
+            return self.resend.take();
         }
         let retained = self
             .retained
             .as_mut()
-            .filter(|_| !self.outbox.has_backlog() && !self.aside.is_full());
-        self.outbox
+            .filter(|_| !self.outbox.has_backlog());
+        let live = self
+            .outbox
             .take()
-            .or_else(|| retained?.take(&self.settings.mapping))
+            .or_else(|| retained?.take(&self.settings.mapping));
+        live.or_else(|| self.resend.take())
     }
 
     /// Sends or settles a message. Returns it if it has to wait.
@@ -97,6 +106,11 @@ impl Session {
         match self.newest.flag(&message, pause_ms, now) {
             _ if !connection.granted.retain => message.unretain(),
             Flag::Set => {}
+            Flag::Outdated if message.chunk != 0 => {
+                if !self.resend.handle_outdated(&mut message) {
+                    return None;
+                }
+            }
             Flag::Outdated if message.source.is_none() => return None,
             Flag::Outdated => message.unretain(),
             Flag::NotBefore(at) => {
@@ -173,7 +187,13 @@ impl Session {
         }
         match (message.source, outcome) {
             (Some(source), outcome) => self.outbox.settle(source, &message, outcome),
-            (None, Outcome::Suspected(cause, _)) => self.aside.hold(message, cause, now),
+            (None, Outcome::Suspected(cause, why)) => {
+                if message.chunk != 0 {
+                    self.resend.suspicion = Some(format!("a message is held back: {why}"));
+                }
+                self.aside.hold(message, cause, now);
+            }
+            (None, outcome) if message.chunk != 0 => self.resend.settle(&message, outcome),
             // It is still retained here, and a dead letter for it would repeat with each session.
             (None, Outcome::Unfit(why) | Outcome::Denied(why)) => {
                 let topic = name(&message.publish.topic);

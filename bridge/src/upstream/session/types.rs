@@ -88,7 +88,9 @@ pub(in crate::upstream) struct Outgoing {
     pub(in crate::upstream) offset: i64,
     pub(in crate::upstream) expires_at: Option<Ms>,
     pub(in crate::upstream) retention: Option<Box<Retention>>,
-    /// A message of the retained set has none.
+    /// The number of its chunk if it is sent again on request, or else 0.
+    pub(super) chunk: u64,
+    /// Such a message has none, and neither has one of the retained set.
     pub(super) source: Option<Source>,
     pub(super) suspicion: Suspicion,
 }

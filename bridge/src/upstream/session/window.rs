@@ -135,7 +135,7 @@ impl Window {
         let in_flight = self.in_flight.iter().map(|one| &one.message);
         in_flight
             .chain(&self.again)
-            .any(|message| message.source.is_none())
+            .any(|message| message.source.is_none() && message.chunk == 0)
     }
 
     /// Whether another message may join those in flight.

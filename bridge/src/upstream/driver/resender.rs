@@ -1,0 +1,108 @@
+//! Gives the running session the records that are to be sent again, and waits for their outcomes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use edge_site::{Compression, RecordBatch, RecordView, Topic, Unpacked};
+use kafka_wire::BatchBuilder;
+use routes::MqttTopics;
+use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
+
+use super::{Event, Shared, reader, standing};
+use crate::message::MqttRecord;
+
+/// The session is asked this often whether a chunk is done.
+const LOOK: Duration = Duration::from_millis(20);
+
+pub(in crate::upstream) struct SessionResender(pub(in crate::upstream) Arc<Shared>);
+
+/// Ends a chunk when it is dropped.
+struct UnderWay<'s> {
+    shared: &'s Shared,
+    number: u64,
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.shared
+            .with_session(|session, _| session.end_resend(self.number));
+    }
+}
+
+/// Shows a record as a read of the log does, with the MQTT topics if it is a Kafka client's.
+fn view(
+    shared: &Shared,
+    topic: &Topic,
+    stored: &Stored,
+    act: &mut dyn FnMut(RecordView, Option<&MqttTopics>),
+) {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(&stored.record);
+    let batch = builder.build(stored.offset, 0);
+    let routes = shared.hub.router.routes();
+    let unpacked = Unpacked::new(&batch, stored.offset);
+    for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
+        let is_of_client = stored.batch.as_ref().map_or_else(
+            || {
+                MqttRecord::new(record)
+                    .or_else(|| MqttRecord::of_rule(record))
+                    .is_none()
+            },
+            RecordBatch::is_of_client,
+        );
+        act(
+            record,
+            is_of_client
+                .then(|| routes.mqtt_topics(&topic.name))
+                .as_ref(),
+        );
+    }
+}
+
+async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+    let tp = chunk.topic.partition(chunk.partition);
+    let mut messages = Vec::new();
+    for (place, stored) in (0..).zip(&chunk.records) {
+        view(shared, &chunk.topic, stored, &mut |record, topics| {
+            if let Some(mut message) = reader::to_send(shared, record, topics, tp, stored.offset) {
+                message.offset = place;
+                messages.push(message);
+            }
+        });
+    }
+    standing::find(shared, &mut messages, true).await;
+    let number = fastrand::u64(1..);
+    let _under_way = UnderWay { shared, number };
+    shared.with_session(|session, _| session.begin_resend(number, chunk.records.len(), messages));
+    loop {
+        let polled = shared.with_session(|session, _| session.poll_resend(number));
+        if let Some(result) = polled.ok_or("the uplink does not run at this gateway")? {
+            return result;
+        }
+        drop(shared.events.0.try_send(Event::Wake));
+        smol::Timer::after(LOOK).await;
+    }
+}
+
+impl Resender for SessionResender {
+    fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
+        Box::pin(send(&self.0, chunk))
+    }
+
+    fn gate(&self) -> Gate {
+        self.0.gate.clone()
+    }
+
+    fn mqtt_topic(&self, topic: &Topic, stored: &Stored) -> Option<Vec<u8>> {
+        let mut mqtt_topic = None;
+        view(&self.0, topic, stored, &mut |record, topics| {
+            let found = reader::mqtt_record(record, topics);
+            let may_go = |it: &MqttRecord| {
+                self.0.settings.mapping.sends_from(it.client_id)
+                    && reader::is_for_uplink(&self.0, it)
+            };
+            mqtt_topic = found.filter(may_go).map(|it| it.topic.to_vec());
+        });
+        mqtt_topic
+    }
+}

@@ -1,0 +1,125 @@
+//! Sends a chunk of records from behind the cursor again, in turns with the live messages.
+
+use std::collections::VecDeque;
+
+use uplink::resend::Outcome as Resent;
+
+use super::Session;
+use super::newest::Standing;
+use super::types::{Outcome, Outgoing};
+
+/// The chunk under way. The offset of each of its messages is the place in the chunk.
+#[derive(Default)]
+pub(super) struct Resend {
+    /// The number of the chunk, which is never 0.
+    number: u64,
+    waiting: VecDeque<Outgoing>,
+    outcomes: Vec<Option<Resent>>,
+    /// The reason why one of its messages is held as a suspect.
+    pub(super) suspicion: Option<String>,
+    /// No other message has passed during that suspect's wait.
+    pub(super) is_stuck: bool,
+    has_turn: bool,
+}
+
+impl Resend {
+    pub(super) fn is_wanted(&self, message: &Outgoing) -> bool {
+        message.chunk == 0 || message.chunk == self.number
+    }
+
+    /// Whether its next message comes before the next live one.
+    pub(super) fn takes_turn(&mut self) -> bool {
+        self.has_turn = !self.has_turn && !self.waiting.is_empty();
+        self.has_turn
+    }
+
+    pub(super) fn take(&mut self) -> Option<Outgoing> {
+        self.waiting.pop_front()
+    }
+
+    fn set(&mut self, message: &Outgoing, outcome: Resent) {
+        let slot = self.outcomes.get_mut(message.offset as usize);
+        if let Some(slot) = slot.filter(|_| message.chunk == self.number) {
+            *slot = Some(outcome);
+        }
+    }
+
+    pub(super) fn settle(&mut self, message: &Outgoing, outcome: Outcome) {
+        let outcome = match outcome {
+            Outcome::Acknowledged | Outcome::Written => Resent::Delivered,
+            Outcome::Expired => Resent::Skipped,
+            Outcome::Unfit(why) | Outcome::Denied(why) => Resent::Refused(why),
+            Outcome::Suspected(..) => return,
+        };
+        self.set(message, outcome);
+    }
+
+    /// A retained message is not the newest of its topic. Returns whether it goes without its flag,
+    /// which makes no sense for one that clears.
+    pub(super) fn handle_outdated(&mut self, message: &mut Outgoing) -> bool {
+        message.unretain();
+        if message.publish.payload.is_empty() {
+            self.set(message, Resent::Superseded);
+        }
+        !message.publish.payload.is_empty()
+    }
+}
+
+impl Session {
+    /// Begins a chunk of `count` records, and ends any other. It skips those without a message.
+    pub(in crate::upstream) fn begin_resend(
+        &mut self,
+        number: u64,
+        count: usize,
+        messages: Vec<Outgoing>,
+    ) {
+        self.end_resend(self.resend.number);
+        self.resend.number = number;
+        self.resend.outcomes = vec![Some(Resent::Skipped); count];
+        for mut message in messages {
+            message.chunk = number;
+            self.resend.outcomes[message.offset as usize] = None;
+            let standing = message.retention.as_ref().map(|it| it.standing);
+            let is_outdated = message.publish.retain && standing != Some(Standing::Current);
+            if !is_outdated || self.resend.handle_outdated(&mut message) {
+                self.resend.waiting.push_back(message);
+            }
+        }
+    }
+
+    /// The outcomes of a chunk once it is done. If it cannot go on, they are those of its first
+    /// records, or else there is the reason.
+    pub(in crate::upstream) fn poll_resend(
+        &self,
+        number: u64,
+    ) -> Option<Result<Vec<Resent>, String>> {
+        let resend = &self.resend;
+        if resend.number != number {
+            return Some(Err("the uplink has started again".to_owned()));
+        }
+        let failure = self
+            .reconnect
+            .failure
+            .as_ref()
+            .map(|it| it.message.as_str());
+        let obstacle = failure
+            .or(resend.suspicion.as_deref().filter(|_| resend.is_stuck))
+            .or(self.is_stopping.then_some("the uplink stops"));
+        if obstacle.is_none() && resend.outcomes.iter().any(Option::is_none) {
+            return None;
+        }
+        let first: Vec<_> = resend.outcomes.iter().map_while(Clone::clone).collect();
+        Some(match obstacle {
+            Some(why) if first.is_empty() => Err(why.to_owned()),
+            _ => Ok(first),
+        })
+    }
+
+    /// Sends no further message of a chunk.
+    pub(in crate::upstream) fn end_resend(&mut self, number: u64) {
+        if self.resend.number == number {
+            self.resend = Resend::default();
+            self.aside.held.retain(|message| message.chunk == 0);
+        }
+    }
+}
