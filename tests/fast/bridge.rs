@@ -3,12 +3,17 @@
 
 mod acks;
 mod clouds;
+mod links;
 mod sas;
 mod stand_in;
 
-use test_support::bridged::{Bridged, Subscriber, Upstream, cases, publisher};
+use test_support::bridged::{
+    Bridged, OUT, Subscriber, Upstream, cases, publish_numbers, publisher,
+};
 use test_support::gateway::{Gateway, Setup};
-use test_support::reserved_address;
+use test_support::process::PATIENCE;
+use test_support::transaction::Job;
+use test_support::{reserved_address, wait_until};
 
 /// Runs a case with a new gateway upstream that has these settings.
 fn with_gateway<T>(version: &'static str, settings: &str, case: impl Fn(Upstream) -> T) -> T {
@@ -57,6 +62,47 @@ fn retained_messages_are_set_and_cleared_both_ways() {
     let case = cases::retained_messages_are_set_and_cleared_both_ways;
     with_gateway("5", "", case);
     with_gateway("3.1.1", "", case);
+}
+
+#[test]
+fn retained_messages_from_upstream_are_not_missed() {
+    let case = cases::retained_messages_from_upstream_are_not_missed;
+    with_gateway("5", "", case);
+    with_gateway("3.1.1", "", case);
+}
+
+#[test]
+fn the_newer_retained_message_stays_after_a_new_route() {
+    with_gateway(
+        "5",
+        "",
+        cases::newer_retained_message_stays_after_a_new_route,
+    );
+}
+
+#[test]
+fn a_new_out_line_sends_its_retained_messages() {
+    with_gateway("5", "", cases::new_out_line_sends_its_retained_messages);
+}
+
+#[test]
+fn status_says_that_an_open_transaction_waits() {
+    with_gateway("5", "", |upstream| {
+        let mut bridged = Bridged::start(upstream, OUT);
+        let mut job = Job::new(&bridged.gateway, "job");
+        job.send("plant/order", &["open"]);
+        publish_numbers(bridged.gateway.mqtt(), "plant/count", 0..50, 0);
+        bridged.there.expect_numbers("north/plant/count", 0..50);
+        wait_until("status names the transaction", PATIENCE, || {
+            bridged
+                .gateway
+                .status()
+                .to_string()
+                .contains("open Kafka transaction")
+        });
+        job.end(true);
+        assert_eq!(bridged.settle().there, ["north/plant/order open"]);
+    });
 }
 
 #[test]

@@ -1,11 +1,16 @@
 //! The MQTT bridge with a real Mosquitto upstream, in MQTT 3.1.1 and 5. The cases mostly wait, so
 //! they run side by side, each with a Mosquitto of its own.
 
+use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-use test_support::bridged::{Upstream, cases};
+use test_support::bridged::{
+    IN, OUT, Subscriber, Upstream, cases, numbered, publish_numbers, publisher,
+};
+use test_support::gateway::Setup;
 use test_support::mosquitto::Mosquitto;
+use test_support::relay::Relay;
 use test_support::{proved, scratch};
 
 /// A narrow window and a size limit. Its queues are unlimited, so that a slow subscriber of the
@@ -43,7 +48,16 @@ fn refused(upstream: Upstream, keys: &str, topic: &str, bytes: usize) {
 
 #[test]
 fn the_faults_of_other_bridges_do_not_occur_with_mosquitto() {
-    let in_both: [Case; 7] = [
+    let in_both: [Case; 10] = [
+        (
+            "from upstream",
+            cases::retained_messages_from_upstream_are_not_missed,
+        ),
+        (
+            "new route",
+            cases::newer_retained_message_stays_after_a_new_route,
+        ),
+        ("new line", cases::new_out_line_sends_its_retained_messages),
         ("silent cut", cases::silent_cut_while_draining),
         ("backlog", cases::backlog_drains_by_itself),
         ("outages", cases::outages_do_not_multiply_retained_messages),
@@ -69,6 +83,71 @@ fn the_faults_of_other_bridges_do_not_occur_with_mosquitto() {
     let runs = ["3.1.1", "5"].map(|version| in_both.map(|case| (version, case)));
     side_by_side(runs.into_iter().flatten().chain(in_one));
     proved!("the bridge to Mosquitto: cuts, backlogs, retained messages, loops and refusals");
+}
+
+/// Runs a case with Mosquitto's own bridge as the control, and with a gateway. The case gets the
+/// addresses here and upstream, and the link between them, which is up.
+fn as_mosquittos_bridge(case: fn(SocketAddr, SocketAddr, &Relay)) {
+    let run = |here, there, relay: &Relay| {
+        publisher(there).retain_acked("north/plant/goal", b"old");
+        Subscriber::new(here, &["plant/goal"]).receive();
+        case(here, there, relay);
+    };
+    with_mosquitto("5", |upstream| {
+        let (relay, _) = upstream.relay();
+        let lines = format!(
+            "allow_anonymous true\nlog_type error\nconnection up\naddress {}\n\
+             bridge_protocol_version mqttv50\nnotifications false\nrestart_timeout 1\n\
+             topic plant/# both 1 \"\" north/\n",
+            relay.address
+        );
+        let dir = scratch();
+        let control = Mosquitto::without_accounts(dir.path(), &lines);
+        run(control.address, upstream.address, &relay);
+    });
+    with_mosquitto("5", |upstream| {
+        let (relay, uplink) = upstream.relay();
+        let gateway = Setup::fresh().config(&format!("{uplink}{OUT}{IN}")).start();
+        run(gateway.mqtt(), upstream.address, &relay);
+    });
+}
+
+#[test]
+fn allowed_messages_pass_denied_ones_as_with_mosquittos_bridge() {
+    as_mosquittos_bridge(|here, there, _| {
+        let mut office = Subscriber::new(there, &["north/plant/count"]);
+        publish_numbers(here, "plant/secret", 0..150, 0);
+        publish_numbers(here, "plant/count", 0..10, 0);
+        assert_eq!(office.take(10), numbered("north/plant/count", 0..10));
+    });
+}
+
+#[test]
+fn a_value_that_changed_at_qos_0_comes_in_as_with_mosquittos_bridge() {
+    as_mosquittos_bridge(|here, there, relay| {
+        let mut office = publisher(there);
+        relay.take_down();
+        office.publish("north/plant/goal", b"new", 0, true);
+        office.publish_acked("done", b"");
+        relay.bring_up();
+        Subscriber::new(here, &["plant/goal"]).until("plant/goal new (retained)");
+    });
+}
+
+#[test]
+fn a_repeated_retained_message_comes_in_each_time_as_with_mosquittos_bridge() {
+    as_mosquittos_bridge(|here, there, _| {
+        let mut device = Subscriber::new(here, &["plant/light"]);
+        let mut office = publisher(there);
+        for _ in 0..3 {
+            office.retain_acked("north/plant/light", b"ON");
+            office.publish_acked("north/plant/light", b"end");
+            assert_eq!(
+                device.until("plant/light end"),
+                ["plant/light ON (retained)"]
+            );
+        }
+    });
 }
 
 #[test]

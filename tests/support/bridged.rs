@@ -246,10 +246,22 @@ impl Bridged {
         self.relay.take_down();
     }
 
+    /// Stops the gateway, and starts it again with more lines in its configuration.
+    pub fn restart_with(mut self, lines: &str) -> Bridged {
+        self.gateway.stop();
+        self.setup = self.setup.config(lines);
+        self.gateway = self.setup.start();
+        self.subscribe_again()
+    }
+
     /// Kills the gateway with SIGKILL and starts it again.
     pub fn kill_and_restart(mut self) -> Bridged {
         self.gateway.kill9();
         self.gateway = self.setup.start();
+        self.subscribe_again()
+    }
+
+    fn subscribe_again(mut self) -> Bridged {
         let address = self.gateway.mqtt();
         self.here = (self.here).map(|_| Subscriber::new(address, &["plant/#"]));
         self

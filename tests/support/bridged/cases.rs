@@ -88,6 +88,63 @@ pub fn retained_messages_are_set_and_cleared_both_ways(upstream: Upstream) {
     assert_eq!(retained_on_both_sides(&bridged), [[""; 0]; 2]);
 }
 
+/// A value changes upstream at QoS 0 during an outage, others change on both sides, and one is
+/// published again and again.
+pub fn retained_messages_from_upstream_are_not_missed(upstream: Upstream) {
+    let mut bridged = Bridged::start(upstream, &format!("{OUT}{IN}"));
+    let mut device = publisher(bridged.gateway.mqtt());
+    let mut office = publisher(upstream.address);
+    office.retain_acked("north/plant/goal", b"old");
+    bridged.begin_outage();
+    office.publish("north/plant/goal", b"new", 0, true);
+    for (topic, own, other) in [("a", "own", "other"), ("b", "", "other"), ("c", "own", "")] {
+        device.retain_acked(&format!("plant/{topic}"), own.as_bytes());
+        office.retain_acked(&format!("north/plant/{topic}"), other.as_bytes());
+    }
+    bridged.relay.bring_up();
+    let all = ["a own", "c own", "goal new"].map(|it| format!("plant/{it} (retained)"));
+    wait_until("both sides retain the same", PATIENCE, || {
+        retained_on_both_sides(&bridged)
+            .iter()
+            .all(|side| *side == all)
+    });
+    bridged.settle();
+    for _ in 0..3 {
+        office.retain_acked("north/plant/light", b"ON");
+        assert_eq!(bridged.settle().here, ["plant/light ON (retained)"]);
+    }
+}
+
+/// A new route puts the newer value into a topic that is sent before the one with the older value.
+pub fn newer_retained_message_stays_after_a_new_route(upstream: Upstream) {
+    let mut bridged = Bridged::start(upstream, OUT);
+    bridged.begin_outage();
+    publish_numbers(bridged.gateway.mqtt(), "plant/count", 0..300, 0);
+    publisher(bridged.gateway.mqtt()).retain_acked("plant/light", b"off");
+    bridged = bridged.restart_with("[[route]]\nfilter = 'plant/light'\ntopic = 'lights'");
+    publisher(bridged.gateway.mqtt()).retain_acked("plant/light", b"ON");
+    bridged.relay.bring_up();
+    bridged.there.until("north/plant/light ON (retained)");
+    bridged.settle();
+    assert_eq!(
+        retained_on_both_sides(&bridged),
+        [["plant/light ON (retained)"]; 2]
+    );
+}
+
+/// mosquitto#701: a retained message that exists before the bridge sends its topic never arrives.
+pub fn new_out_line_sends_its_retained_messages(upstream: Upstream) {
+    let mut bridged = Bridged::start(upstream, OUT);
+    let mut device = publisher(bridged.gateway.mqtt());
+    device.retain_acked("plant/door", b"open");
+    device.retain_acked("yard/gate", b"shut");
+    bridged.settle();
+    let line = "[[uplink.out]]\nfilter = 'yard/#'\nremote_prefix = 'north/plant/'";
+    bridged = bridged.restart_with(line);
+    let before = bridged.there.until("north/plant/yard/gate shut (retained)");
+    assert!(before.iter().all(|it| it.contains("marker")), "{before:?}");
+}
+
 /// The retained messages that a new subscriber gets here and there, by their local topics.
 fn retained_on_both_sides(bridged: &Bridged) -> [Vec<String>; 2] {
     [(bridged.gateway.mqtt(), ""), (bridged.upstream, "north/")].map(|(broker, prefix)| {

@@ -1,13 +1,15 @@
 //! A seeded simulation of the session, with cuts, silent cuts, outages, crashes and poison.
+//! `bad_links` adds slow and flapping links, busy and replaced brokers, and retained messages.
 //!
 //! `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SIM_SEED` repeats one.
 
+mod bad_links;
 mod broker;
 mod world;
 
 use std::collections::BTreeSet;
 
-pub(super) use self::broker::text;
+pub(super) use self::broker::{Busy, text};
 pub(super) use self::world::{INCOMING_BYTES_MAX, PARTITIONS, World};
 use crate::upstream::{InConfig, MqttVersion, OutConfig};
 
@@ -128,6 +130,10 @@ fn simulate(seed: u64) {
 
 #[test]
 fn every_message_arrives_in_order_or_is_a_dead_letter_for_a_fault_of_its_own() {
+    for_each_seed(simulate);
+}
+
+fn for_each_seed(simulate: fn(u64)) {
     let number = |name| {
         std::env::var(name)
             .ok()

@@ -1,5 +1,9 @@
 //! The rules of the session, each in the simulated world.
 
+mod blame;
+mod resend;
+mod retained;
+
 use edge_site::LossCause;
 use uplink::TopicState;
 
@@ -233,18 +237,18 @@ fn a_hundred_refusals_in_a_row_park_the_topic_and_lose_nothing() {
 }
 
 #[test]
-fn a_message_that_ends_three_connections_is_a_dead_letter_only_if_the_next_one_passes() {
+fn a_message_that_keeps_ending_connections_is_a_dead_letter_only_if_the_next_one_passes() {
     let mut world = world();
     world.publish_all(&["a", "close"]);
-    world.run(20_000);
+    world.run(15_000);
     assert_eq!(
         (world.state(), world.dials.len(), world.marks[0]),
-        (TopicState::HeldUp, 4, 1)
+        (TopicState::HeldUp, 6, 1)
     );
     assert!(world.letters.is_empty());
     assert_eq!(world.alarms(), ["central.degraded"]);
     world.publish_all(&["b"]);
-    world.run(1000);
+    world.run(20_000);
     assert_eq!(world.letter_payloads(), ["close"]);
     assert_eq!(world.broker.payloads(), ["a", "b"]);
     assert!(world.is_drained() && world.alarms().is_empty());
@@ -255,7 +259,7 @@ fn a_broker_that_closes_for_every_message_makes_no_dead_letters() {
     let mut world = world();
     world.broker.closes_for_all = true;
     world.publish_many(50);
-    world.run(20_000);
+    world.run(15_000);
     assert_eq!(world.state(), TopicState::Parked);
     world.broker.closes_for_all = false;
     world.run(30_000);
@@ -274,7 +278,7 @@ fn a_quota_halves_the_rate_until_messages_pass_again() {
     assert!((90..=100).contains(&(world.broker.got.len() - before)));
     assert_eq!(
         (world.dials.len(), world.alarms()),
-        (2, vec!["central.quota"])
+        (1, vec!["central.quota"])
     );
     world.run(70_000);
     assert!(world.is_drained() && world.letters.is_empty() && world.alarms().is_empty());
@@ -288,7 +292,7 @@ fn a_message_that_is_never_acknowledged_does_not_hold_its_partition_for_ever() {
     assert_eq!(world.dials.len(), 1);
     world.run(70_000);
     world.publish_all(&["b"]);
-    world.run(1000);
+    world.run(300_000);
     assert_eq!(world.letter_payloads(), ["ignore"]);
     assert_eq!(world.broker.payloads(), ["a", "b"]);
 }
@@ -405,8 +409,8 @@ fn retained(topic: &str, payload: &str) -> Publish {
 #[test]
 fn retained_messages_go_once_and_all_of_them_only_to_a_broker_without_a_session() {
     let mut world = world();
-    world.retained = vec![retained("old", "old"), retained("new", "new")];
-    world.publish(0, "new", "new").retain = true;
+    world.keep(retained("old", "old"), Default::default());
+    world.retain(0, "new", "new");
     world.run(1000);
     world.cut();
     world.run(1000);
@@ -423,7 +427,7 @@ fn retained_messages_go_once_and_all_of_them_only_to_a_broker_without_a_session(
 #[test]
 fn the_retained_messages_stay_due_over_a_crash() {
     let mut world = World::new(1, |config| config.in_flight_max = Some(1));
-    world.retained = vec![retained("old", "old")];
+    world.keep(retained("old", "old"), Default::default());
     world.publish_many(20);
     world.run(200);
     world.restart();
@@ -464,7 +468,7 @@ fn subscriptions_come_before_messages() {
     world.run(1000);
     assert_eq!(
         world.broker.history,
-        ["subscribe a/# IfNew", "subscribe b/# IfNew", "publish t"]
+        ["subscribe a/# Always", "subscribe b/# Always", "publish t"]
     );
     let mut filters = world.broker.filters.values();
     assert!(filters.all(|it| it.no_local && it.retain_as_published));

@@ -4,14 +4,39 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use door::filter_matches;
+use uplink::Ms;
 
 use crate::codec::packet::{
-    ConnAck, Connect, Granted, Packet, Publish, QoS, Reason, Reply, SubscribeFilter, Version,
+    ConnAck, Connect, Granted, Packet, Publish, QoS, Reason, Reply, RetainHandling,
+    SubscribeFilter, Version,
 };
 use crate::codec::{Delivered, decode, decode_connect, encode_for, encode_publish, frame_bytes};
 
+/// The way in which a busy broker treats a message.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Busy {
+    Answers(u8),
+    Closes,
+    Ignores,
+}
+
 #[derive(Default)]
 pub(crate) struct Broker {
+    pub(crate) now: Ms,
+    pub(crate) busy: Option<Busy>,
+    /// While it is busy, it still takes so many messages in each second.
+    pub(crate) busy_per_s: usize,
+    /// The current second, and the messages of it.
+    second: (Ms, usize),
+    pub(crate) retained: BTreeMap<Bytes, Publish>,
+    /// It reports a quota if two retained messages of a topic come within this time.
+    pub(crate) retained_pause_ms: Ms,
+    retained_at: BTreeMap<Bytes, Ms>,
+    pub(crate) keeps_no_session: bool,
+    pub(crate) session_expiry_s: Option<u32>,
+    /// The arrival of the last whole packet. Only those count for the keep-alive.
+    heard_at: Ms,
     /// The protocol levels that it refuses, and whether it does so by closing without a CONNACK.
     pub(crate) refuses: Vec<u8>,
     pub(crate) refuses_silently: bool,
@@ -59,13 +84,72 @@ impl Broker {
         self.queue.back_mut().unwrap()
     }
 
+    /// Another client publishes a retained message. At QoS 0 it is not queued for an absent one.
+    pub(crate) fn retain(&mut self, topic: &str, payload: &str, is_queued: bool) {
+        let publish = self.enqueue(topic, payload.to_owned());
+        publish.retain = true;
+        let publish = publish.clone();
+        if !(is_queued
+            && self
+                .filters
+                .keys()
+                .any(|it| filter_matches(it, &publish.topic)))
+        {
+            self.queue.pop_back();
+        }
+        self.keep(&publish);
+    }
+
+    fn keep(&mut self, publish: &Publish) {
+        match publish.payload.is_empty() {
+            true => self.retained.remove(&publish.topic),
+            false => self.retained.insert(publish.topic.clone(), publish.clone()),
+        };
+    }
+
+    /// A new broker takes its place. Plain messages that wait count as published anew.
+    pub(crate) fn replace(&mut self) {
+        self.has_session = false;
+        self.filters.clear();
+        self.retained.clear();
+        self.queue.retain(|publish| !publish.retain);
+    }
+
+    fn is_late(&self) -> bool {
+        let connect = self.connects.last().filter(|_| self.version.is_some());
+        connect.is_some_and(|it| self.now > self.heard_at + Ms::from(it.keep_alive_s) * 1500)
+    }
+
+    /// The way in which it is too busy for a message, if it is.
+    fn busy_for(&mut self, publish: &Publish) -> Option<Busy> {
+        let last_at = self
+            .retained_at
+            .get(&publish.topic)
+            .filter(|_| publish.retain);
+        if last_at.is_some_and(|at| self.now < at + self.retained_pause_ms) {
+            return Some(Busy::Answers(0x97));
+        }
+        if publish.payload.starts_with(b"full") {
+            return Some(Busy::Answers(0x83));
+        }
+        if self.second.0 != self.now / 1000 {
+            self.second = (self.now / 1000, 0);
+        }
+        self.second.1 += 1;
+        self.busy.filter(|_| self.second.1 > self.busy_per_s)
+    }
+
     /// Takes bytes and writes answers. Returns false if it closes the connection.
     pub(crate) fn handle(&mut self, bytes: &[u8], out: &mut BytesMut) -> bool {
+        if self.is_late() {
+            return false;
+        }
         self.received.put_slice(bytes);
         while let Some((header, length)) =
             frame_bytes(&self.received, self.version, 1 << 28).unwrap()
             && length <= self.received.len()
         {
+            self.heard_at = self.now;
             let is_open = match self.version {
                 None => self.connect(header, length, out),
                 Some(version) => {
@@ -116,7 +200,8 @@ impl Broker {
         }
         let connect = decode_connect(self.received.split_to(length), header).unwrap();
 
-        let session_present = std::mem::replace(&mut self.has_session, true) && !connect.clean;
+        let session_present =
+            std::mem::replace(&mut self.has_session, !self.keeps_no_session) && !connect.clean;
         let connack = ConnAck {
             reason: Reason::SUCCESS,
             session_present,
@@ -134,7 +219,7 @@ impl Broker {
             packet_bytes_max: 1 << 20,
             topic_alias_max: 0,
             assigned_client_id: None,
-            session_expiry_s: None,
+            session_expiry_s: self.session_expiry_s,
             keep_alive_s: None,
         }
     }
@@ -172,6 +257,16 @@ impl Broker {
         } else {
             one.qos as u8
         };
+        let is_new = !self.filters.contains_key(&one.filter);
+        if handling == RetainHandling::Always || handling == RetainHandling::IfNew && is_new {
+            for (topic, publish) in self.retained.clone() {
+                if filter_matches(&one.filter, &topic) {
+                    let replayed = self.enqueue(&text(&topic), publish.payload);
+                    replayed.retain = true;
+                    replayed.properties = publish.properties;
+                }
+            }
+        }
         self.filters.insert(one.filter.clone(), one);
         Reason(code)
     }
@@ -198,7 +293,16 @@ impl Broker {
         } else if self.throttles > 0 {
             self.throttles -= 1;
             Reason::QUOTA_EXCEEDED
+        } else if let Some(busy) = self.busy_for(&publish) {
+            match busy {
+                Busy::Answers(code) if version == Version::V5 => Reason(code),
+                _ => return busy == Busy::Ignores,
+            }
         } else {
+            if publish.retain {
+                self.keep(&publish);
+                self.retained_at.insert(publish.topic.clone(), self.now);
+            }
             self.got.push(publish);
             Reason::SUCCESS
         };
@@ -217,6 +321,7 @@ impl Broker {
     }
 }
 
+/// A topic or a payload, without the zeros that pad it.
 pub(crate) fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+    String::from_utf8_lossy(bytes.split(|byte| *byte == 0).next().unwrap()).into_owned()
 }

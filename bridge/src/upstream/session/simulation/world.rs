@@ -1,4 +1,4 @@
-//! A session between a log in memory and the simulated broker, on a link with a delay.
+//! A session between a log in memory and the simulated broker, on a link with a delay and a rate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,13 +12,16 @@ use crate::codec::packet::Publish;
 use crate::message::Message;
 use crate::upstream::UpstreamConfig;
 use crate::upstream::session::{
-    Checkpoint, LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, Session,
+    Checkpoint, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, Replayed, RetainedPage,
+    Retention, Session, Standing, Value, hash,
 };
 use crate::upstream::settings::{Login, Settings};
 
 /// The topic `mqtt` has the partitions 0 and 1 of the world, and `alarms`, of high priority, has 2.
 pub(crate) const PARTITIONS: usize = 3;
 pub(crate) const INCOMING_BYTES_MAX: usize = 100_000;
+/// A slow link carries pieces of this size. Without a proxy, the socket takes two at a time.
+const PIECE_BYTES: usize = 2000;
 
 fn tp(partition: usize) -> TopicPartition {
     let topic = TopicId::from_u128(1 + partition as u128 / 2);
@@ -44,7 +47,14 @@ pub(crate) struct World {
     pub(crate) broker: Broker,
     pub(crate) log: [Vec<Publish>; PARTITIONS],
     pub(crate) marks: [i64; PARTITIONS],
-    pub(crate) retained: Vec<Publish>,
+    pub(crate) retained: Vec<Message>,
+    /// Counts the changes of the retained messages.
+    frame: u64,
+    replayed: Replayed,
+    /// The rate of the way to the broker, if it has a limit.
+    pub(crate) bytes_per_s: Option<u64>,
+    /// A proxy takes all bytes at once, so the socket shows nothing of their way.
+    pub(crate) is_buffered: bool,
     checkpoint: Bytes,
     /// The reasons of the dead letters, by their payloads.
     pub(crate) letters: BTreeMap<String, String>,
@@ -100,6 +110,10 @@ impl World {
             log: Default::default(),
             marks: [0; PARTITIONS],
             retained: Vec::new(),
+            frame: 1,
+            replayed: Replayed::default(),
+            bytes_per_s: None,
+            is_buffered: false,
             checkpoint: Bytes::new(),
             letters: BTreeMap::new(),
             stored: Vec::new(),
@@ -161,6 +175,57 @@ impl World {
         });
         self.tell_marks(partition);
         self.log[partition].last_mut().unwrap()
+    }
+
+    /// A client here publishes a retained message.
+    pub(crate) fn retain(&mut self, partition: usize, topic: &str, payload: &str) {
+        let publish = self.publish(partition, topic, payload.to_owned());
+        publish.retain = true;
+        let publish = publish.clone();
+        self.keep(publish, Bytes::new());
+    }
+
+    pub(crate) fn keep(&mut self, publish: Publish, client_id: Bytes) {
+        self.frame += 1;
+        self.retained.retain(|it| it.publish.topic != publish.topic);
+        if !publish.payload.is_empty() {
+            self.retained.push(Message {
+                publish,
+                client_id,
+                ..Message::default()
+            });
+        }
+    }
+
+    /// The retained messages here and at the broker, each as `TOPIC PAYLOAD`.
+    pub(crate) fn retained_on_both_sides(&self) -> [Vec<String>; 2] {
+        let show = |it: &Publish| format!("{} {}", text(&it.topic), text(&it.payload));
+        let mut here = Vec::from_iter(self.retained.iter().map(|it| show(&it.publish)));
+        here.sort();
+        [here, self.broker.retained.values().map(show).collect()]
+    }
+
+    fn store(&mut self, incoming: Incoming) {
+        let sender = self.session.settings.mapping.sender.clone();
+        let known = self
+            .retained
+            .iter()
+            .find(|it| it.publish.topic == incoming.publish.topic);
+        if self.replayed.admits(&incoming, known, &sender, 0) {
+            if incoming.publish.retain {
+                self.keep(incoming.publish.clone(), sender);
+            }
+            self.stored.push(incoming.publish);
+        }
+    }
+
+    /// Does something while the broker cannot be reached.
+    pub(crate) fn during_outage(&mut self, act: impl FnOnce(&mut World)) {
+        self.down = vec![0];
+        self.cut();
+        self.run(100);
+        act(self);
+        self.down.clear();
     }
 
     /// The connection is reset, and all that is on its way is lost.
@@ -231,6 +296,7 @@ impl World {
 
     /// Returns whether the socket took bytes, after which a shell polls again.
     fn step(&mut self) -> bool {
+        self.broker.now = self.now;
         self.move_bytes();
         for (at, output) in std::mem::take(&mut self.work) {
             match at <= self.now && !self.is_blocked(&output) {
@@ -252,14 +318,26 @@ impl World {
         }
         self.held_bytes_max = self.held_bytes_max.max(self.session.held_bytes());
         self.in_flight_max = self.in_flight_max.max(self.session.window.len());
-        let bytes = Bytes::copy_from_slice(self.session.bytes_to_send());
+        self.write()
+    }
+
+    fn write(&mut self) -> bool {
+        let mut bytes = self.session.bytes_to_send();
+        let mut arrives_at = self.now + self.delay_ms;
+        if let (Some(per_s), Some((up, _))) = (self.bytes_per_s, &self.link) {
+            let is_full = !self.is_buffered && up.len() >= 2;
+            bytes = &bytes[..bytes.len().min(if is_full { 0 } else { PIECE_BYTES })];
+            arrives_at = arrives_at.max(up.back().map_or(0, |(at, _)| *at));
+            arrives_at += bytes.len() as u64 * 1000 / per_s;
+        }
         if bytes.is_empty() {
             return false;
         }
+        let bytes = Bytes::copy_from_slice(bytes);
         self.session.handle_written(bytes.len(), self.now);
-        self.link
-            .iter_mut()
-            .for_each(|(up, _)| up.push_back((self.now + self.delay_ms, bytes.clone())));
+        if let Some((up, _)) = &mut self.link {
+            up.push_back((arrives_at, bytes));
+        }
         true
     }
 
@@ -282,6 +360,9 @@ impl World {
         let mut is_open = down.back().is_none_or(|(_, bytes)| !bytes.is_empty());
         let was_open = is_open;
         while let Some((_, bytes)) = up.pop_front_if(|(at, _)| *at <= now) {
+            if !self.is_buffered {
+                self.session.handle_moved(now);
+            }
             is_open = is_open && self.broker.handle(&bytes, &mut out);
         }
         if is_open {
@@ -321,7 +402,7 @@ impl World {
                 self.session.handle_letters(of, Ok(()), self.now);
             }
             Output::Store(messages) => {
-                self.stored.extend(messages);
+                messages.into_iter().for_each(|it| self.store(it));
                 self.session.handle_stored(self.now);
             }
             Output::Progress(all) => all.iter().for_each(|it| self.marks[index(it.0)] = it.1),
@@ -332,7 +413,8 @@ impl World {
     }
 
     fn read_retained(&mut self, number: u64) {
-        let messages = self.retained.iter().filter_map(|it| self.outgoing(it, 0));
+        let own = self.retained.iter().filter(|it| it.client_id.is_empty());
+        let messages = own.filter_map(|it| self.outgoing(&it.publish, 0));
         let page = RetainedPage {
             messages: messages.collect(),
             rest_after: None,
@@ -356,19 +438,34 @@ impl World {
     }
 
     /// Every message counts as published at the time 0.
-    fn outgoing(&self, publish: &Publish, offset: i64) -> Option<Outgoing> {
+    pub(in crate::upstream) fn outgoing(&self, publish: &Publish, offset: i64) -> Option<Outgoing> {
         let mapping = &self.session.settings.mapping;
         let expiry_s = publish.properties.as_ref().and_then(|it| it.expiry_s);
         let message = Message {
             publish: publish.clone(),
             ..Message::default()
         };
-        let publish = mapping.outgoing(mapping.out_line(&publish.topic, b"")?, message);
-        Some(Outgoing::new(
-            publish,
-            offset,
-            expiry_s.map(|seconds| Ms::from(seconds) * 1000),
-        ))
+        let remote = mapping.outgoing(mapping.out_line(&publish.topic, b"")?, message);
+        let mut outgoing = Outgoing::new(remote, offset, expiry_s.map(|s| Ms::from(s) * 1000));
+        outgoing.retention = publish.retain.then(|| Box::new(self.retention(publish)));
+        Some(outgoing)
+    }
+
+    fn retention(&self, publish: &Publish) -> Retention {
+        let known = self
+            .retained
+            .iter()
+            .find(|it| it.publish.topic == publish.topic);
+        let value = known.map(|it| Value {
+            payload_hash: hash(&it.publish.payload),
+            goes_out: it.client_id.is_empty(),
+        });
+        Retention {
+            topic: publish.topic.clone(),
+            stored_ms: 0,
+            standing: Standing::of(&publish.payload, value),
+            frame: self.frame,
+        }
     }
 
     fn read(&mut self, request: ReadRequest) -> Result<Read, String> {

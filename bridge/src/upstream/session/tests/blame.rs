@@ -1,0 +1,139 @@
+//! A message is given up only on evidence against it, and holds up no others for ever.
+
+use super::*;
+use crate::upstream::session::simulation::Busy;
+
+fn padded(word: &str, bytes: usize) -> Vec<u8> {
+    [word.as_bytes(), &vec![0; bytes]].concat()
+}
+
+fn numbered(count: usize) -> Vec<String> {
+    (0..count).map(|n| format!("m{n}")).collect()
+}
+
+#[test]
+fn a_broker_that_is_busy_for_a_while_gets_every_message_once_and_in_order() {
+    for busy in [Busy::Answers(0x83), Busy::Answers(0x80), Busy::Closes] {
+        for ms in [2000, 3000, 5000, 45_000] {
+            let mut world = world();
+            world.broker.busy = Some(busy);
+            world.publish_many(9);
+            world.run(ms);
+            world.broker.busy = None;
+            world.run(100_000);
+            assert_eq!(world.broker.payloads(), numbered(9), "{busy:?} for {ms} ms");
+        }
+    }
+}
+
+#[test]
+fn a_rate_limit_is_met_with_few_connections() {
+    for (busy, connections_max) in [(Busy::Answers(0x83), 1), (Busy::Closes, 40)] {
+        let mut world = world();
+        world.broker.busy = Some(busy);
+        world.broker.busy_per_s = 3;
+        world.publish_many(120);
+        world.run(90_000);
+        assert_eq!(world.broker.payloads(), numbered(120), "{busy:?}");
+        assert!(
+            world.dials.len() <= connections_max,
+            "{}",
+            world.dials.len()
+        );
+    }
+}
+
+#[test]
+fn all_messages_from_a_postponed_one_on_are_repeated() {
+    let mut world = world();
+    world.broker.throttles = 1;
+    world.retain(0, "door", "open");
+    world.retain(0, "door", "shut");
+    world.run(5000);
+    assert_eq!(world.broker.payloads(), ["shut", "open", "shut"]);
+    assert_eq!(world.retained_on_both_sides(), [["door shut"]; 2]);
+}
+
+#[test]
+fn a_busy_code_counts_against_a_message_only_if_its_own_topic_passes() {
+    let mut world = world();
+    world.publish_all(&["full"]);
+    for _ in 0..10 {
+        world.publish(2, "other", "passes");
+        world.run(100_000);
+    }
+    assert_eq!((world.letters.len(), world.broker.got.len()), (0, 10));
+    world.publish_all(&["a"]);
+    world.run(300_000);
+    assert_eq!(world.letter_payloads(), ["full"]);
+    assert!(world.is_drained());
+}
+
+#[test]
+fn a_link_that_flaps_faster_than_a_message_passes_does_not_cost_that_message() {
+    for is_buffered in [false, true] {
+        let mut world = world();
+        world.bytes_per_s = Some(8000);
+        world.is_buffered = is_buffered;
+        world.publish(0, "t", padded("large", 60_000));
+        world.publish_all(&["small"]);
+        for _ in 0..200 {
+            world.run(4000);
+            world.cut();
+        }
+        world.run(60_000);
+        assert_eq!(world.broker.payloads(), ["large", "small"]);
+    }
+}
+
+#[test]
+fn a_large_message_passes_a_slow_link_behind_a_proxy() {
+    // At the lower rates it takes longer than the broker's keep-alive allows.
+    for (bytes_per_s, within_s) in [(4000, 160), (1200, 600), (300, 3000)] {
+        let mut world = world();
+        world.bytes_per_s = Some(bytes_per_s);
+        world.is_buffered = true;
+        world.publish(0, "t", padded("large", 300_000));
+        world.publish_all(&["small"]);
+        world.run(within_s * 1000);
+        assert_eq!(world.broker.payloads(), ["large", "small"], "{bytes_per_s}");
+    }
+}
+
+#[test]
+fn a_large_message_that_ends_connections_is_found_out_on_a_slow_link_too() {
+    let mut world = world();
+    world.bytes_per_s = Some(8000);
+    world.publish(0, "t", padded("close", 60_000));
+    world.publish_all(&["small"]);
+    world.run(300_000);
+    assert_eq!(world.letter_payloads(), ["close"]);
+    assert_eq!(world.broker.payloads(), ["small"]);
+}
+
+#[test]
+fn denied_messages_do_not_hold_up_those_of_other_mqtt_topics() {
+    let cases = [
+        ("deny", 150, 1),
+        ("deny", 5000, 1),
+        ("deny", 300, 300),
+        ("close", 150, 1),
+    ];
+    for (word, count, topics) in cases {
+        for pause_ms in [0, 10_000] {
+            let mut world = world();
+            for n in 0..count {
+                world.publish(0, &format!("secret/{}", n % topics), format!("{word} {n}"));
+            }
+            world.run(pause_ms);
+            world.publish_many(10);
+            world.run(if word == "deny" { 9000 } else { 150_000 });
+            assert_eq!(
+                world.broker.payloads(),
+                numbered(10),
+                "{word} {count} {pause_ms}"
+            );
+            assert!(world.is_drained() && world.letters.len() == count);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Both sides end with the same retained messages, and nobody gets one needlessly.
+
+use super::*;
+
+/// Connected worlds that take `#` in, in both versions, with and without sending it.
+fn worlds() -> impl Iterator<Item = World> {
+    let versions = [MqttVersion::V5, MqttVersion::V311].into_iter();
+    versions.flat_map(|version| {
+        ["#", "$none"].map(|filter| {
+            let mut world = World::new(1, |config| {
+                both_ways(config);
+                config.out[0].filter = filter.into();
+                config.version = Some(version);
+            });
+            world.run(1000);
+            world
+        })
+    })
+}
+
+fn stored(world: &World) -> Vec<String> {
+    world.stored.iter().map(|it| text(&it.payload)).collect()
+}
+
+#[test]
+fn a_value_that_changed_at_qos_0_during_an_outage_comes_in_and_no_other() {
+    for mut world in worlds() {
+        world.broker.retain("same", "same", true);
+        world.broker.retain("goal", "old", true);
+        world.run(1000);
+        world.during_outage(|world| world.broker.retain("goal", "new", false));
+        world.run(5000);
+        assert_eq!(stored(&world), ["same", "old", "new"]);
+    }
+}
+
+#[test]
+fn a_value_that_is_published_three_times_arrives_three_times() {
+    let thrice = |world: &mut World| (0..3).for_each(|_| world.broker.retain("light", "ON", true));
+    for mut world in worlds() {
+        thrice(&mut world);
+        world.run(1000);
+        assert_eq!(stored(&world), ["ON"; 3]);
+        world.during_outage(thrice);
+        world.run(2000);
+        assert_eq!(stored(&world), ["ON"; 6]);
+        thrice(&mut world);
+        world.run(1000);
+        assert_eq!(stored(&world), ["ON"; 9]);
+    }
+}
+
+#[test]
+fn an_older_value_in_another_partition_does_not_replace_the_newer_one() {
+    for read_ms in [0, 100] {
+        let mut world = World::new(1, |config| config.in_flight_max = Some(1));
+        world.publish_many(20);
+        world.retain(0, "light", "off");
+        world.retain(0, "door", "open");
+        world.run(read_ms);
+        world.retain(2, "light", "ON");
+        world.retain(2, "door", "");
+        world.run(2000);
+        assert_eq!(world.retained_on_both_sides(), [["light ON"]; 2]);
+        assert_eq!(world.broker.got.len(), 24);
+    }
+}
+
+#[test]
+fn a_new_out_line_sends_its_retained_messages_once_and_no_others() {
+    let mut world = sending_t_and_taking(&[]);
+    world.retain(0, "t", "sent");
+    world.retain(0, "new", "exists");
+    world.run(1000);
+    world.config.out.push(OutConfig::default());
+    // They stay due over a start without a connection.
+    world.during_outage(|world| {
+        world.restart();
+        world.run(1000);
+    });
+    for _ in 0..2 {
+        world.restart();
+        world.run(1000);
+        assert_eq!(world.broker.payloads(), ["sent", "exists"]);
+    }
+}
+
+#[test]
+fn a_broker_that_never_keeps_a_session_gets_the_retained_messages_once() {
+    let mut world = world();
+    world.broker.keeps_no_session = true;
+    world.retain(0, "alarm", "fire");
+    for end in [World::cut, World::restart, World::restart, World::cut] {
+        world.run(2000);
+        end(&mut world);
+    }
+    world.run(2000);
+    assert_eq!(world.broker.payloads(), ["fire"]);
+    assert!(!world.has_warned("session") && world.dials.len() == 6);
+    world.config.mqtt = vec!["mqtt://another".into()];
+    world.restart();
+    world.run(2000);
+    assert_eq!(world.broker.payloads(), ["fire"; 2]);
+}
+
+#[test]
+fn a_limit_for_the_retained_messages_of_a_topic_does_not_slow_the_others() {
+    let mut world = World::new(1, |config| config.profile = Profile::AwsIot);
+    world.broker.retained_pause_ms = 1000;
+    (0..20).for_each(|n| world.retain(0, "state", &n.to_string()));
+    world.publish_many(500);
+    world.run(6000);
+    assert!(world.is_drained());
+    for n in 0..50 {
+        world.retain(0, "state", &n.to_string());
+        world.publish_many(5);
+        world.run(100);
+    }
+    world.run(1300);
+    assert!(world.is_drained() && world.alarms().is_empty());
+    assert_eq!(world.retained_on_both_sides(), [["state 49"]; 2]);
+}
+
+#[test]
+fn a_session_that_is_shorter_than_asked_for_is_named() {
+    let mut world = sending_t_and_taking(&["down"]);
+    world.broker.session_expiry_s = Some(3600);
+    world.run(1000);
+    let notes = world.report().notes.concat();
+    assert!(
+        notes.contains("3600 s, although uplink.up.session_expiry_s is 604800"),
+        "{notes}"
+    );
+}
