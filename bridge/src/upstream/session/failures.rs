@@ -41,8 +41,15 @@ impl Session {
         } else if loss == Loss::Closed && had_messages && self.reconnect.keeps_closing() {
             self.rate.handle_closes(now);
         }
-        self.window.requeue();
+        self.requeue();
         self.settle_oldest(outcome, now);
+    }
+
+    fn requeue(&mut self) {
+        self.window
+            .overtaken()
+            .for_each(|it| self.outbox.handle_overtaken(it));
+        self.window.requeue();
     }
 
     fn blame_nobody(&mut self, loss: Loss) -> (Loss, Option<Outcome>) {
@@ -100,15 +107,10 @@ impl Session {
         (Loss::Closed, outcome)
     }
 
-    /// That counts against the oldest message if the broker answers later ones, or if the message
-    /// is a suspect already.
     fn judge_ignored(&mut self, now: Ms) -> Option<Outcome> {
         let words = "no PUBACK came for 30 s, although pings were answered";
         self.slow_down(words.to_owned(), now);
-        let oldest = self
-            .window
-            .oldest()
-            .filter(|it| it.is_overtaken || it.is_alone)?;
+        let oldest = self.window.oldest()?;
         oldest.message.suspicion.handle_ignored(words)
     }
 
@@ -121,7 +123,7 @@ impl Session {
         else {
             return;
         };
-        self.window.requeue();
+        self.requeue();
         self.window.start_slowly();
         self.slow_down(explain(code), now);
         let oldest = self.window.first_again();

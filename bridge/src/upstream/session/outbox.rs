@@ -265,8 +265,17 @@ impl Outbox {
             .is_none_or(|(tp, epoch)| epoch_of(tp) == Some(epoch))
     }
 
-    /// Takes a message back if its topic is about to begin a search, and so reads it again later.
-    /// Nothing may be in flight, or a PUBACK could keep the topic from doing that.
+    pub(super) fn handle_overtaken(&mut self, message: &Outgoing) {
+        if let Some((tp, _)) = message.source
+            && let Some(topic) = self.topics.get_mut(&tp.topic)
+        {
+            topic.handle_overtaken(tp.partition, message.offset);
+            self.changed.insert(tp);
+        }
+    }
+
+    /// Takes a message back if its topic is about to be read again from its cursor.
+    /// Nothing may be in flight, or a PUBACK could keep the topic from that.
     pub(super) fn take_back(&mut self, message: &Outgoing) -> bool {
         let Some((tp, epoch)) = message.source else {
             return false;

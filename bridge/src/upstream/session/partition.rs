@@ -149,6 +149,11 @@ impl Partition {
         self.passed_over = Some(self.passed_over.map_or(offset, |first| first.min(offset)));
     }
 
+    /// Whether the broker has got messages behind this one, and few enough to send them again.
+    pub(super) fn can_repeat_behind(&self, offset: i64) -> bool {
+        self.ahead.len() < AHEAD_MAX && self.ahead.last().is_some_and(|last| *last > offset)
+    }
+
     /// The broker has got a message.
     pub(super) fn handle_pass(&mut self, offset: i64) {
         if self.first_open() < offset {

@@ -142,8 +142,10 @@ fn for_each_seed(simulate: fn(u64)) {
     let seeds = number("EDGE_SIM_SEED").map_or(0..number("EDGE_SIM_SEEDS").unwrap_or(48), |one| {
         one..one + 1
     });
-    for seed in seeds {
-        let outcome = std::panic::catch_unwind(|| simulate(seed));
-        assert!(outcome.is_ok(), "repeat it with EDGE_SIM_SEED={seed}");
-    }
+    let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed)).is_err();
+    let failed: Vec<_> = seeds.filter(fails).take(8).collect();
+    assert!(
+        failed.is_empty(),
+        "repeat one of {failed:?} with EDGE_SIM_SEED"
+    );
 }

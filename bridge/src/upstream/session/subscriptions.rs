@@ -72,7 +72,7 @@ impl Subscriptions {
     }
 
     fn is_unsupported(&self, at: usize) -> bool {
-        self.are_shared_off && self.all[at].filter.starts_with(b"$share/")
+        self.are_shared_off && self.all[at].is_shared()
     }
 
     fn places(&self, echoes: bool) -> Vec<usize> {

@@ -43,8 +43,8 @@ pub(super) struct Topic {
     was_denied: bool,
     /// It begins when no message is taken any more, and then `retry_at` is set.
     search: Option<Search>,
-    /// The suspect of the last search, if another message has passed.
-    overtaken: Option<((u32, i64), Cause)>,
+    /// The suspect of the last search, with its cause if another message has passed since.
+    suspect: Option<((u32, i64), Option<Cause>)>,
     is_retry_due: bool,
     /// Since when it is parked.
     pub(super) parked_at: Option<Ms>,
@@ -67,10 +67,10 @@ impl Topic {
         }
     }
 
-    /// Whether it waits for the answers under way, in order to begin a search.
+    /// Whether it waits for the answers under way, in order to be read again from its cursor.
     pub(super) fn is_closing(&self) -> bool {
         let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
-        self.retry_at.is_none() && (has_too_many || self.search.is_some())
+        self.retry_at.is_none() && (has_too_many || self.search.is_some() || self.is_retry_due)
     }
 
     /// Whether it may read and send.
@@ -80,7 +80,7 @@ impl Topic {
     }
 
     pub(super) fn is_holding(&self) -> bool {
-        !self.held.is_empty() || self.search.is_some()
+        !self.held.is_empty() || self.search.is_some() || self.is_retry_due
     }
 
     /// Whether a message of any topic that passes would speak against its suspect.
@@ -111,11 +111,9 @@ impl Topic {
                 }
                 message.suspicion.is_probe = true;
             }
-            let overtaken = self
-                .overtaken
-                .take_if(|it| it.0 == (number, message.offset));
-            message.suspicion.failed_before = overtaken.map(|(_, cause)| cause);
-            message.suspicion.is_alone = overtaken.is_some();
+            let suspect = self.suspect.take_if(|it| it.0 == (number, message.offset));
+            message.suspicion.failed_before = suspect.and_then(|(_, cause)| cause);
+            message.suspicion.is_alone = suspect.is_some();
             partition.taken += 1;
             self.taken += 1;
             return Some(message);
@@ -162,6 +160,7 @@ impl Topic {
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
                 search.suspect = Some((number, offset));
+                self.suspect = Some(((number, offset), None));
                 search.handle_failure(message);
                 self.refusal = Some(reason);
             }
@@ -169,11 +168,20 @@ impl Topic {
         true
     }
 
+    /// A message goes again that later ones have overtaken. They are read again, to follow it.
+    pub(super) fn handle_overtaken(&mut self, number: u32, offset: i64) {
+        let partition = self
+            .partitions
+            .get(&number)
+            .filter(|_| self.search.is_none());
+        self.is_retry_due |= partition.is_some_and(|it| it.can_repeat_behind(offset));
+    }
+
     /// A message has passed during the search. Returns the partition of the suspect.
     pub(super) fn end_search(&mut self) -> Option<u32> {
         let search = self.search.as_ref()?;
         self.is_retry_due = true;
-        self.overtaken = search.suspect.map(|suspect| (suspect, search.cause));
+        self.suspect = search.suspect.map(|suspect| (suspect, Some(search.cause)));
         if search.cause == Cause::Denied {
             (self.searches, self.was_denied) = (0, false);
             for partition in self.partitions.values_mut() {
@@ -236,7 +244,6 @@ impl Topic {
         }
         self.searches += 1;
         self.retry_at = Some(now + backoff.wait(self.searches));
-        self.overtaken = None;
         self.rewind();
     }
 

@@ -48,7 +48,7 @@ pub(super) struct InFlight {
     /// It was sent alone, after an answered ping.
     pub(super) is_alone: bool,
     /// A later message has been answered.
-    pub(super) is_overtaken: bool,
+    is_overtaken: bool,
     /// The broker has answered that it cannot take it now, or an earlier one of its partition.
     is_postponed: bool,
 }
@@ -147,6 +147,14 @@ impl Window {
     /// The oldest message in flight, unless the broker has answered it.
     pub(super) fn oldest(&mut self) -> Option<&mut InFlight> {
         self.in_flight.front_mut().filter(|one| !one.is_postponed)
+    }
+
+    /// The messages in flight behind which a later one has been answered.
+    pub(super) fn overtaken(&self) -> impl Iterator<Item = &Outgoing> {
+        self.in_flight
+            .iter()
+            .filter(|one| one.is_overtaken)
+            .map(|one| &one.message)
     }
 
     /// The first message that is to be sent again.
