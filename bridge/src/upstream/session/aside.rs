@@ -27,9 +27,7 @@ impl Aside {
     }
 
     pub(super) fn hold(&mut self, mut message: Outgoing, cause: Cause, now: Ms) {
-        message.suspicion.clear();
-        message.suspicion.is_alone = true;
-        message.suspicion.failed_before = Some(cause);
+        message.suspicion = message.suspicion.renewed(Some(cause));
         self.held.push_back(message);
         let wait_ms = Backoff::new(WAIT_MS_MIN, WAIT_MS_MAX, now).wait(self.waits + 1);
         self.retry_at = Some(now + wait_ms);

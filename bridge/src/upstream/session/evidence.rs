@@ -3,7 +3,7 @@
 //! A close looks the same in all three cases, and behind a proxy the socket does not even show how
 //! much of a message has arrived. So a message that two closes have followed is sent only on a
 //! connection that has already lasted much longer than the last close took to come. A close is a
-//! *strike* if it then comes as quickly. A link that flaps ends the wait, and clears all strikes.
+//! *strike* if it then comes sooner than that. A link that flaps ends the wait, and clears them.
 //!
 //! Three strikes may still be a busy broker. They count only if another message passes afterwards
 //! (`search`), and the suspect then gets three more.
@@ -19,6 +19,9 @@ use crate::codec::packet::Reason;
 /// After so many closes in a row, a message waits for a connection that lasts.
 const CLOSES_MAX: u8 = 2;
 const STRIKES_MAX: u8 = 3;
+/// Fewer are needed if the closes come late, since each then takes a long time without a cut. Some
+/// brokers, like this one, delay the close further each time that a client repeats a fault.
+const LATE_STRIKES_MAX: u8 = 2;
 /// The least age of a connection for each strike. They differ, so that no period of cuts fits all.
 const AGES_MS: [Ms; 3] = [750, 1500, 3000];
 /// A broker that closes because of a packet's header does so within this time.
@@ -70,6 +73,18 @@ impl Suspicion {
         };
     }
 
+    /// What stays known when a suspect goes again. If another message has passed since it failed
+    /// for a cause, it needs all its strikes anew, and otherwise one more.
+    pub(super) fn renewed(self, failed_before: Option<Cause>) -> Suspicion {
+        Suspicion {
+            is_alone: true,
+            failed_before,
+            strikes: failed_before.map_or(self.strikes.saturating_sub(1), |_| 0),
+            codes: 0,
+            ..self
+        }
+    }
+
     fn outcome(&self, cause: Cause, reason: String) -> Outcome {
         match self.failed_before == Some(cause) {
             true => Outcome::Unfit(format!("{reason}; another message passed in between")),
@@ -89,7 +104,7 @@ impl Suspicion {
 /// A close, as the oldest message in flight has met it.
 pub(super) struct Close {
     pub(super) was_alone: bool,
-    /// The socket had taken all of the message.
+    /// The socket had taken all of the message, or the other side had stopped reading it.
     pub(super) was_written: bool,
     /// The age of the connection when the message was sent, and the time from then to the close.
     pub(super) before_ms: Ms,
@@ -116,6 +131,7 @@ pub(super) struct Evidence {
     /// The kinds of the messages that were given up for closes. None of them has passed since.
     given_up: VecDeque<u64>,
     given_up_until: Ms,
+    given_up_close_ms: Ms,
 }
 
 impl Evidence {
@@ -175,7 +191,7 @@ impl Evidence {
         let is_strike = close.was_alone
             && it.closes >= CLOSES_MAX
             && (close.was_written || is_prompt)
-            && close.before_ms >= 2 * close.after_ms;
+            && close.before_ms >= close.after_ms + close.after_ms / 4;
         it.strikes = if is_strike { it.strikes + 1 } else { 0 };
         it.closes = it.closes.saturating_add(1);
         it.close_ms = close.after_ms;
@@ -187,15 +203,16 @@ impl Evidence {
             named
         } else if it.is_probe {
             return (false, Some(Outcome::Suspected(Cause::Unknown, reason)));
-        } else if is_prompt && self.is_known(kind, now) {
+        } else if self.is_known(kind, close, now) {
             self.given_up_until = now + MEMORY_MS;
             Outcome::Unfit(format!(
                 "{reason}; so did those of its topic and size before it"
             ))
-        } else if it.strikes >= STRIKES_MAX {
+        } else if it.strikes >= STRIKES_MAX || it.strikes >= LATE_STRIKES_MAX && !is_prompt {
             if it.failed_before == Some(Cause::Unknown) {
                 self.given_up.truncate(GIVEN_UP_MAX - 1);
                 self.given_up.push_front(kind);
+                self.given_up_close_ms = close.after_ms;
                 self.given_up_until = now + MEMORY_MS;
             }
             it.outcome(Cause::Unknown, reason)
@@ -207,9 +224,10 @@ impl Evidence {
 
     /// Whether two messages of a kind have shown that the broker closes for it, as a broker of MQTT
     /// 3.1.1 does for a topic that it denies.
-    fn is_known(&self, kind: u64, now: Ms) -> bool {
+    fn is_known(&self, kind: u64, close: &Close, now: Ms) -> bool {
         let count = self.given_up.iter().filter(|known| **known == kind).count();
-        count >= 2 && now < self.given_up_until && self.caution_ms(now) == 0
+        let is_as_quick = close.after_ms <= PROMPT_MS + 2 * self.given_up_close_ms;
+        count >= 2 && is_as_quick && now < self.given_up_until && self.caution_ms(now) == 0
     }
 
     /// Takes an error code that names no fault of the message.

@@ -14,6 +14,8 @@ use crate::codec::client::explain;
 const COMPLAINTS_PER_CONNECTION: u32 = 8;
 /// The pings that may wait for the socket behind a message that it has taken completely.
 const PING_BYTES_MAX: usize = 16;
+/// A socket that has taken no byte for so long is not being read.
+const STALLED_MS: Ms = 1000;
 
 impl Session {
     /// Decides what follows for the messages, and for the next connection.
@@ -31,7 +33,7 @@ impl Session {
                 let error = self.error(Stage::Request, "a ping was not answered");
                 self.reconnect.report(&[error], &self.settings.label, now);
                 self.window.handle_timeout(now);
-                self.blame_nobody(Loss::Expected)
+                (Loss::Expected, None)
             }
         };
         self.reconnect
@@ -89,9 +91,13 @@ impl Session {
             }
             return self.blame_nobody(Loss::Closed);
         };
+        let moved_at = connection
+            .keep_alive
+            .sent_at
+            .max(connection.keep_alive.moved_at);
         let close = Close {
             was_alone: oldest.is_alone,
-            was_written: connection.to_send.len() <= PING_BYTES_MAX,
+            was_written: connection.to_send.len() <= PING_BYTES_MAX || now >= moved_at + STALLED_MS,
             before_ms: oldest.sent_at - connection.began_at,
             after_ms: now - oldest.sent_at,
             reason: connection.disconnected_by,

@@ -10,7 +10,7 @@ use super::evidence::Cause;
 use super::types::{Outgoing, hash};
 use crate::codec::packet::QoS;
 
-/// The probes of a first search. Each further one may send twice as many, up to 32 times.
+/// The probes of a first search. Their number doubles with every second one, up to 32 times.
 const DENIED_PROBES: u32 = 1000;
 /// The same if each failure costs connections or a pause.
 const COSTLY_PROBES: u32 = 4;
@@ -46,13 +46,14 @@ impl Search {
             Cause::Denied => (DENIED_PROBES, 0),
             Cause::Unknown | Cause::Busy => (COSTLY_PROBES, COSTLY_PROBES / 2),
         };
+        let doublings = (earlier / 2).min(DOUBLINGS_MAX);
         Search {
             cause,
             suspect: None,
             failed: BTreeSet::new(),
             failed_probes: 0,
-            probes_left: probes << earlier.min(DOUBLINGS_MAX),
-            similar_left: similar << earlier.min(DOUBLINGS_MAX),
+            probes_left: probes << doublings,
+            similar_left: similar << doublings,
             was_idle: false,
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use uplink::{Backoff, Ms};
 
-use super::evidence::Cause;
+use super::evidence::{Cause, Suspicion};
 use super::partition::Partition;
 use super::search::{Search, Step};
 use super::types::{Outcome, Outgoing};
@@ -43,8 +43,8 @@ pub(super) struct Topic {
     was_denied: bool,
     /// It begins when no message is taken any more, and then `retry_at` is set.
     search: Option<Search>,
-    /// The suspect of the last search, with its cause if another message has passed since.
-    suspect: Option<((u32, i64), Option<Cause>)>,
+    /// The suspect of the last search, and what is known against it.
+    suspect: Option<((u32, i64), Suspicion)>,
     is_retry_due: bool,
     /// Since when it is parked.
     pub(super) parked_at: Option<Ms>,
@@ -111,9 +111,10 @@ impl Topic {
                 }
                 message.suspicion.is_probe = true;
             }
-            let suspect = self.suspect.take_if(|it| it.0 == (number, message.offset));
-            message.suspicion.failed_before = suspect.and_then(|(_, cause)| cause);
-            message.suspicion.is_alone = suspect.is_some();
+            let is_it = |it: &mut (_, _)| it.0 == (number, message.offset);
+            if let Some((_, suspicion)) = self.suspect.take_if(is_it) {
+                message.suspicion = suspicion;
+            }
             partition.taken += 1;
             self.taken += 1;
             return Some(message);
@@ -160,7 +161,7 @@ impl Topic {
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
                 search.suspect = Some((number, offset));
-                self.suspect = Some(((number, offset), None));
+                self.suspect = Some(((number, offset), message.suspicion.renewed(None)));
                 search.handle_failure(message);
                 self.refusal = Some(reason);
             }
@@ -181,7 +182,9 @@ impl Topic {
     pub(super) fn end_search(&mut self) -> Option<u32> {
         let search = self.search.as_ref()?;
         self.is_retry_due = true;
-        self.suspect = search.suspect.map(|suspect| (suspect, Some(search.cause)));
+        if let Some((_, suspicion)) = &mut self.suspect {
+            *suspicion = suspicion.renewed(Some(search.cause));
+        }
         if search.cause == Cause::Denied {
             (self.searches, self.was_denied) = (0, false);
             for partition in self.partitions.values_mut() {
@@ -241,6 +244,7 @@ impl Topic {
             self.search = Some(Search::new(Cause::Denied, self.searches));
             self.parked_at = Some(now);
             self.was_denied = true;
+            self.suspect = None;
         }
         self.searches += 1;
         self.retry_at = Some(now + backoff.wait(self.searches));

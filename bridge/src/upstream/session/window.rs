@@ -18,6 +18,8 @@ use crate::codec::packet::Reason;
 const SLOWDOWNS_MAX: u32 = 6;
 /// A timeout behind a smaller message says nothing about the rate.
 const LARGE_BYTES: usize = 4 << 10;
+/// A broker may be silent for so long before it closes for a suspect.
+const LATE_CLOSE_MS: Ms = 60_000;
 
 pub(super) struct Window {
     in_flight: VecDeque<InFlight>,
@@ -83,7 +85,11 @@ impl Window {
 
     /// The time that the link may need for the packets in flight.
     pub(super) fn way_ms(&self) -> Ms {
-        self.pace.way_ms(self.bytes) << self.slowdowns
+        let is_suspect = self
+            .in_flight
+            .front()
+            .is_some_and(|it| it.message.suspicion.is_alone);
+        (self.pace.way_ms(self.bytes) << self.slowdowns) + Ms::from(is_suspect) * LATE_CLOSE_MS
     }
 
     /// Whether the oldest message in flight may take long on a slow link.
@@ -95,6 +101,10 @@ impl Window {
 
     /// No answer has come in time. A proxy may have taken the bytes, and still be passing them on.
     pub(super) fn handle_timeout(&mut self, now: Ms) {
+        self.clear_suspects();
+        if let Some(oldest) = self.oldest() {
+            oldest.message.suspicion.is_alone = true;
+        }
         if let Some(oldest) = self.in_flight.front().filter(|_| self.is_large()) {
             self.pace
                 .learn(oldest.bytes, now - oldest.sent_at, self.bytes_max);

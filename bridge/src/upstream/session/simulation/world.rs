@@ -53,6 +53,8 @@ pub(crate) struct World {
     replayed: Replayed,
     /// The rate of the way to the broker, if it has a limit.
     pub(crate) bytes_per_s: Option<u64>,
+    /// The delay of the broker's next close. It doubles up to 60 s, as at another gateway.
+    pub(crate) close_delay_ms: Ms,
     /// A proxy takes all bytes at once, so the socket shows nothing of their way.
     pub(crate) is_buffered: bool,
     checkpoint: Bytes,
@@ -114,6 +116,7 @@ impl World {
             replayed: Replayed::default(),
             bytes_per_s: None,
             is_buffered: false,
+            close_delay_ms: 0,
             checkpoint: Bytes::new(),
             letters: BTreeMap::new(),
             stored: Vec::new(),
@@ -373,7 +376,8 @@ impl World {
             down.push_back((now + self.delay_ms, out.split_to(count).freeze()));
         }
         if was_open && !is_open {
-            down.push_back((now + self.delay_ms, Bytes::new()));
+            down.push_back((now + self.delay_ms + self.close_delay_ms, Bytes::new()));
+            self.close_delay_ms = (2 * self.close_delay_ms).min(60_000);
         }
         while let Some((_, bytes)) =
             down.pop_front_if(|(at, _)| *at <= now && self.session.wants_bytes(now))
