@@ -156,7 +156,7 @@ fn a_bridge_that_would_trust_or_send_more_is_off() {
         ("address a\ntopic {site}/#\n", "in the place of {site}"),
         ("topic a\n", "no address"),
         ("address me:secret@a\ntopic a\n", "takes no login"),
-        ("address a:70000\ntopic a\n", "mqtt needs a host, a port"),
+        ("address a:70000\ntopic a\n", "mqtt needs a host and a port"),
     ];
     for (options, reason) in cases {
         let made = import(&format!("connection up\n{options}"), &[]);
