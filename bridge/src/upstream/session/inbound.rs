@@ -37,6 +37,12 @@ impl Session {
                 )
             });
         }
+        // A replay may bring the will of the last connection, which says that the uplink is down.
+        let is_state = |state: Publish| state.topic == publish.topic;
+        if publish.retain && self.settings.local_state(true).is_some_and(is_state) {
+            self.inbox.add(packet, None, now);
+            return;
+        }
         publish.qos = publish.qos.min(QoS::AtLeastOnce);
         let dialect = self.reconnect.dialect();
         publish.retain &= !(may_echo && self.subscriptions.distrusts_retained(dialect));

@@ -57,7 +57,7 @@ pub(crate) struct World {
     pub(crate) close_delay_ms: Ms,
     /// A proxy takes all bytes at once, so the socket shows nothing of their way.
     pub(crate) is_buffered: bool,
-    checkpoint: Bytes,
+    pub(crate) checkpoint: Bytes,
     /// The reasons of the dead letters, by their payloads.
     pub(crate) letters: BTreeMap<String, String>,
     pub(crate) stored: Vec<Publish>,

@@ -132,3 +132,29 @@ fn a_session_that_is_shorter_than_asked_for_is_named() {
         "{notes}"
     );
 }
+
+/// mosquitto#1510: the state of a bridge that is connected ends at 0.
+#[test]
+fn a_replay_of_the_uplinks_will_does_not_change_its_state_here() {
+    let mut world = World::new(1, |config| {
+        config.r#in = taking(&["#"]);
+        config.state_topic = "state".into();
+    });
+    world.run(1000);
+    world.broker.enqueue("state", "0").retain = true;
+    world.run(1000);
+    assert_eq!(world.retained_on_both_sides(), [["state 1"]; 2]);
+}
+
+#[test]
+fn a_checkpoint_of_an_older_version_keeps_its_filters_and_sends_nothing_again() {
+    let mut world = sending_t_and_taking(&["gone"]);
+    world.retain(0, "t", "once");
+    world.run(1000);
+    world.checkpoint = b"\x04gone\0"[..].into();
+    world.config.r#in.clear();
+    world.restart();
+    world.run(1000);
+    assert_eq!(world.broker.payloads(), ["once"]);
+    assert!(world.broker.filters.is_empty());
+}
