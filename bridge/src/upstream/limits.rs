@@ -19,6 +19,8 @@ pub(super) struct Granted {
     pub(super) retain: bool,
     /// The broker's own limit for a packet.
     pub(super) packet_bytes_max: Option<u32>,
+    /// The keep-alive that the broker imposes, whatever CONNECT has announced.
+    pub(super) keep_alive_s: Option<u16>,
 }
 
 impl Granted {
@@ -33,6 +35,7 @@ impl Granted {
             in_flight_max: own.min(broker.receive_maximum.unwrap_or(u16::MAX)).into(),
             retain: settings.limits.retain && !broker.refuses_retain,
             packet_bytes_max: broker.packet_bytes_max,
+            keep_alive_s: broker.keep_alive_s.filter(|seconds| *seconds > 0),
         }
     }
 

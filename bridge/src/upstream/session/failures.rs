@@ -63,8 +63,9 @@ impl Session {
     /// So if one was on its way for longer than the keep-alive, the next CONNECT announces more.
     fn extend_keep_alive(&mut self, connection: &Connection, now: Ms) -> bool {
         let announced_s = self.announced_keep_alive_s;
+        let allowed_s = connection.granted.keep_alive_s.unwrap_or(announced_s);
         let oldest = self.window.oldest().filter(|it| it.arrived_at.is_none());
-        let is_late = oldest.is_some_and(|it| now - it.sent_at >= Ms::from(announced_s) * 1000);
+        let is_late = oldest.is_some_and(|it| now - it.sent_at >= Ms::from(allowed_s) * 1000);
         if is_late && self.window.is_large() {
             let most_s = self.settings.limits.keep_alive_s.1;
             self.announced_keep_alive_s = announced_s.saturating_mul(4).min(most_s);

@@ -140,7 +140,7 @@ impl Session {
         let (version, broker) = (connection.version(), &connack.properties);
         connection.phase = Phase::Subscribing;
         connection.granted = Granted::new(&self.settings, version, broker);
-        if let Some(interval_s) = broker.keep_alive_s.filter(|seconds| *seconds > 0) {
+        if let Some(interval_s) = connection.granted.keep_alive_s {
             connection.keep_alive =
                 KeepAlive::new(interval_s.min(self.settings.config.keep_alive_s), now);
         }

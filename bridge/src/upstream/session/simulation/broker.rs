@@ -33,6 +33,7 @@ pub(crate) struct Broker {
     /// It reports a quota if two retained messages of a topic come within this time.
     pub(crate) retained_pause_ms: Ms,
     retained_at: BTreeMap<Bytes, Ms>,
+    pub(crate) keep_alive_s: Option<u16>,
     pub(crate) keeps_no_session: bool,
     pub(crate) session_expiry_s: Option<u32>,
     /// The arrival of the last whole packet. Only those count for the keep-alive.
@@ -117,7 +118,8 @@ impl Broker {
 
     fn is_late(&self) -> bool {
         let connect = self.connects.last().filter(|_| self.version.is_some());
-        connect.is_some_and(|it| self.now > self.heard_at + Ms::from(it.keep_alive_s) * 1500)
+        let seconds = connect.map(|it| self.keep_alive_s.unwrap_or(it.keep_alive_s));
+        seconds.is_some_and(|it| self.now > self.heard_at + Ms::from(it) * 1500)
     }
 
     /// The way in which it is too busy for a message, if it is.
@@ -220,7 +222,7 @@ impl Broker {
             topic_alias_max: 0,
             assigned_client_id: None,
             session_expiry_s: self.session_expiry_s,
-            keep_alive_s: None,
+            keep_alive_s: self.keep_alive_s,
         }
     }
 

@@ -156,3 +156,27 @@ fn a_broker_that_delays_its_closes_more_and_more_does_not_hold_a_partition_for_e
         assert!(world.is_drained() && world.broker.payloads() == ["a", "b"]);
     }
 }
+
+/// mosquitto#2176: with a window of one, a PUBACK that never comes stops the bridge.
+#[test]
+fn an_ignored_message_does_not_block_a_window_of_one() {
+    let mut world = World::new(1, |config| config.in_flight_max = Some(1));
+    world.publish_all(&["ignore", "a"]);
+    world.run(300_000);
+    assert_eq!(world.letter_payloads(), ["ignore"]);
+    assert_eq!(world.broker.payloads(), ["a"]);
+}
+
+#[test]
+fn a_keep_alive_that_the_broker_imposes_is_no_evidence_against_a_large_message() {
+    let mut world = world();
+    world.broker.keep_alive_s = Some(10);
+    world.bytes_per_s = Some(2000);
+    world.is_buffered = true;
+    world.publish(0, "t", padded("large", 60_000));
+    world.publish_all(&["small"]);
+    world.run(1_000_000);
+    world.bytes_per_s = None;
+    world.run(100_000);
+    assert_eq!(world.broker.payloads(), ["large", "small"]);
+}
