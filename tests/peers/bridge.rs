@@ -19,15 +19,21 @@ const LIMITS: &str = "\
 allow_anonymous true\nmax_inflight_messages 10\nmax_packet_size 100000\n\
 message_size_limit 50000\nmax_queued_messages 0\nset_tcp_nodelay true\n";
 
+const DEFAULTS: &str = "allow_anonymous true\n";
+
 const ACCESS: &str = "topic readwrite #\ntopic deny north/plant/secret\n";
 
 type Case = (&'static str, fn(Upstream));
 
 fn with_mosquitto<T>(version: &'static str, case: impl FnOnce(Upstream) -> T) -> T {
+    with_settings(LIMITS, version, case)
+}
+
+fn with_settings<T>(settings: &str, version: &'static str, case: impl FnOnce(Upstream) -> T) -> T {
     let dir = scratch();
     let access = dir.path().join("acl");
     std::fs::write(&access, ACCESS).unwrap();
-    let lines = format!("{LIMITS}acl_file {}\nlog_type error\n", access.display());
+    let lines = format!("{settings}acl_file {}\nlog_type error\n", access.display());
     let mosquitto = Mosquitto::without_accounts(dir.path(), &lines);
     case(Upstream::at(mosquitto.address, version))
 }
@@ -93,11 +99,11 @@ fn as_mosquittos_bridge(case: fn(SocketAddr, SocketAddr, &Relay)) {
         Subscriber::new(here, &["plant/goal"]).receive();
         case(here, there, relay);
     };
-    with_mosquitto("5", |upstream| {
+    with_settings(DEFAULTS, "5", |upstream| {
         let (relay, _) = upstream.relay();
         let lines = format!(
             "allow_anonymous true\nlog_type error\nconnection up\naddress {}\n\
-             bridge_protocol_version mqttv50\nnotifications false\nrestart_timeout 1\n\
+             notifications false\nrestart_timeout 1\n\
              topic plant/# both 1 \"\" north/\n",
             relay.address
         );
@@ -105,7 +111,7 @@ fn as_mosquittos_bridge(case: fn(SocketAddr, SocketAddr, &Relay)) {
         let control = Mosquitto::without_accounts(dir.path(), &lines);
         run(control.address, upstream.address, &relay);
     });
-    with_mosquitto("5", |upstream| {
+    with_settings(DEFAULTS, "5", |upstream| {
         let (relay, uplink) = upstream.relay();
         let gateway = Setup::fresh().config(&format!("{uplink}{OUT}{IN}")).start();
         run(gateway.mqtt(), upstream.address, &relay);
@@ -147,6 +153,24 @@ fn a_repeated_retained_message_comes_in_each_time_as_with_mosquittos_bridge() {
                 ["plant/light ON (retained)"]
             );
         }
+    });
+}
+
+/// With unlimited queues, Mosquitto 2.0.11 closes the connection after each denial.
+#[test]
+fn a_run_of_denials_with_closes_does_not_hold_up_allowed_messages() {
+    with_mosquitto("5", |upstream| {
+        let address = upstream.address;
+        let mut office = Subscriber::new(address, &["north/plant/count"]);
+        let uplink = format!("[[uplink]]\nname = 'up'\nmqtt = 'mqtt://{address}'");
+        let gateway = Setup::fresh()
+            .config(&uplink)
+            .config("retry_ms_min = 20")
+            .config(OUT)
+            .start();
+        publish_numbers(gateway.mqtt(), "plant/secret", 0..150, 0);
+        publish_numbers(gateway.mqtt(), "plant/count", 0..10, 0);
+        office.expect_numbers("north/plant/count", 0..10);
     });
 }
 
