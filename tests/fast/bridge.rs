@@ -121,12 +121,19 @@ fn a_message_that_is_too_large_to_come_in_is_counted_and_passed() {
 
 #[test]
 fn a_message_that_is_too_large_to_go_out_is_one_dead_letter() {
-    let small = "[mqtt]\npacket_bytes_max = 10000";
+    let small = "[mqtt]\npacket_bytes_max = 10000\nhold_s_max = 1";
     let case =
         |upstream| cases::refused_message_is_one_dead_letter(upstream, "", "plant/x", 20_000);
     // MQTT 5 announces the limit. In 3.1.1 the broker can only close the connection.
     assert_eq!(with_gateway("5", small, case).relay.connections(), 2);
     with_gateway("3.1.1", small, case);
+}
+
+#[test]
+fn long_delays_of_each_close_do_not_hide_a_message_that_is_too_large() {
+    with_gateway("3.1.1", "[mqtt]\npacket_bytes_max = 10000", |upstream| {
+        cases::refused_message_is_one_dead_letter(upstream, "", "plant/x", 20_000)
+    });
 }
 
 #[test]
