@@ -7,7 +7,7 @@ use crate::upstream::session::{Outgoing, Standing, Value, hash};
 
 /// So many values are remembered, so that a backlog does not read them for each of its messages.
 const VALUES_MAX: usize = 16_384;
-/// What a record of `_retained` adds to a message, at most.
+/// The bytes that a record of `_retained` adds to a message, at most.
 const RECORD_BYTES: usize = 512;
 
 /// Values by their offsets in `_retained`. Each offset has one slot, which it shares with others.

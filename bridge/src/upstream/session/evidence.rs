@@ -47,7 +47,7 @@ pub(super) enum Cause {
     Busy,
 }
 
-/// What is known against one message.
+/// The evidence against one message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Suspicion {
     /// It is sent alone, after an answered ping.
@@ -73,7 +73,7 @@ impl Suspicion {
         };
     }
 
-    /// What stays known when a suspect goes again. If another message has passed since it failed
+    /// The evidence with which a suspect goes again. If another message has passed since it failed
     /// for a cause, it needs all its strikes anew, and otherwise one more.
     pub(super) fn renewed(self, failed_before: Option<Cause>) -> Suspicion {
         Suspicion {
@@ -123,7 +123,7 @@ pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
     }
 }
 
-/// What earlier suspects have shown about the link and the broker.
+/// The lessons of earlier suspects about the link and the broker.
 #[derive(Default)]
 pub(super) struct Evidence {
     caution_ms: Ms,

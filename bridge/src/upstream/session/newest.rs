@@ -53,7 +53,7 @@ impl Standing {
     }
 }
 
-/// What is known about an outgoing message that was retained here.
+/// The facts about an outgoing message that was retained here.
 #[derive(Debug, Default)]
 pub(in crate::upstream) struct Retention {
     /// Its topic here.

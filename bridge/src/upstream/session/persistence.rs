@@ -4,7 +4,7 @@
 //! without subscriptions, must not get them again with each connection. CONNACK is the same for
 //! both, so the uplink connects once more, and sees whether the new session is there.
 
-/// What is known about the broker. The numbers are stored.
+/// The broker's way with sessions, as far as it is known. The numbers are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Keeps {
     #[default]
@@ -15,7 +15,7 @@ pub(super) enum Keeps {
     Nothing = 3,
 }
 
-/// What a CONNACK means for the state at the broker.
+/// The meaning of a CONNACK for the state at the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Finding {
     Unchanged,

@@ -30,7 +30,7 @@ pub(super) struct Search {
     was_idle: bool,
 }
 
-/// What a search does with a message.
+/// The decision of a search about a message.
 #[derive(PartialEq, Eq)]
 pub(super) enum Step {
     PassOver,

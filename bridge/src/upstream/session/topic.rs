@@ -224,7 +224,7 @@ impl Topic {
             if !has_more {
                 search.handle_idle();
             }
-            // What it has read ahead must not keep other topics from being read.
+            // The messages that it has read ahead must not keep other topics from being read.
             if search.is_over() {
                 self.rewind();
             }
