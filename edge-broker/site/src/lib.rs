@@ -21,6 +21,8 @@ mod shell;
 
 // The public modules have their paths at the top, whichever layer they are in.
 pub use crate::core::{coordinator, retention, wear};
+#[doc(hidden)]
+pub use model::resend;
 pub use model::{control, heap, proposal as parcel, referee, state};
 pub use shell::{copy, spool};
 

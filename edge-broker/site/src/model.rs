@@ -31,6 +31,8 @@ pub mod omission;
 pub mod proposal;
 pub mod read_committed;
 pub mod referee;
+#[doc(hidden)]
+pub mod resend;
 pub mod sessions;
 pub(crate) mod set_back;
 pub mod state;

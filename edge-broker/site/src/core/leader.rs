@@ -54,6 +54,8 @@ pub struct Leader<T> {
     plans: PendingPlans<T>,
     /// The uplinks of this gateway's configuration are on their way to the log.
     is_declaring: bool,
+    /// The selections of the uplinks are on their way into the log.
+    is_selecting: bool,
     /// Retention has moved starts, and the log does not show that yet.
     moves_proposed: bool,
     /// The next offset of each partition, behind the frames in flight.
@@ -83,6 +85,7 @@ impl<T> Leader<T> {
             topics: PendingTopics::default(),
             plans: PendingPlans::new(),
             is_declaring: false,
+            is_selecting: false,
             moves_proposed: false,
             ends: HashMap::new(),
             proposed: BTreeMap::new(),
@@ -166,6 +169,7 @@ impl<T> Leader<T> {
         }
         self.plans.complete(applied, replica, out);
         self.is_declaring &= !applied.cursors_changed;
+        self.is_selecting &= !applied.selections_changed;
         self.moves_proposed &= !applied.starts_changed;
         self.proposed.retain(|_, (last, _)| *last > index);
         self.fences.forget_up_to(index);

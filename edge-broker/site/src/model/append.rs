@@ -10,6 +10,7 @@ use crate::model::control::Control;
 use crate::model::cursor::CursorMove;
 use crate::model::error::Refused;
 use crate::model::items::Items;
+use crate::model::resend::ResendChange;
 use crate::model::sessions::Session;
 
 /// The two clocks, read by the shell and handed to the core.
@@ -168,6 +169,13 @@ impl Change {
     /// the step begins where the cursor stands.
     pub fn moved(step: CursorMove) -> Change {
         let entry = Control::Moved(step);
+        Change { item: None, entry }
+    }
+
+    /// The records that are to be sent again change. The site must be at `Level::RESEND`.
+    #[doc(hidden)]
+    pub fn resend(change: ResendChange) -> Change {
+        let entry = Control::Resend(change);
         Change { item: None, entry }
     }
 

@@ -13,6 +13,7 @@ use crate::model::clock::ClockTrust;
 use crate::model::cursor::{CursorConfig, CursorKind, CursorStart};
 use crate::model::level::Level;
 use crate::model::memory::{MemoryShares, MemoryShortage};
+use crate::model::resend::Selections;
 use crate::model::topics::{CleanupPolicy, MESSAGE_BYTES, PARTITIONS_MAX, TopicConfig, WhenFull};
 
 const KIB: i64 = 1 << 10;
@@ -205,6 +206,9 @@ pub struct SiteConfig {
     pub uplinks: Vec<CursorConfig>,
     /// The cursors of this gateway's rules and commands.
     pub local_cursors: Vec<CursorConfig>,
+    /// The records that the uplinks send. Without them, the log keeps those that it has.
+    #[doc(hidden)]
+    pub selections: Option<Selections>,
     /// How far the wall clock can be believed when it shows so many milliseconds since 1970;
     /// asked about once a second.
     pub clock_trust: fn(i64) -> ClockTrust,
@@ -277,6 +281,7 @@ impl SiteConfig {
             forwarding: true,
             uplinks: Vec::new(),
             local_cursors: Vec::new(),
+            selections: None,
             clock_trust: |_| ClockTrust::Right,
         }
     }
@@ -298,6 +303,7 @@ impl SiteConfig {
             forwarding: new.forwarding,
             uplinks: new.uplinks.clone(),
             local_cursors: new.local_cursors.clone(),
+            selections: new.selections.clone(),
             ..self.clone()
         }
     }

@@ -31,6 +31,7 @@ use crate::model::link_usage::LinkUse;
 use crate::model::members::{Member, Reached, Role};
 use crate::model::omission::LeftOut;
 use crate::model::referee::Line;
+use crate::model::resend::ResendChange;
 use crate::model::sessions::Session;
 use crate::model::topics::TopicConfig;
 
@@ -264,6 +265,9 @@ pub enum Control {
         /// How far.
         by_ms: i64,
     },
+    /// The selections of the uplinks have changed, or the records that are to be sent again.
+    #[doc(hidden)]
+    Resend(ResendChange),
 }
 
 impl Control {
@@ -298,6 +302,7 @@ impl Control {
             Control::Cursor { .. } | Control::Planned { .. } => Level::EIGHTH,
             Control::Moved(_) => Level::NINTH,
             Control::SetBack { .. } => Level::AGES,
+            Control::Resend(_) => Level::RESEND,
         }
     }
 

@@ -28,6 +28,9 @@ impl Level {
     /// Ages that hold for years: repeated commits are logged, late deliveries are remembered, and
     /// site time can be set back.
     pub(crate) const AGES: Level = Level(10);
+    /// Abandoned records, and jobs that send records again.
+    #[doc(hidden)]
+    pub const RESEND: Level = Level(10);
     /// The level of this program.
     pub const NEWEST: Level = Level::AGES;
 }

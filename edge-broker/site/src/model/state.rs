@@ -24,6 +24,7 @@ mod late;
 mod losses;
 mod membership;
 mod partition;
+mod resend;
 mod restore;
 mod site_time;
 mod stored;
@@ -157,6 +158,8 @@ pub struct Applied {
     pub(crate) moves: Vec<News>,
     /// A cursor came, went, or got other settings.
     pub(crate) cursors_changed: bool,
+    /// A leader has written the selections of its uplinks.
+    pub(crate) selections_changed: bool,
 }
 
 impl State {
@@ -335,6 +338,7 @@ impl State {
             Control::CursorsDeclared { .. } | Control::Cursor { .. } | Control::Planned { .. } => {
                 self.apply_to_cursors(control, applied);
             }
+            Control::Resend(change) => self.apply_to_resend(change, applied),
             Control::Moved(step) => self.move_cursor(step, applied),
             Control::Shed { .. } | Control::Dropped { .. } => self.apply_to_ledger(&control),
             Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),

@@ -13,6 +13,7 @@ use crate::model::cursor::{
     CURSOR_PLAN_BYTES_MAX, CursorChange, CursorMove, PLAN_BYTES_MAX, PartitionPlan, PlanError,
     PlanRequest,
 };
+use crate::model::resend::ResendChange;
 use crate::model::{AppendRequest, Applied, Control, Level, Now, Refused, TopicError};
 
 /// A plan that is not urgent waits so long for a frame that is written anyway.
@@ -189,7 +190,10 @@ impl<T> Leader<T> {
 
     /// Whether the state has all that this leader has to say about a cursor.
     pub fn is_settled(&self, cursor: &str) -> bool {
-        self.is_ready && !self.is_declaring && self.plans.bytes_of(cursor) == 0
+        self.is_ready
+            && !self.is_declaring
+            && !self.is_selecting
+            && self.plans.bytes_of(cursor) == 0
     }
 
     /// Writes the uplinks of this gateway's configuration, if the state has others. The entry comes
@@ -201,6 +205,16 @@ impl<T> Leader<T> {
             self.is_declaring = true;
             let cursors = configs.to_vec();
             self.push_control(Control::CursorsDeclared { cursors });
+        }
+        // They follow the cursors, so the state knows where a new uplink begins.
+        if may
+            && !self.is_selecting
+            && state.level >= Level::RESEND
+            && let Some(own) = &replica.config.site.selections
+            && *own != state.resend().selections
+        {
+            self.is_selecting = true;
+            self.push_control(Control::Resend(ResendChange::Selected(own.clone())));
         }
     }
 }

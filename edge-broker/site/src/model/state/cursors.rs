@@ -25,6 +25,7 @@ use crate::model::cursor::{
 };
 use crate::model::ledger::{Ledger, LossCause};
 use crate::model::link_usage::LinkMonth;
+use crate::model::resend::ResendState;
 
 /// Part of the state; kept from level 8 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub(crate) struct Cursors {
     /// Kept from level 10 on.
     #[serde(skip)]
     pub(super) late: LateDeliveries,
+    /// Kept from level 10 on.
+    #[serde(skip)]
+    pub(super) resend: ResendState,
 }
 
 /// One cursor.
@@ -209,6 +213,7 @@ impl Cursors {
 
     pub(super) fn forget_topic(&mut self, id: TopicId, partitions: usize) {
         self.late.forget_topic(id);
+        self.resend.abandoned.retain(|it| it.topic != id);
         for cursor in self.by_name.values_mut() {
             for tp in partitions_of(id, partitions) {
                 cursor.positions.remove(&tp);
@@ -471,6 +476,7 @@ impl State {
         let Some(cursor) = self.ledger.cursors.by_name.remove(name) else {
             return;
         };
+        self.ledger.cursors.resend.forget_uplink(name);
         self.ledger.absorb(&cursor.ledger);
         let (cause, now_ms) = (LossCause::Unsubscribed, self.site_time_ms);
         for (&id, topic) in self.topics.iter().filter(|(_, topic)| cursor.takes(topic)) {

@@ -75,6 +75,7 @@ impl Serialize for Parts<'_> {
         }
         if state.level >= Level::AGES {
             out.serialize_element(&(&state.cursors().late, ages.set_back))?;
+            out.serialize_element(state.resend())?;
         }
         out.end()
     }
@@ -124,6 +125,7 @@ impl State {
         state.ledger.cursors = take_later(&mut rest)?;
         state.sessions.jumps = take_later(&mut rest)?;
         (state.ledger.cursors.late, state.ages.set_back) = take_later(&mut rest)?;
+        state.ledger.cursors.resend = take_later(&mut rest)?;
         for (topic, given) in state.topics.values_mut().zip(given) {
             topic.config.given = given;
         }

@@ -1,6 +1,7 @@
 //! Frames in, marks and topics out.
 
 mod cursors;
+mod resend;
 mod restore;
 
 use edge_log::{FRAME_LEVEL, FrameBuilder, FrameHeader};

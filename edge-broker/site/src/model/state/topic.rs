@@ -49,6 +49,9 @@ impl State {
         config: TopicConfig,
         applied: &mut Applied,
     ) {
+        if !config.forward {
+            self.abandon_topic(id);
+        }
         let Some(topic) = self.topics.get_mut(&id) else {
             return;
         };
@@ -60,6 +63,7 @@ impl State {
         topic
             .partitions
             .resize(partitions, PartitionState::default());
+        self.tidy_abandoned();
         applied.topics_changed = true;
         applied.starts_changed = true;
     }
