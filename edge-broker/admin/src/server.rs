@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use door::{Stream, Tls, background, lock, within};
-use host::bind_failure::cannot_listen;
+use host::bind_failure::{cannot_listen, cannot_listen_by_key};
 use host::failure::{Exit, Failure};
 use smol::future::Boxed;
 use smol::{Async, Task};
@@ -149,7 +149,7 @@ impl Admin {
             {
                 Ok(None)
             }
-            Err(error) => Err(cannot_listen(&error, "--admin", 9883)),
+            Err(error) => Err(cannot_listen_by_key(&error, "admin.http")),
         }
     }
 

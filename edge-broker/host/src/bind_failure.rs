@@ -9,12 +9,40 @@ use door::BindError;
 use crate::failure::{Exit, Failure};
 use crate::machine;
 
+/// The way in which the operator gives a door another address.
+#[derive(Clone, Copy)]
+enum Setting<'a> {
+    /// A flag, and the usual port of its door.
+    Flag(&'a str, u16),
+    /// A key of the file.
+    Key(&'a str),
+}
+
+impl Setting<'_> {
+    /// The remedy of another address, which the caller words for a flag.
+    fn remedy(self, for_flag: &dyn Fn(&str, u16) -> String) -> String {
+        match self {
+            Setting::Flag(flag, port) => for_flag(flag, port),
+            Setting::Key(key) => format!("give {key} a free address of this machine"),
+        }
+    }
+}
+
 /// The failure for a door whose address `flag` sets, and whose port usually is `port`.
 pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
+    explain(error, Setting::Flag(flag, port))
+}
+
+/// The same with a key of the file in its remedies, since a running gateway takes no flags.
+pub fn cannot_listen_by_key(error: &BindError, key: &str) -> Failure {
+    explain(error, Setting::Key(key))
+}
+
+fn explain(error: &BindError, setting: Setting<'_>) -> Failure {
     let failure = Failure::new(Exit::UNAVAILABLE, error.to_string());
     match (error.resolved, error.error.kind()) {
         (Some(address), ErrorKind::AddrInUse) => {
-            in_use(address, machine::port_owner(address), flag)
+            in_use(address, machine::port_owner(address), setting)
         }
         (Some(_), ErrorKind::PermissionDenied) => failure
             .fix("ports below 1024 need root or CAP_NET_BIND_SERVICE")
@@ -22,30 +50,41 @@ pub fn cannot_listen(error: &BindError, flag: &str, port: u16) -> Failure {
             .fix("  [Service]")
             .fix("  CapabilityBoundingSet=CAP_NET_BIND_SERVICE")
             .fix("  AmbientCapabilities=CAP_NET_BIND_SERVICE")
-            .fix(format!("or use another port: {flag} localhost:{port}")),
-        _ => failure.fix(format!(
-            "use an address of this machine: {flag} localhost:{port}, or {flag} :{port} for all"
-        )),
+            .fix(setting.remedy(&another_port)),
+        _ => failure.fix(setting.remedy(&|flag, port| {
+            format!(
+                "use an address of this machine: {flag} localhost:{port}, or {flag} :{port} for all"
+            )
+        })),
     }
+}
+
+fn another_port(flag: &str, port: u16) -> String {
+    format!("or use another port: {flag} localhost:{port}")
 }
 
 /// The failure of a door that would listen on a port that is in use, with the way to free the
 /// port. It reads the kernel's tables and binds nothing.
 pub fn taken(address: SocketAddr, key: &str) -> Option<Failure> {
     machine::listener_at(address)?;
-    let setting = format!("set {key} to");
-    let mut failure = in_use(address, machine::port_owner(address), &setting);
+    let mut failure = in_use(address, machine::port_owner(address), Setting::Key(key));
     failure.fixes.truncate(1);
     Some(failure)
 }
 
 /// `127.0.0.1:1883 is in use by mosquitto (pid 712)`.
-fn in_use(address: SocketAddr, owner: Option<machine::Owner>, flag: &str) -> Failure {
+fn in_use(address: SocketAddr, owner: Option<machine::Owner>, setting: Setting<'_>) -> Failure {
     let other = address.port().saturating_add(1);
     if owner.as_ref().is_some_and(|it| it.pid == process::id()) {
         let text = format!("{address} is in use by another door of this gateway");
-        let fix = format!("give each door its own port: {flag} localhost:{other}");
-        return Failure::new(Exit::UNAVAILABLE, text).fix(fix);
+        let fix = |flag: &str, _| format!("give each door its own port: {flag} localhost:{other}");
+        let failure = Failure::new(Exit::UNAVAILABLE, text).fix(setting.remedy(&fix));
+        return match setting {
+            Setting::Flag(..) => failure,
+            Setting::Key(_) => {
+                failure.fix("to hand a port from one door to another, free it by a reload first")
+            }
+        };
     }
     let by = owner
         .as_ref()
@@ -63,7 +102,7 @@ fn in_use(address: SocketAddr, owner: Option<machine::Owner>, flag: &str) -> Fai
             format!("find the program, and stop it: sudo ss -ltnp 'sport = {port}'")
         }
     };
-    let second = format!("or use another port: {flag} localhost:{other}");
+    let second = setting.remedy(&|flag, _| another_port(flag, other));
     failure.fix(first).fix(second)
 }
 
@@ -73,7 +112,11 @@ mod tests {
 
     #[test]
     fn a_port_of_another_user_has_a_first_remedy_before_the_other() {
-        let failure = in_use("127.0.0.1:1883".parse().unwrap(), None, "--mqtt");
+        let failure = in_use(
+            "127.0.0.1:1883".parse().unwrap(),
+            None,
+            Setting::Flag("--mqtt", 1883),
+        );
         let fixes = [
             "find the program, and stop it: sudo ss -ltnp 'sport = 1883'",
             "or use another port: --mqtt localhost:1884",
@@ -87,6 +130,9 @@ mod tests {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
         let error = door::bind("admin.http", &address.to_string()).unwrap_err();
+        let fixes = cannot_listen_by_key(&error, "admin.http").fixes;
+        assert_eq!(fixes[0], "give admin.http a free address of this machine");
+        assert!(fixes[1].ends_with("free it by a reload first"));
         let failure = cannot_listen(&error, "--admin", 9883);
         assert_eq!(failure.code, Exit::UNAVAILABLE);
         assert!(failure.message.contains("another door"), "{failure}");

@@ -15,7 +15,7 @@ use bridge::PreparedBridge;
 use device_door::PreparedDevices;
 use door::{BindError, Endpoint, background, within};
 use edge_site::{AckLevel, SiteConfig};
-use host::bind_failure::cannot_listen;
+use host::bind_failure::cannot_listen_by_key;
 use host::failure::{Exit, Failure};
 use host::machine;
 use kafka_door::PreparedKafka;
@@ -79,7 +79,7 @@ impl Gateway {
         let unbound = unbound.chain(devices.failures());
         let mut failures: Vec<_> = unbound.map(|it| cannot_open(new, it.0, it.1)).collect();
         let admin = self.admin.prepare(&new.admin);
-        let admin = admin.map_err(|it| failures.push(for_file(it, "--admin", "admin.http")));
+        let admin = admin.map_err(|it| failures.push(it));
         let (bytes, _) = machine::filesystem(&new.storage.dir).unwrap_or_default();
         let medium = machine::medium(&new.storage.dir);
         let wear_budget = wear_budget(&new.storage, &medium).words;
@@ -171,7 +171,7 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> F
     let setting = settings.iter().rfind(names_it);
     let key = setting.map_or(error.key, |it| &it.key);
     let mut failure = match endpoint {
-        Endpoint::Tcp(_) => for_file(cannot_listen(error, "--flag", 0), "--flag", key),
+        Endpoint::Tcp(_) => cannot_listen_by_key(error, key),
         _ => {
             let text = format!("cannot listen at {}: {}", error.address, error.error);
             let fix = format!("set {key} to a free name in a folder that the gateway may write to");
@@ -183,16 +183,4 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> F
         failure.message = format!("{}: {}", door::escape(&place), failure.message);
     }
     failure
-}
-
-/// Puts the key in the place of the flag in the remedies, since a running gateway takes no flags.
-fn for_file(mut failure: Failure, flag: &str, key: &str) -> Failure {
-    if failure.fixes.pop_if(|fix| fix.contains(flag)).is_none() {
-        return failure;
-    }
-    let failure = failure.fix(format!("give {key} a free address of this machine"));
-    match failure.message.contains("another door") {
-        true => failure.fix("to hand a port from one door to another, free it by a reload first"),
-        false => failure,
-    }
 }

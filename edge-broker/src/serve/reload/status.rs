@@ -15,7 +15,7 @@ use smol::future::Boxed;
 use crate::cli::ServeArgs;
 use crate::config::{Config, Source};
 use crate::serve::last_good::{Choice, is_empty};
-use crate::serve::trial::Trial;
+use crate::serve::trial::{Trial, not_kept};
 
 /// The state of the configuration after the start or a reload.
 #[derive(Clone)]
@@ -91,7 +91,7 @@ impl State {
         let first = first.unwrap_or_default();
         let message = format!("the configuration was not taken, and {runs}: {first}{more}");
         let fix = match failure.fixes.as_slice() {
-            [fix] if fix.contains("reload") => fix.clone(),
+            [fix] if *failure == not_kept(&self.source) => fix.clone(),
             _ => "see edge-broker reload --dry-run, fix that, and run edge-broker reload".into(),
         };
         self.rejected = Some(Alarm::new(
