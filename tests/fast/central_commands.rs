@@ -170,6 +170,24 @@ fn commands_wait_for_the_clock_and_a_new_topic_is_read_from_its_start() {
     });
 }
 
+#[test]
+fn commands_and_status_records_go_on_at_a_new_cluster_with_the_same_address() {
+    let address = test_support::reserved_address().to_string();
+    let cluster = || Setup::fresh().args(&["--kafka", &address]).start();
+    let old = cluster();
+    let setup = site(&old, "").env("EDGE_BROKER_CENTRAL__STATUS_INTERVAL_S", "1");
+    let gateway = setup.start();
+    send(&old, SET, "first", 0, &[]);
+    receipts(&old, 1);
+    old.kill9();
+    let new = cluster();
+    send(&new, SET, "second", 0, &[]);
+    wait_until("the command and a status record", TIME, || {
+        let has_status = new.log_now("edge-status").is_some_and(|it| !it.is_empty());
+        has_status && gateway.log("replies").len() == 2
+    });
+}
+
 /// A spare gateway runs alone with the site's file before it joins.
 #[test]
 fn a_gateway_that_joins_brings_no_command_and_no_output_a_second_time() {

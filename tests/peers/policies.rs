@@ -1,6 +1,8 @@
 //! A real Kafka with rules of its own: strict defaults for new topics, retention, and a quota.
 
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, time::Duration};
 
 use kafka_wire::{Compression, Record};
 
@@ -9,14 +11,55 @@ use test_support::clock::wall_ms;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
 use test_support::mqtt::Hello;
-use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::topics::{batch_of, configs_of, record};
 use test_support::relay::Link;
-use test_support::{assert_contains, eventually, proved, scratch, wait_until};
+use test_support::{assert_contains, eventually, proved, scratch, tools, wait_until};
 
 const TIME: Duration = Duration::from_secs(120);
 /// Each of these defaults refuses one of the records below.
 const STRICT: &str = "message.max.bytes=100000\nlog.cleanup.policy=compact\n\
                       log.message.timestamp.before.max.ms=3600000\n";
+
+/// A policy like those of hosted clusters, which let nobody tune the segments of a topic.
+const POLICY: &str = r#"
+public class Hosted implements org.apache.kafka.server.policy.CreateTopicPolicy {
+  public void configure(java.util.Map<String, ?> settings) {}
+  public void close() {}
+  public void validate(RequestMetadata topic) {
+    if (topic.configs().containsKey("segment.bytes"))
+      throw new org.apache.kafka.common.errors.PolicyViolationException("not segment.bytes");
+  }
+}
+"#;
+
+/// A folder with the jars of Kafka and of the policy.
+fn jars_with_policy(dir: &Path) -> PathBuf {
+    let jars = dir.join("jars");
+    fs::create_dir(&jars).unwrap();
+    let installed = tools::installed(&format!("kafka-{}", versions()[0]));
+    for jar in fs::read_dir(installed.canonicalize().unwrap())
+        .unwrap()
+        .flatten()
+    {
+        std::os::unix::fs::symlink(jar.path(), jars.join(jar.file_name())).unwrap();
+    }
+    fs::write(jars.join("Hosted.java"), POLICY).unwrap();
+    let build = "javac -proc:none -cp './*' Hosted.java && jar cf hosted.jar Hosted.class";
+    tools::stdout_of(Command::new("sh").args(["-c", build]).current_dir(&jars));
+    jars
+}
+
+fn setting_of(kafka: &Kafka, topic: &str, key: &str) -> String {
+    eventually("central has the topic", TIME, || {
+        let told = Client::connect(kafka.door).ask(4, &configs_of(topic));
+        let setting = told.results[0]
+            .configs
+            .iter()
+            .find(|it| it.name.as_str() == key);
+        Some(setting?.value.as_ref()?.to_string())
+    })
+}
 
 /// Text that hardly compresses.
 fn noise(bytes: usize) -> String {
@@ -31,10 +74,16 @@ fn alarm_text(gateway: &Gateway, code: &str) -> String {
 #[test]
 fn a_strict_cluster_gets_every_record_in_the_codec_that_is_set() {
     let scratch = scratch();
-    let kafka = Kafka::start_with(&scratch.path().join("kafka"), &versions()[0], STRICT);
+    let jars = jars_with_policy(scratch.path());
+    let strict = format!("{STRICT}create.topic.policy.class.name=Hosted\n");
+    let mut kafka = Kafka::new(&scratch.path().join("kafka"), &jars, "", &strict, &[]);
+    kafka.resume();
     let setup = Setup::on(&scratch.path().join("data")).central(&kafka.address());
     let setup = setup.config("[central]\ndrain_jitter_s = 0\ncompression = \"gzip\"\n");
     let gateway = setup.start();
+    let of_status = |key| setting_of(&kafka, "edge-status", key);
+    assert_eq!(of_status("message.timestamp.type"), "LogAppendTime");
+    assert_eq!(of_status("min.cleanable.dirty.ratio"), "0.1");
     gateway.command("topic create large max.message.bytes=2000000");
     gateway.command("topic create old");
     gateway.ask(&["publish", "plant/press1", &"71.3 ".repeat(100)]);

@@ -14,6 +14,7 @@ use smol::block_on;
 use crate::forwarding::versions;
 use crate::shared_kafka::shared_kafka;
 use test_support::kafka::{Kafka, PASSWORD, USER};
+use test_support::raw_kafka::{Client, topics::deleting};
 use test_support::relay::Link;
 use test_support::{eventually, proved, scratch, setting};
 
@@ -158,6 +159,30 @@ fn central_names_one_of_two_gateways_at_a_time() {
         median_ms(&mut took),
         undisturbed_ms(&direct)
     );
+}
+
+/// The new topic is as long as the old one, so only its identity tells that it has to be read.
+#[test]
+fn a_line_that_central_no_longer_has_is_not_believed() {
+    let kafka = shared_kafka();
+    let [first, second] = [(); 2].map(|()| Seat::new(&central(&kafka.address()), SITE));
+    let alone = |seat: &Seat, who| {
+        let question = Question {
+            generation: 0,
+            who,
+            wish: Wish::Alone,
+        };
+        eventually("an answer", Duration::from_secs(120), || {
+            block_on(seat.ask(question)).ok()
+        })
+        .alone
+    };
+    assert_eq!([alone(&first, 1), alone(&first, 1)], [Some(1); 2]);
+    Client::connect(kafka.door).ask(5, &deleting("edge-site"));
+    eventually("the topic is gone", Duration::from_secs(120), || {
+        (!kafka.topics().contains(&"edge-site".into())).then_some(())
+    });
+    assert_eq!([alone(&second, 2), alone(&first, 1)], [Some(2); 2]);
 }
 
 /// `site join` shows the error and its remedy; whoever follows them gets there.
