@@ -36,6 +36,7 @@ fn of_uplink(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
         ));
     }
     lines.extend(partitions.iter().find_map(tail_command));
+    lines.extend(resend_command(uplink, since_ms));
     lines.extend(notes(partitions));
     let left_out = partitions.iter().filter(|it| it.problem.is_some()).count();
     lines.push(match left_out {
@@ -115,6 +116,23 @@ fn tail_command(report: &PartitionReport) -> Option<String> {
     let (offset, _) = missing.chain(findings.twice_offsets.ranges()).next()?;
     Some(format!(
         "to see the first: edge-broker tail {topic} -p {partition} -o {offset} -n 1"
+    ))
+}
+
+/// The command that sends the missing messages again. It names the period by its first moment,
+/// because an age would mean a later one by the time it is run.
+fn resend_command(uplink: &VerifiedUplink, since_ms: i64) -> Option<String> {
+    let partitions = uplink.verified.partitions.iter();
+    let mut lacking = partitions.filter(|it| it.findings.counts.missing > 0);
+    let topic = &lacking.next()?.topic;
+    let only = match lacking.all(|it| it.topic == *topic) {
+        true => format!(" --topic={topic}"),
+        false => String::new(),
+    };
+    Some(format!(
+        "to send the missing again: edge-broker uplink resend {} --missing --since {}{only}",
+        uplink.name,
+        show_time(since_ms.max(0))
     ))
 }
 
