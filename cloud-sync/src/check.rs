@@ -1,7 +1,8 @@
-//! Tries every step on the way to a Kafka cluster, and writes nothing there.
+//! Tries every step on the way to a Kafka cluster, and writes no record there.
 //!
 //! It needs no site. This part connects and asks; [`topic`] judges what central says of a topic.
 
+mod own;
 mod topic;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use uplink::{
     check::{Check, Outcome, Step},
 };
 
-use self::topic::TopicCheck;
+use self::topic::{Role, TopicCheck};
 use crate::{
     call::CallError,
     config::{CentralConfig, Delivery, split_host_port},
@@ -68,12 +69,26 @@ pub async fn check(
     site_name: &str,
     topics: &[CheckedTopic],
 ) -> Check {
+    check_with_referee(config, name, site_name, topics, None).await
+}
+
+/// The same as [`check`]. If the site has `central` as its referee, that is tried too, and
+/// `referee` is the outcome of a step that stands in its way.
+#[doc(hidden)]
+pub async fn check_with_referee(
+    config: &CentralConfig,
+    name: &str,
+    site_name: &str,
+    topics: &[CheckedTopic],
+    referee: Option<Outcome>,
+) -> Check {
     let label = Label::kafka(name);
     let dialer = Dialer::new(label.clone(), config, Arc::<Meter>::default());
     let mut checker = Checker {
         config,
         label,
         dialer: Arc::new(dialer),
+        referee: referee.filter(|_| name == edge_site::CENTRAL),
         check: Check::default(),
     };
     if let Some(mut any) = checker.bootstrap().await
@@ -88,7 +103,16 @@ struct Checker<'a> {
     config: &'a CentralConfig,
     label: Label,
     dialer: Arc<Dialer>,
+    referee: Option<Outcome>,
     check: Check,
+}
+
+/// A topic that the gateway needs at central.
+struct Wanted {
+    /// Its name there.
+    name: String,
+    local: CheckedTopic,
+    role: Role,
 }
 
 impl Checker<'_> {
@@ -143,8 +167,9 @@ impl Checker<'_> {
         site_name: &str,
         topics: &[CheckedTopic],
     ) -> Result<(), ConnectError> {
-        let topics = self.central_names(site_name, topics);
-        let names: Vec<_> = topics.iter().map(|(name, _)| name.clone()).collect();
+        let mut topics = self.central_names(site_name, topics);
+        topics.append(&mut self.own_topics(site_name));
+        let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
         let cluster = describe(any, &names).await?;
         let grants = Grants::learn(any, self.config).await?;
         let mut brokers = self.brokers(&cluster).await;
@@ -154,31 +179,38 @@ impl Checker<'_> {
         let controller = controller.map_or(&mut *any, |it| &mut it.1);
         let creations = self.creations(controller, &cluster, &topics).await?;
         let mut checks = Vec::new();
-        for (name, local) in &topics {
+        for Wanted { name, local, role } in &topics {
             let central = cluster.topics.get(name).cloned().unwrap_or_default();
             let mut check = TopicCheck::new(self.config, &self.label, &grants, local, name);
+            check.role = *role;
             check.judge(&central, creations.iter().find(|it| it.name == *name));
-            checks.push((check.is_blocked(), check.lacks_read));
+            if *role == Role::Forwarded {
+                checks.push((check.is_blocked, check.lacks_read));
+            }
             self.check.steps.extend(check.steps);
         }
         let is_blocked = !checks.is_empty() && checks.iter().all(|(is_blocked, _)| *is_blocked);
         let lacks_read = checks.iter().any(|(_, lacks_read)| *lacks_read);
         let guarantee = self.guarantee(producer == Outcome::Ok, lacks_read);
         self.check.guarantee = (can_send && !is_blocked).then_some(guarantee);
+        if let Some(worst) = self.referee.filter(|_| can_send) {
+            let step = self.transactions(any, &grants, worst).await;
+            self.check.push(step);
+        }
         Ok(())
     }
 
     /// The topics with their names at central. One that can have none fails its step.
-    fn central_names<'t>(
-        &mut self,
-        site_name: &str,
-        topics: &'t [CheckedTopic],
-    ) -> Vec<(String, &'t CheckedTopic)> {
+    fn central_names(&mut self, site_name: &str, topics: &[CheckedTopic]) -> Vec<Wanted> {
         let template = TopicTemplate::parse(&self.config.topic).map_err(|error| error.reason);
         let mut named = Vec::new();
         for topic in topics {
             match (template.clone()).and_then(|it| it.fill(&topic.name, site_name)) {
-                Ok(name) => named.push((name, topic)),
+                Ok(name) => named.push(Wanted {
+                    name,
+                    local: topic.clone(),
+                    role: Role::Forwarded,
+                }),
                 Err(why) => {
                     let step = Step::failed(format!("topic {}", topic.name), why);
                     let fix = format!("change {} or site.name", self.label.key("topic"));
@@ -241,10 +273,10 @@ impl Checker<'_> {
         &self,
         controller: &mut Connection,
         cluster: &Cluster,
-        topics: &[(String, &CheckedTopic)],
+        topics: &[Wanted],
     ) -> Result<Vec<CreateAnswer>, ConnectError> {
         let mut absent = Vec::new();
-        for (name, local) in topics.iter().filter(|_| self.config.create_topics) {
+        for Wanted { name, local, .. } in topics.iter().filter(|_| self.config.create_topics) {
             let error = cluster.topics.get(name).map(|topic| topic.error());
             if error == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
                 absent.push(NewTopic {

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use kafka_wire::protocol::{DescribeAclsRequest, ErrorCode, KafkaUuid, MetadataResponseTopic};
+use kafka_wire::protocol::{
+    DescribeAclsRequest, ErrorCode, FetchRequest, KafkaUuid, MetadataResponseTopic,
+};
 
 use crate::{
     config::CentralConfig,
@@ -15,10 +17,19 @@ use crate::{
 
 /// Topics in one request, so that its answer stays small.
 const TOPICS_MAX: usize = 100;
+/// The settings by which a topic refuses old timestamps. Kafka 4 has only the first.
+pub(crate) const AGE_LIMITS: [&str; 2] = [
+    "message.timestamp.before.max.ms",
+    "message.timestamp.difference.max.ms",
+];
+/// This version of Fetch came with Kafka 3.7.
+const FETCH_OF_3_7: i16 = 16;
 /// The settings that are asked for.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 8] = [
     "cleanup.policy",
     "max.message.bytes",
+    AGE_LIMITS[0],
+    AGE_LIMITS[1],
     "message.timestamp.type",
     "min.insync.replicas",
     "retention.bytes",
@@ -51,6 +62,8 @@ pub(crate) struct CentralTopic {
     pub error_code: i16,
     /// The leader (-1 = none) and the number of in-sync replicas, by partition.
     pub partitions: BTreeMap<i32, (i32, usize)>,
+    /// The replication factor.
+    pub replicas: usize,
     /// A bit for each operation that is allowed (KIP-430); none if central does not tell.
     pub operations: Option<i32>,
     /// Empty if central does not tell them.
@@ -65,6 +78,10 @@ impl CentralTopic {
             id: topic.topic_id,
             error_code: topic.error_code,
             partitions: partitions.collect(),
+            replicas: topic
+                .partitions
+                .first()
+                .map_or(0, |it| it.replica_nodes.len()),
             // A topic that is described allows Describe, so 0 is no answer either.
             operations: Some(topic.topic_authorized_operations).filter(|bits| *bits > 0),
             settings: BTreeMap::new(),
@@ -140,6 +157,8 @@ pub(crate) struct Grants {
     pub user: Option<String>,
     pub has_certificate: bool,
     pub is_edge_broker: bool,
+    /// It insists on `min.insync.replicas` even if a topic has fewer replicas.
+    pub is_before_3_7: bool,
 }
 
 impl Grants {
@@ -157,11 +176,13 @@ impl Grants {
             let message = any.call(version, &request).await?.error_message;
             is_edge_broker = message.is_some_and(|text| text.as_str().contains("edge-broker"));
         }
+        let fetch = any.versions.pick::<FetchRequest>(FETCH_OF_3_7);
         Ok(Self {
             address: any.address.clone(),
             user: Some(config.sasl.user.clone()).filter(|user| !user.is_empty()),
             has_certificate: !config.tls.cert_file.is_empty(),
             is_edge_broker,
+            is_before_3_7: !is_edge_broker && fetch != Some(FETCH_OF_3_7),
         })
     }
 
@@ -181,6 +202,12 @@ impl Grants {
         let lacks_right = refusal == ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         (lacks_right && !self.is_edge_broker)
             .then(|| format!("grant Write on a topic, or before Kafka 2.8: {command}"))
+    }
+
+    /// The command that allows the referee's transactions, if Kafka's ACLs decide about them.
+    pub fn for_referee(&self) -> Option<String> {
+        let right = "--operation Write --transactional-id edge. --resource-pattern-type prefixed";
+        (!self.is_edge_broker).then(|| self.kafka_acls(right))
     }
 
     fn kafka_acls(&self, right: &str) -> String {

@@ -50,7 +50,7 @@ pub use uplink::{FileProblem, dead_letter::letter_at};
 use uplink::{Report, clock::ServerClock, resend::Resender};
 
 pub use crate::{
-    check::{CheckedTopic, check},
+    check::{CheckedTopic, check, check_with_referee},
     commands::{Command, CommandCounts, Commands, Encoder},
     config::{
         CentralConfig, CommandsConfig, Delivery, Mechanism, OnRejected, Profile, SaslConfig,

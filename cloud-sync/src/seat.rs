@@ -42,7 +42,7 @@ use crate::{
 
 /// The topic of all sites' lines. Only its first partition is used: one chosen by the key would be
 /// another one after partitions are added.
-const TOPIC: &str = "edge-site";
+pub(crate) const TOPIC: &str = "edge-site";
 const PARTITION: i32 = 0;
 /// Brokers that shall have the topic, whatever the cluster's default is: a line that is lost may
 /// name two.

@@ -21,6 +21,8 @@ pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
     Some(CheckedSite {
         name: Some(report.site),
         topics: topics.into_iter().map(topic).collect(),
+        gateways: report.members.len(),
+        has_central_referee: false,
     })
 }
 
@@ -36,7 +38,11 @@ pub fn of_routes(config: &Config) -> CheckedSite {
         }
     }
     let name = Some(config.site.name.clone()).filter(|name| !name.is_empty());
-    CheckedSite { name, topics }
+    CheckedSite {
+        name,
+        topics,
+        ..CheckedSite::default()
+    }
 }
 
 /// Applies settings. One that only a newer gateway knows is left out.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kafka_wire::{Compression, Record};
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup, command_on};
+use test_support::gateways::{Network, found};
 use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
 use test_support::{assert_contains_all, reserved_address, scratch, wait_until};
 
@@ -85,6 +86,7 @@ fn verify_finds_a_missing_and_a_doubled_record() {
         "t/0: missing 1, at offset 6\n",
         "t/0: twice 1, at offset 20; central has the copies at offset 20\n",
         "edge-broker tail t -p 0 -o 6 -n 1\n",
+        "edge-broker uplink resend central --missing --since 20",
     ];
     assert_contains_all(&text, &lines);
     assert_last_line(&text, "once 28, missing 1, twice 1, dead letters 0");
@@ -110,14 +112,18 @@ fn verify_finds_a_missing_and_a_doubled_record() {
     let text = ended(&gateway.run(&["verify"]), 1);
     assert_contains_all(&text, &["twice 1, at offset 28", "has another timestamp"]);
 
-    // They are too young for central's retention, until that is shortened.
+    // They are too young for central's retention, and too few, until its limit is lowered.
     replace(&central, "t", &records);
     central.kafka().ask(2, &deleting_records("t", 4));
-    assert_last_line(
-        &ended(&gateway.run(&["verify"]), 1),
-        "once 26, missing 4, twice 0, dead letters 0",
-    );
-    central.command("topic set t retention.bytes=1000000000");
+    for bytes in [-1, 1_000_000_000] {
+        central.command(&format!("topic set t retention.bytes={bytes}"));
+        assert_last_line(
+            &ended(&gateway.run(&["verify"]), 1),
+            "once 26, missing 4, twice 0, dead letters 0",
+        );
+    }
+    let bytes = batch_of(Compression::None, &records).bytes().len() * 3 / 2;
+    central.command(&format!("topic set t retention.bytes={bytes}"));
     let text = ended(&gateway.run(&["verify"]), 0);
     assert_last_line(
         &text,
@@ -201,6 +207,39 @@ fn verify_leaves_out_what_a_new_uplink_skipped_and_says_that_mqtt_cannot_be_read
     let checked = gateway.json("central check");
     let kinds = [0, 1].map(|at| checked["uplinks"][at]["kind"].clone());
     assert_eq!(kinds, ["kafka", "mqtt"]);
+}
+
+#[test]
+fn records_of_an_earlier_card_are_neither_copies_nor_adopted() {
+    let central = Gateway::fresh();
+    let more = "source_headers = true\n[site]\nname = 'north'\n";
+    let records = readings(6);
+    let card = |setup: Setup, to| {
+        let gateway = forwarding_to(setup, to, more).start();
+        gateway.command("topic create t --partitions 1");
+        write(&gateway, "t", &records);
+        gateway
+    };
+    for _ in 0..2 {
+        let gateway = card(Setup::fresh(), central.kafka_address());
+        wait_for_mark(&gateway, "t", 6);
+        let text = ended(&gateway.run(&["verify"]), 0);
+        assert_last_line(&text, "once 6, missing 0, twice 0, dead letters 0");
+    }
+    let scratch = scratch();
+    let [data, file] = ["data", "edge.toml"].map(|name| scratch.path().join(name));
+    card(Setup::on(&data), reserved_address()).stop();
+    let config = format!(
+        "[central]\nbootstrap = ['{}']\n{more}",
+        central.kafka_address()
+    );
+    std::fs::write(&file, config).unwrap();
+    let adopt = ["verify", "--adopt", "--config", file.to_str().unwrap()];
+    let text = ended(&command_on(&data, &adopt), 0);
+    assert_last_line(
+        &text,
+        "once 0, missing 0, twice 0, dead letters 0, waiting 6",
+    );
 }
 
 /// Writes records in a transaction; `commits`: none = it stays open.
@@ -321,4 +360,20 @@ fn check_needs_no_gateway_writes_nothing_and_its_command_grants_the_right() {
         &["topic mqtt as s.mqtt", "will be created"],
     );
     assert!(!central.command("topic list").contains("s.mqtt"));
+}
+
+#[test]
+fn check_fails_for_a_pair_whose_referee_would_forget_and_only_warns_a_single_gateway() {
+    let (central, network) = (Gateway::fresh(), Network::new());
+    central.command("topic create edge-site --partitions 1 cleanup.policy=delete");
+    let address = central.kafka_address().to_string();
+    let pair = [1, 2].map(|number| network.setup(number, "").central(&address).start());
+    let check = |code| ended(&pair[0].run(&["central", "check"]), code);
+    assert_contains_all(&check(0), &["warning referee"]);
+    found(&pair);
+    let text = check(1);
+    let (_, failure) = text.split_once("FAILED  referee").unwrap();
+    let (_, fix) = failure.split_once("fix: edge-broker ").unwrap();
+    central.command(fix.lines().next().unwrap());
+    assert_contains_all(&check(0), &["allows the transactions of a pair"]);
 }

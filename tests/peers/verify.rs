@@ -1,5 +1,7 @@
 //! `central check` and `verify` against a real Kafka with ACLs and a listener that is set up wrong.
 
+mod settings;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -55,10 +57,11 @@ fn until(code: i32, words: &str, run: impl Fn() -> Output) -> String {
     })
 }
 
-/// Runs the last `kafka-acls.sh` of a text, as a user who may.
-fn grant(kafka: &Kafka, text: &str) {
-    let (_, command) = text
-        .rsplit_once("kafka-acls.sh --bootstrap-server ")
+/// Runs the first `kafka-acls.sh` after these words, as a user who may.
+fn grant(kafka: &Kafka, text: &str, words: &str) {
+    let (_, rest) = text.split_once(words).unwrap();
+    let (_, command) = rest
+        .split_once("kafka-acls.sh --bootstrap-server ")
         .unwrap();
     let (_, flags) = command.lines().next().unwrap().split_once(' ').unwrap();
     kafka.tool("org.apache.kafka.tools.AclCommand", flags);
@@ -113,6 +116,24 @@ fn verify_what_is_planted(kafka: &Kafka, gateway: &Gateway) {
     assert_contains_all(&text, &["missing 1, at offset 0\n", "copies at offset 5\n"]);
 }
 
+fn check_commands_and_referee(kafka: &Kafka, file: &Path, check: &dyn Fn() -> Output) {
+    let config = fs::read_to_string(file).unwrap();
+    let commands = "[central.commands]\ntopic = 'orders'\nallow = ['#']\n";
+    fs::write(file, config.clone() + commands).unwrap();
+    Client::connect(kafka.door).create("orders", 1, &[]);
+    let describe = "--add --allow-principal User:edge --operation Describe --topic orders";
+    kafka.tool("org.apache.kafka.tools.AclCommand", describe);
+    let text = until(1, "orders: the user lacks Read", check);
+    assert_contains_all(
+        &text,
+        &["warning status records", "edge-site: the user has no right"],
+    );
+    grant(kafka, &text, "orders: the user lacks Read");
+    grant(kafka, &text, "central refuses our user transactions");
+    until(0, "the cluster allows the transactions of a pair", check);
+    fs::write(file, config).unwrap();
+}
+
 #[test]
 fn check_names_what_kafka_refuses_and_verify_finds_what_is_planted() {
     let scratch = scratch();
@@ -140,7 +161,11 @@ fn check_names_what_kafka_refuses_and_verify_finds_what_is_planted() {
     until(1, "needs a login", || {
         check_by("--central", &login.to_string())
     });
-    grant(&kafka, &until(1, "the user has no right to it", check));
+    grant(
+        &kafka,
+        &until(1, "the user has no right to it", check),
+        "topic mqtt",
+    );
     until(0, "will be created", check);
     assert!(kafka.topics().is_empty(), "the check has created a topic");
 
@@ -148,6 +173,11 @@ fn check_names_what_kafka_refuses_and_verify_finds_what_is_planted() {
     verify_what_is_planted(&kafka, &gateway);
     let text = until(0, "kept 7 d, rights Write Read DescribeConfigs", check);
     assert!(text.ends_with("guarantee: exactly-once\n"), "{text}");
+    check_commands_and_referee(&kafka, &file, &check);
+    // Without DescribeConfigs, nothing explains the record that was deleted.
+    revoke(&kafka, 10);
+    until(0, "the user lacks DescribeConfigs", check);
+    until(1, "once 3, missing 1", || gateway.run(&["verify"]));
     revoke(&kafka, 3);
     until(0, "but without Read", check);
     until(69, "--operation Read --topic mqtt", || {

@@ -9,7 +9,7 @@ use uplink::{
 use super::CheckedTopic;
 use crate::{
     config::CentralConfig,
-    describe::{CentralTopic, Grants, Operation},
+    describe::{AGE_LIMITS, CentralTopic, Grants, Operation},
     forwarder::types::CreateAnswer,
 };
 
@@ -20,6 +20,27 @@ const RIGHTS: [Operation; 3] = [
     Operation::DescribeConfigs,
 ];
 
+/// The use that the gateway has for a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Forwarded,
+    Commands,
+    Status,
+    /// With the outcome of a step that stands in its way.
+    Referee(Outcome),
+}
+
+impl Role {
+    fn rights(self) -> &'static [Operation] {
+        match self {
+            Self::Forwarded => &RIGHTS,
+            Self::Commands => &[Operation::Read],
+            Self::Status => &[Operation::Write],
+            Self::Referee(_) => &[Operation::Write, Operation::Read],
+        }
+    }
+}
+
 /// The steps of one topic: a line about it as a whole, and one for each thing that is in the way.
 pub(super) struct TopicCheck<'a> {
     config: &'a CentralConfig,
@@ -28,7 +49,10 @@ pub(super) struct TopicCheck<'a> {
     local: &'a CheckedTopic,
     /// Its name at central.
     name: &'a str,
+    pub role: Role,
     pub steps: Vec<Step>,
+    /// Central would not even take new records.
+    pub is_blocked: bool,
     pub lacks_read: bool,
 }
 
@@ -46,14 +70,11 @@ impl<'a> TopicCheck<'a> {
             grants,
             local,
             name,
+            role: Role::Forwarded,
             steps: Vec::new(),
+            is_blocked: false,
             lacks_read: false,
         }
-    }
-
-    /// Whether central would refuse some of its records.
-    pub fn is_blocked(&self) -> bool {
-        self.steps.iter().any(|it| it.outcome == Outcome::Failed)
     }
 
     pub fn judge(&mut self, central: &CentralTopic, creation: Option<&CreateAnswer>) {
@@ -65,67 +86,89 @@ impl<'a> TopicCheck<'a> {
             }
             code if code.is_error() => {
                 let fix = "look at the brokers and their logs, and check again";
-                self.add(Outcome::Failed, format!("central answers {code}"), [fix]);
+                self.add(Outcome::Failed, &format!("central answers {code}"), &[fix]);
             }
             _ => {
-                self.add(Outcome::Ok, summary(central), [""; 0]);
+                self.add(Outcome::Ok, &summary(central), &[]);
                 self.partitions(central);
+                self.replicas(central);
                 self.rights(central);
-                self.size_limit(central);
-                self.retention(central);
             }
+        }
+        self.is_blocked = self.steps.iter().any(|it| it.outcome == Outcome::Failed);
+        if self.role == Role::Forwarded {
+            self.size_limit(central);
+            self.age_limit(central);
+            self.retention(central);
+        } else {
+            self.own_settings(central);
         }
     }
 
-    fn add<const N: usize>(
-        &mut self,
-        outcome: Outcome,
-        detail: impl Into<String>,
-        fixes: [&str; N],
-    ) {
-        let name = match self.name == self.local.name {
-            true => format!("topic {}", self.name),
-            false => format!("topic {} as {}", self.local.name, self.name),
+    fn add(&mut self, outcome: Outcome, detail: &str, fixes: &[&str]) {
+        let name = self.name;
+        let own = |role, worst| Step::new(outcome.min(worst), role, format!("{name}: {detail}"));
+        let step = match self.role {
+            Role::Commands => own("commands", Outcome::Failed),
+            Role::Status => own("status records", Outcome::Warning),
+            Role::Referee(worst) => own("referee", worst),
+            _ if name == self.local.name => Step::new(outcome, format!("topic {name}"), detail),
+            _ => Step::new(
+                outcome,
+                format!("topic {} as {name}", self.local.name),
+                detail,
+            ),
         };
-        let step = Step::new(outcome, name, detail);
-        self.steps.push(fixes.into_iter().fold(step, Step::fix));
+        self.steps.push(fixes.iter().copied().fold(step, Step::fix));
     }
 
     /// Without Describe, central does not even say whether the topic exists.
     fn unauthorized(&mut self) {
         let mut operations = vec![Operation::Describe];
-        operations.extend(RIGHTS);
+        operations.extend(self.role.rights());
         operations.extend(self.config.create_topics.then_some(Operation::Create));
         let fix = self.grants.on_topic(self.name, &operations);
-        self.add(Outcome::Failed, "the user has no right to it", [&fix]);
+        self.add(Outcome::Failed, "the user has no right to it", &[&fix]);
     }
 
     fn absent(&mut self, creation: Option<&CreateAnswer>) {
         let partitions = self.local.partitions;
-        let create = self.topic_command("create", partitions);
+        let mut create = self.topic_command("create", partitions);
+        let flag = if self.grants.is_edge_broker {
+            ""
+        } else {
+            " --config"
+        };
+        let policy = self.local.config.cleanup_policy;
+        if policy.compacts() {
+            create = format!("{create}{flag} cleanup.policy={policy}");
+        }
+        if self.role == Role::Status {
+            create = format!("{create}{flag} message.timestamp.type=LogAppendTime");
+        }
         let Some(answer) = creation else {
             let why = match self.config.create_topics {
                 true => "it offers no CreateTopics".to_owned(),
                 false => format!("{} is false", self.label.key("create_topics")),
             };
             let detail = format!("central does not have it, and {why}");
-            return self.add(Outcome::Failed, detail, [&create]);
+            return self.add(Outcome::Failed, &detail, &[&create]);
         };
         match ErrorCode(answer.error_code) {
             ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => {
                 let detail = format!("not there yet; will be created with {}", many(partitions));
-                self.add(Outcome::Ok, detail, [""; 0]);
+                self.add(Outcome::Ok, &detail, &[]);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
                 let grant = self.grants.on_topic(self.name, &[Operation::Create]);
                 let detail = "central does not have it, and the user lacks Create";
-                self.add(Outcome::Failed, detail, [&grant, &format!("or: {create}")]);
+                self.add(Outcome::Failed, detail, &[&grant, &format!("or: {create}")]);
             }
             code => {
                 let said = answer.error_message.as_ref();
                 let said = said.map(|text| format!(": {text}")).unwrap_or_default();
                 let detail = format!("central does not have it, and refuses to create it: {code}");
-                self.add(Outcome::Failed, detail + &said, [&create]);
+                self.add(Outcome::Failed, &(detail + &said), &[&create]);
             }
         }
     }
@@ -136,12 +179,48 @@ impl<'a> TopicCheck<'a> {
             let detail = format!("central has {}, and {local} are needed", many(there));
             self.add(
                 Outcome::Failed,
-                detail,
-                [&self.topic_command("alter", local)],
+                &detail,
+                &[&self.topic_command("alter", local)],
             );
         }
-        let in_sync_min = central.number("min.insync.replicas").unwrap_or(1);
-        let used = central.partitions.range(..local as i32);
+        match self.role {
+            _ if there <= local => {}
+            Role::Forwarded => {
+                let detail = format!(
+                    "central has {there} partitions, and this site writes only to the first {}",
+                    many(local)
+                );
+                let fix = format!(
+                    "to use all: edge-broker topic set {} partitions={there}",
+                    self.local.name
+                );
+                self.add(Outcome::Warning, &detail, &[&fix]);
+            }
+            Role::Commands | Role::Status => {
+                let detail = format!("central has {there} partitions, and it must have one");
+                let fix = "create it again with one partition, or name another topic";
+                self.add(Outcome::Failed, &detail, &[fix]);
+            }
+            Role::Referee(_) => {}
+        }
+    }
+
+    fn replicas(&mut self, central: &CentralTopic) {
+        let replicas = central.replicas as i64;
+        let wanted = central.number("min.insync.replicas").unwrap_or(1);
+        let in_sync_min = wanted.min(replicas);
+        if (1..wanted).contains(&replicas) {
+            let (outcome, effect) = match self.grants.is_before_3_7 {
+                true => (Outcome::Failed, "Kafka before 3.7 then takes no record"),
+                false => (Outcome::Warning, "central acknowledges with fewer copies"),
+            };
+            let detail = format!(
+                "min.insync.replicas is {wanted}, and the replication factor {replicas}: {effect}"
+            );
+            let fix = self.setting_command("min.insync.replicas", replicas);
+            self.add(outcome, &detail, &[&fix]);
+        }
+        let used = central.partitions.range(..self.local.partitions as i32);
         let mut stuck = used.filter(|(_, it)| it.0 < 0 || (it.1 as i64) < in_sync_min);
         if let Some((index, (leader, in_sync))) = stuck.next() {
             let detail = match leader {
@@ -149,30 +228,35 @@ impl<'a> TopicCheck<'a> {
                 _ => format!("partition {index} has {in_sync} of {in_sync_min} replicas in sync"),
             };
             let fix = "start the brokers that are missing, or lower min.insync.replicas there";
-            self.add(Outcome::Failed, detail, [fix]);
+            self.add(Outcome::Failed, &detail, &[fix]);
         }
     }
 
     fn rights(&mut self, central: &CentralTopic) {
         if central.operations.is_none() {
             let detail = "central does not tell the user's rights, so Write and Read are unchecked";
-            return self.add(Outcome::Warning, detail, [""; 0]);
+            return self.add(Outcome::Warning, detail, &[]);
         }
         let lacks = |right: &Operation| central.allows(*right) == Some(false);
-        let lacking: Vec<_> = RIGHTS.into_iter().filter(lacks).collect();
+        let lacking: Vec<_> = self.role.rights().iter().copied().filter(lacks).collect();
         self.lacks_read = lacking.contains(&Operation::Read);
-        let (outcome, effect) = match lacking.first() {
-            None => return,
-            Some(Operation::Write) => (Outcome::Failed, "nothing can be forwarded"),
-            Some(Operation::Read) => (Outcome::Warning, "nothing can be read back or verified"),
-            Some(_) => (Outcome::Warning, "size limit and retention are unknown"),
+        let (outcome, effect) = match (lacking.first(), self.role) {
+            (None, _) => return,
+            (_, Role::Commands) => (Outcome::Failed, "no command can arrive"),
+            (_, Role::Status) => (Outcome::Failed, "edge-broker fleet will not see this site"),
+            (_, Role::Referee(_)) => (Outcome::Failed, "a pair of gateways cannot fail over"),
+            (Some(Operation::Write), _) => (Outcome::Failed, "nothing can be forwarded"),
+            (Some(Operation::Read), _) => {
+                (Outcome::Warning, "nothing can be read back or verified")
+            }
+            _ => (Outcome::Warning, "size limit and retention are unknown"),
         };
         let names: Vec<_> = lacking.iter().map(|it| format!("{it:?}")).collect();
         let detail = format!("the user lacks {}: {effect}", names.join(", "));
         self.add(
             outcome,
-            detail,
-            [&self.grants.on_topic(self.name, &lacking)],
+            &detail,
+            &[&self.grants.on_topic(self.name, &lacking)],
         );
     }
 
@@ -181,7 +265,44 @@ impl<'a> TopicCheck<'a> {
         if let Some(there) = central.number("max.message.bytes").filter(|it| *it < here) {
             let detail = format!("central rejects messages over {there} bytes; {here} pass here");
             let fix = self.setting_command("max.message.bytes", here);
-            self.add(Outcome::Warning, detail, [&fix]);
+            self.add(Outcome::Warning, &detail, &[&fix]);
+        }
+    }
+
+    /// Records keep their timestamps while they wait, so an outage makes them old.
+    fn age_limit(&mut self, central: &CentralTopic) {
+        let here = self.local.config.retention_ms;
+        let waits_ms = if here < 0 { i64::MAX } else { here };
+        for key in AGE_LIMITS {
+            let limit = central.number(key).filter(|ms| *ms < waits_ms);
+            if let Some(ms) = limit.filter(|_| central.restamps() != Some(true)) {
+                let detail = format!(
+                    "central rejects messages that are older than {}, as after an outage ({key})",
+                    duration(ms)
+                );
+                let fix = self.setting_command(key, i64::MAX);
+                self.add(Outcome::Failed, &detail, &[&fix]);
+            }
+        }
+    }
+
+    fn own_settings(&mut self, central: &CentralTopic) {
+        if self.local.config.cleanup_policy.compacts() && central.has_policy("delete") == Some(true)
+        {
+            let fix = self.setting_command("cleanup.policy", "compact");
+            self.add(
+                Outcome::Failed,
+                "central deletes its records by their age",
+                &[&fix],
+            );
+        }
+        if self.role == Role::Status && central.restamps() == Some(false) {
+            let fix = self.setting_command("message.timestamp.type", "LogAppendTime");
+            self.add(
+                Outcome::Warning,
+                "a gateway with a wrong clock will look silent",
+                &[&fix],
+            );
         }
     }
 
@@ -190,7 +311,7 @@ impl<'a> TopicCheck<'a> {
         if central.has_policy("compact") == Some(true) && !local.cleanup_policy.compacts() {
             let detail = "central compacts it, and so keeps only the newest message of each key";
             let fix = self.setting_command("cleanup.policy", "delete");
-            self.add(Outcome::Warning, detail, [&fix]);
+            self.add(Outcome::Warning, detail, &[&fix]);
         }
         let here = local.retention_ms;
         let there = central.number("retention.ms");
@@ -201,7 +322,7 @@ impl<'a> TopicCheck<'a> {
                 duration(there)
             );
             let fix = self.setting_command("retention.ms", here);
-            self.add(Outcome::Warning, detail, [&fix]);
+            self.add(Outcome::Warning, &detail, &[&fix]);
         }
     }
 

@@ -39,6 +39,10 @@ pub struct CheckedSite {
     pub name: Option<String>,
     /// Its topics, whether they are forwarded or not.
     pub topics: Vec<CheckedTopic>,
+    /// The number of its gateways, or 0 if there is no site yet.
+    pub gateways: usize,
+    /// Whether central is to be tried as its referee.
+    pub has_central_referee: bool,
 }
 
 impl CheckedSite {
@@ -50,6 +54,18 @@ impl CheckedSite {
         Self {
             name: Some(site.name()),
             topics: topics.collect(),
+            gateways: site.members().list.len(),
+            has_central_referee: false,
+        }
+    }
+
+    /// The outcome if central cannot be the referee. A pair needs one, and a single gateway may
+    /// become half of a pair.
+    pub fn without_referee(&self) -> Option<Outcome> {
+        match self.gateways {
+            0 | 1 if self.has_central_referee => Some(Outcome::Warning),
+            2 if self.has_central_referee => Some(Outcome::Failed),
+            _ => None,
         }
     }
 
@@ -116,7 +132,9 @@ async fn kafka(
         (topics.is_empty()).then(|| Step::warning("topics", "this uplink takes no topic yet"))
     };
     let site_name = site.name.as_deref().unwrap_or_default();
-    let mut check = cloud_sync::check(config, uplink.name(), site_name, &topics).await;
+    let referee = site.without_referee();
+    let mut check =
+        cloud_sync::check_with_referee(config, uplink.name(), site_name, &topics, referee).await;
     if check.guarantee.is_some() {
         check.steps.extend(remark);
     }

@@ -48,7 +48,9 @@ use self::invitations::Invitations;
 use self::lanes::Lanes;
 use self::log_transfer::LogTransfers;
 use self::protocol::COPY_NOTICE;
-pub use self::referee::{name as referee_name, probe as probe_referee};
+pub use self::referee::{
+    is_central as is_central_referee, name as referee_name, probe as probe_referee,
+};
 pub use self::settings::SiteSettings;
 use crate::api::Joining;
 
@@ -139,6 +141,11 @@ impl Membership {
             task.cancel().await;
         }
         self.hang_up().await;
+    }
+
+    /// Whether the central cluster is the referee.
+    pub fn has_central_referee(&self) -> bool {
+        referee::is_central(&self.config, &self.central.get())
     }
 
     /// Reaches central by these settings from now on, where it is the referee.

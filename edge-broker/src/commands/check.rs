@@ -58,7 +58,8 @@ fn check_all(
         Some(_) => "checking with the topics of the running gateway\n",
         None => "checking with the topics that the routes name, as no gateway answers\n",
     })?;
-    let site = running.unwrap_or_else(|| checked_site::of_routes(config));
+    let mut site = running.unwrap_or_else(|| checked_site::of_routes(config));
+    site.has_central_referee = membership::is_central_referee(&config.site, &config.central);
     let one = |uplink: &admin::uplinks::UplinkConfig| {
         say(&heading(uplink.name(), uplink.addresses()))?;
         let checked = smol::block_on(check(uplink, &site));

@@ -14,6 +14,7 @@ fn usual() -> CentralTopic {
     ];
     CentralTopic {
         partitions: [(0, (1, 3)), (1, (2, 2))].into(),
+        replicas: 3,
         operations: Some(0xdf8),
         settings: settings
             .map(|(key, value)| (key.into(), value.into()))
@@ -31,6 +32,7 @@ fn worst(change: impl FnOnce(&mut CentralTopic), creation: Option<ErrorCode>) ->
         user: Some("o'neil".into()),
         has_certificate: false,
         is_edge_broker: false,
+        is_before_3_7: true,
     };
     let local = CheckedTopic::new("t", 2, TopicConfig::default());
     let mut check = TopicCheck::new(&config, &label, &grants, &local, "s.t");
@@ -86,7 +88,8 @@ fn partitions_that_take_nothing_fail() {
     let fewer = worst(|it| it.partitions = [(0, (1, 3))].into(), None);
     expect(&fewer, "Failed", "--alter --topic s.t --partitions 2");
     let more = worst(|it| it.partitions.extend([(2, (-1, 0))]), None);
-    expect(&more, "Ok", "3 partitions");
+    expect(&more, "Warning", "only to the first 2 partitions");
+    expect(&worst(|it| it.replicas = 1, None), "Failed", "before 3.7");
 }
 
 #[test]

@@ -92,7 +92,9 @@ async fn remove_gateway(app: &App, wanted: RemoveFromSite) -> Result<RemoveFromS
 
 /// Checks the uplinks that this gateway runs.
 async fn check(app: &App, ask: AskCheck) -> Result<Vec<Checked>, Refused> {
-    let (site, mut checked) = (CheckedSite::of(&app.site), Vec::new());
+    let mut site = CheckedSite::of(&app.site);
+    site.has_central_referee = app.membership.has_central_referee();
+    let mut checked = Vec::new();
     for uplink in choose(&app.uplinks.configs(), ask.name.as_deref())? {
         checked.push(crate::check::check(&uplink, &site).await);
     }
