@@ -171,6 +171,7 @@ fn locate(metadata: &Metadata, topic: &str, index: u32) -> Result<(Address, Part
         topic: topic.name.clone(),
         topic_id: topic.id,
         index: index as i32,
+        cluster_id: metadata.cluster_id.clone(),
     };
     Ok(((broker.host.clone(), broker.port), partition))
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use door::{background, date::machine_ms, lock};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
-    Refused, Site, Topic,
+    Level, Refused, Site, Topic,
 };
 use kafka_wire::Bytes;
 use kafka_wire::protocol::ErrorCode;
@@ -162,8 +162,10 @@ impl Shared {
         self.cursor.ready().await;
         self.cursor.plans().await.map_err(|_| None)?;
         let name = self.cursor.name().to_owned();
-        let place = self.site.ask(move |state| state.cursor_place(&name)).await;
-        let mut place = place.map_err(|_| None)?;
+        let place = self
+            .site
+            .ask(move |state| (state.cursor_place(&name), state.level));
+        let (mut place, level) = place.await.map_err(|_| None)?;
         let topics = [
             self.local_topic(COMMANDS).await?,
             self.local_topic(REPLIES).await?,
@@ -187,7 +189,7 @@ impl Shared {
                 if let Some(ahead_ms) = step.future_ms {
                     self.clock.handle_future_command(ahead_ms);
                 }
-                let after = judge::place_at(&partition, next);
+                let after = judge::place_at(&partition, next, level > Level::NINTH);
                 self.store(step, (std::mem::replace(&mut place, after.clone()), after))
                     .await?;
             }

@@ -39,6 +39,8 @@ pub(crate) struct Partition {
     /// Another one after the topic was deleted and created; nil where the cluster has none.
     pub topic_id: KafkaUuid,
     pub index: i32,
+    /// The id of its cluster, if that is known.
+    pub cluster_id: Option<String>,
 }
 
 /// The answer to one Fetch.

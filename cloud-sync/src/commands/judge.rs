@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use door::{date::AGREED_MS, filter_matches};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
-use kafka_wire::Bytes;
+use kafka_wire::{Bytes, protocol::KafkaUuid};
 use serde_json::{Value, json};
 use uplink::{COMMAND_HEADER, clock::Dates};
 
@@ -64,19 +64,32 @@ pub(super) struct Judge<'a> {
     step: Step,
 }
 
-/// The stored form of a cursor's place: the id of the topic at central, and the next offset.
-pub(super) fn place_at(partition: &Partition, next: i64) -> Bytes {
-    format!("{} {} {next}", partition.topic, partition.topic_id).into()
+/// The stored form of a cursor's place: the topic at central, its id, and the next offset. Where
+/// topics have no ids, that of the cluster stands in, if all gateways of the site can read that.
+pub(super) fn place_at(partition: &Partition, next: i64, may_name_cluster: bool) -> Bytes {
+    let Partition {
+        topic, topic_id, ..
+    } = partition;
+    match &partition.cluster_id {
+        Some(cluster) if may_name_cluster && *topic_id == KafkaUuid::default() => {
+            format!("{topic} {cluster} {next}").into()
+        }
+        _ => format!("{topic} {topic_id} {next}").into(),
+    }
 }
 
 /// The next offset in a partition. In another topic than the cursor knows, that is the first one.
 pub(super) fn offset_at(place: &[u8], partition: &Partition) -> i64 {
-    let next = String::from_utf8_lossy(place)
-        .rsplit(' ')
-        .next()
-        .and_then(|it| it.parse().ok());
-    next.filter(|next| place == place_at(partition, *next))
-        .unwrap_or(0)
+    let read = || {
+        let (topic, rest) = str::from_utf8(place).ok()?.split_once(' ')?;
+        let (id, next) = rest.rsplit_once(' ')?;
+        let is_same =
+            id == partition.topic_id.to_string() || Some(id) == partition.cluster_id.as_deref();
+        next.parse()
+            .ok()
+            .filter(|_| is_same && topic == partition.topic)
+    };
+    read().unwrap_or(0)
 }
 
 impl<'a> Judge<'a> {
@@ -258,4 +271,31 @@ fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {
     bytes
         .filter(|it| it.len() <= QUOTED_BYTES_MAX)
         .map(Bytes::copy_from_slice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_topic_ids_a_place_holds_only_in_its_cluster() {
+        let at = |cluster: &str, topic_id| Partition {
+            topic: "commands".into(),
+            topic_id: edge_site::TopicId::from_u128(topic_id).into(),
+            index: 0,
+            cluster_id: Some(cluster.into()),
+        };
+        let place = place_at(&at("old", 0), 7, true);
+        assert_eq!(offset_at(&place, &at("old", 0)), 7);
+        assert_eq!(offset_at(&place, &at("new", 0)), 0);
+        // An upgrade of the cluster gives its topics ids.
+        assert_eq!(offset_at(&place, &at("old", 5)), 7);
+        assert_eq!(
+            offset_at(&place_at(&at("old", 5), 7, true), &at("old", 6)),
+            0
+        );
+        let released = format!("commands {} 7", KafkaUuid::default());
+        assert_eq!(place_at(&at("old", 0), 7, false), released);
+        assert_eq!(offset_at(released.as_bytes(), &at("old", 0)), 7);
+    }
 }

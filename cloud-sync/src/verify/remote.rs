@@ -84,6 +84,7 @@ impl<'a> Remote<'a> {
             topic: name.to_owned(),
             topic_id: id.unwrap_or_default(),
             index: index as i32,
+            cluster_id: None,
         }
     }
 
