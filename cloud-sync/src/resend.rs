@@ -184,6 +184,14 @@ impl KafkaResender {
         let Some(report) = verified.map_err(in_words)?.partitions.pop() else {
             return Ok(Vec::new());
         };
+        if let records @ 1.. = report.findings.counts.not_compared {
+            log::warn!(
+                "{records} records of {}[{}] could not be compared with central, and count as \
+                 missing although it may have them",
+                topic.name,
+                tp.partition
+            );
+        }
         let missing = report.findings.missing_offsets.ranges().iter();
         match report.problem {
             Some(problem) => Err(in_words(problem)),

@@ -52,7 +52,7 @@ pub struct Selection {
     /// Also looks for all waiting records, and moves the marks over those that central has. The
     /// uplink must not be running.
     pub adopt: bool,
-    /// One partition, whose report then names all missing offsets.
+    /// One partition, whose report then names all offsets that central lacks or may lack.
     pub(crate) partition: Option<u32>,
 }
 
@@ -274,8 +274,10 @@ impl Run<'_> {
             }
             break findings;
         };
-        if self.selection.partition.is_none() {
-            findings.missing_offsets.truncate(REPORTED_RANGES_MAX);
+        let unproven = std::mem::take(&mut findings.unproven);
+        match self.selection.partition {
+            Some(_) => findings.missing_offsets.extend(&unproven),
+            None => findings.missing_offsets.truncate(REPORTED_RANGES_MAX),
         }
         findings.twice_offsets.truncate(REPORTED_RANGES_MAX);
         findings.copies_at_central.truncate(REPORTED_RANGES_MAX);

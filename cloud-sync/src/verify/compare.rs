@@ -26,6 +26,8 @@ mod window;
 
 use std::{mem::take, ops::Range};
 
+use edge_site::state::INCARNATION_JUMP;
+
 use self::{
     earlier::{Earlier, Sample},
     tally::Tally,
@@ -33,7 +35,8 @@ use self::{
 };
 use super::findings::{Findings, Runs};
 
-/// Central is read again at most this many times over, so that the cost stays linear.
+/// Central is read again at most this many times over, or for as many records as the log has, so
+/// that the cost stays linear.
 const REREADS_MAX: i64 = 3;
 
 /// Each round after the first finds one more series of records that were sent again.
@@ -149,6 +152,7 @@ pub(super) struct Comparison {
 impl Comparison {
     pub fn new(scope: Scope) -> Self {
         let Range { start, end } = scope.central;
+        let records = (scope.local.end - scope.local.start) % INCARNATION_JUMP;
         Self {
             window: Window::default(),
             earlier: Earlier::default(),
@@ -160,7 +164,7 @@ impl Comparison {
                 resume_at: start,
                 unmatched_ms: None,
                 floor_ms: i64::MIN,
-                rereads_left: (end - start).saturating_mul(REREADS_MAX),
+                rereads_left: (end - start).saturating_mul(REREADS_MAX).max(records),
             },
             local_next: scope.local.start,
             has_all_local: false,

@@ -152,6 +152,9 @@ pub struct Findings {
     /// Central has not shown the first record that was looked for.
     #[serde(skip)]
     pub(super) lacks_first: bool,
+    /// Local offsets of records that were not found before a limit of the comparison was reached.
+    #[serde(skip)]
+    pub(super) unproven: Runs,
 }
 
 /// A reason why something could not be compared.

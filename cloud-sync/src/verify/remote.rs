@@ -240,10 +240,11 @@ impl RemoteReader {
         from: i64,
     ) -> Result<Option<Digest>, Problem> {
         if !(self.position..=self.fetched_to).contains(&from) {
-            (self.position, self.fetched_to) = (from, from);
+            self.fetched_to = from;
             self.batches.clear();
             self.records.clear();
         }
+        self.position = from;
         while self.records.front().is_some_and(|it| it.offset < from) {
             self.records.pop_front();
         }

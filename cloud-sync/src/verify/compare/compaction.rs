@@ -1,7 +1,8 @@
 //! Tells records that central has compacted away from records that it lacks.
 //!
 //! A compacted topic promises only the newest record of each key, and drops that, too, if it is a
-//! tombstone. So only a key whose newest record is absent counts as missing.
+//! tombstone. So only a key whose newest record is absent counts as missing, and for a tombstone
+//! only if central still has the value that it deletes.
 
 use std::collections::HashMap;
 
@@ -14,6 +15,7 @@ pub(super) const KEYS_MAX: usize = 50_000;
 struct Key {
     /// Offset, timestamp and content of the newest local record, if central has not shown it.
     absent: Option<(i64, i64, u64)>,
+    is_tombstone: bool,
     /// The content of the newest record at central.
     content: Option<u64>,
     /// The timestamp of that record, if another producer wrote it.
@@ -44,9 +46,12 @@ impl Keys {
     /// Notes a forwarded record that central lacks; false if there is no room for its key.
     pub fn handle_absent(&mut self, record: &Digest) -> bool {
         let absent = (record.offset, record.timestamp_ms, record.content);
-        let key = self.entry(record.key, KEYS_MAX);
-        key.map(|key| key.absent = (!record.is_tombstone).then_some(absent))
-            .is_some()
+        let Some(key) = self.entry(record.key, KEYS_MAX) else {
+            return false;
+        };
+        key.absent = Some(absent);
+        key.is_tombstone = record.is_tombstone;
+        true
     }
 
     /// The offsets of absent records that nothing has replaced, in order.
@@ -54,7 +59,8 @@ impl Keys {
         let missing = self.0.values().filter_map(|key| {
             let (offset, timestamp_ms, content) = key.absent?;
             let is_replaced = key.content == Some(content) || key.foreign_ms >= Some(timestamp_ms);
-            (!is_replaced).then_some(offset)
+            let has_our_value = key.content.is_some() && key.foreign_ms.is_none();
+            (!is_replaced && (has_our_value || !key.is_tombstone)).then_some(offset)
         });
         let mut missing: Vec<i64> = missing.collect();
         missing.sort_unstable();

@@ -188,15 +188,18 @@ impl Tally {
         let is_expired = self.is_expired(record);
         let counts = &mut self.findings.counts;
         if record.offset >= self.mark {
-            return counts.waiting += 1;
+            counts.waiting += 1;
+            return;
         } else if self.has_given_up {
-            return counts.not_compared += 1;
+            counts.not_compared += 1;
+            return self.findings.unproven.cover(record.offset);
         } else if is_expired {
             counts.expired += 1;
             self.expired_to = record.offset + 1;
         } else if let Some(keys) = &mut self.keys {
             if !keys.handle_absent(record) {
-                return counts.not_compared += 1;
+                counts.not_compared += 1;
+                return self.findings.unproven.cover(record.offset);
             }
             counts.compacted += 1;
         } else {

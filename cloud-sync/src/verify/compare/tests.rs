@@ -220,6 +220,7 @@ fn central_is_not_read_again_without_end() {
         (128, 72)
     );
     assert_eq!(read, 4 * 200);
+    assert_eq!(findings.unproven.ranges(), [(128, 199)]);
 }
 
 #[test]
@@ -377,4 +378,19 @@ fn an_equal_record_from_an_earlier_folder_is_told_apart_by_its_id() {
     let central = sourced(&[&earlier[..], &local[5..]].concat());
     assert_eq!(verdict(&compare(&local, &central)), (195, 5, 0));
     assert_eq!(run(&local, &central, |it| it.mark = 0).0.adoptable.0, 0);
+}
+
+#[test]
+fn a_tombstone_is_missing_while_central_has_the_value_that_it_deletes() {
+    let mut local = log(u64::MAX);
+    local[199].is_tombstone = true;
+    let (findings, _) = run(&local, &local[..199], |it| it.compacts_there = true);
+    assert_eq!(findings.missing_offsets.ranges(), [(199, 199)]);
+}
+
+#[test]
+fn the_few_records_of_a_new_cluster_are_found_at_the_end_of_a_long_log() {
+    let local = log(u64::MAX);
+    let findings = compare(&local, &restamped(&local[195..]));
+    assert_eq!(verdict(&findings), (5, 195, 0));
 }
