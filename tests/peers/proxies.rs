@@ -128,11 +128,12 @@ fn both_kinds_of_uplink_go_through_both_kinds_of_proxy() {
 }
 
 /// The proxy takes 300 kB at once, and needs 75 s to deliver them at 32 kbit/s.
-#[test]
-fn long_a_large_message_passes_a_proxy_on_a_slow_link_once() {
+fn send_large_message_through_proxy(expiry_s: u32) {
     let scratch = scratch();
-    let expiry = "producer.id.expiration.ms=20000\nproducer.id.expiration.check.interval.ms=1000\n";
-    let kafka = Kafka::start_with(&scratch.path().join("kafka"), &versions()[0], expiry);
+    let expiry = format!(
+        "producer.id.expiration.ms={expiry_s}000\nproducer.id.expiration.check.interval.ms=1000\n"
+    );
+    let kafka = Kafka::start_with(&scratch.path().join("kafka"), &versions()[0], &expiry);
     let relay = kafka.relay(Link::Modem(4_000));
     let proxy = Proxy::http(scratch.path());
     let config = format!("[central]\ncompression = 'none'\n{}", proxy.keys());
@@ -151,7 +152,17 @@ fn long_a_large_message_passes_a_proxy_on_a_slow_link_once() {
     let there = kafka.read("mqtt").into_iter().map(|it| it.payload.len());
     assert_eq!(there.collect::<Vec<_>>(), sizes);
     proved!(
-        "300 kB through tinyproxy at 32 kbit/s, with a producer expiry of 20 s: once, with {} bytes",
+        "300 kB through tinyproxy at 32 kbit/s, producer expiry {expiry_s} s: once, in {} bytes",
         relay.bytes()
     );
+}
+
+#[test]
+fn long_a_large_message_passes_a_proxy_on_a_slow_link() {
+    send_large_message_through_proxy(86_400);
+}
+
+#[test]
+fn long_a_large_message_that_outlasts_its_producer_arrives_once() {
+    send_large_message_through_proxy(20);
 }

@@ -9,6 +9,7 @@ use edge_site::TopicPartition;
 
 use super::{
     central::{Central, CentralPartition},
+    outage,
     world::World,
 };
 use crate::forwarder::types::{Ms, Plan};
@@ -97,4 +98,35 @@ impl World {
         }
         has_lost
     }
+}
+
+/// Central has acknowledged 40 and then 20 records. `fault` gets the partition as it is, and as it
+/// was in between. One more record follows on the same connection.
+fn after_a_refused_sequence(fault: fn(&mut CentralPartition, CentralPartition)) -> World {
+    let mut world = outage::world(1, 0);
+    world.central.refuses_idempotence = false;
+    world.central.strict_about_unknown = true;
+    let send = |world: &mut World, records| {
+        world.commit("t2", records, 10);
+        world.pass(60_000);
+        assert!(world.all_there() && world.site.causes.is_empty());
+    };
+    send(&mut world, 40);
+    let earlier = world.backlog().clone();
+    send(&mut world, 20);
+    fault(world.backlog(), earlier);
+    send(&mut world, 1);
+    world
+}
+
+#[test]
+fn a_leader_that_has_lost_the_end_of_its_log_raises_the_alarm() {
+    let world = after_a_refused_sequence(|now, earlier| now.producers = earlier.producers);
+    assert!(world.core.loss_alarm().is_some());
+}
+
+#[test]
+fn a_leader_that_has_only_forgotten_the_producer_raises_none() {
+    let world = after_a_refused_sequence(|now, _| now.producers.forget());
+    assert_eq!(world.core.loss_alarm(), None);
 }
