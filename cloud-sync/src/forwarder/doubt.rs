@@ -16,6 +16,8 @@
 //! number, since central stores only the first copy. So missing batches keep their numbers if they
 //! can, and otherwise central is read again once such a request can no longer arrive.
 
+use uplink::timeout::transit_ms;
+
 use super::{
     outcome::{self, Outcome},
     partition::{Held, Partition, Sent},
@@ -50,6 +52,8 @@ pub(crate) struct Proof {
     pub late_until: Ms,
     /// A request that timed out may be on its way over a slow link until then.
     pub in_transit_until: Ms,
+    /// A batch that timed out was sent again although central did not know its producer.
+    has_blind_copy: bool,
     /// The inquiry whose answer is awaited.
     pub asked: Option<u64>,
     unanswered: u32,
@@ -104,6 +108,11 @@ impl Proof {
 }
 
 impl Held {
+    /// Whether it has timed out, and is large enough for a slow link to be the reason.
+    fn is_slow(&self) -> bool {
+        self.timeouts > 0 && transit_ms(self.chunk.bytes(), self.timeouts) > TRANSIT_LOOK_MS
+    }
+
     fn is_in_doubt(&self) -> bool {
         self.perhaps_there && self.sent != Sent::Acked
     }
@@ -234,8 +243,8 @@ impl Partition {
     fn begin_search(&mut self, memory: Memory, began_at: Ms, now: Ms) {
         // A batch that arrives without ever being answered is looked for, and not sent once more.
         let has_arrived = |held: &Held| {
-            let is_slow = held.timeouts > 0 || held.lost_answers > 1;
-            held.is_in_doubt() && is_slow && memory.has(self.identity, held.sequence)
+            let is_unanswered = held.timeouts > 0 || held.lost_answers > 1;
+            held.is_in_doubt() && is_unanswered && memory.has(self.identity, held.sequence)
         };
         if self.is_recognised(memory) && !self.held.iter().any(has_arrived) {
             self.proof.checked_at = Some(now);
@@ -277,6 +286,15 @@ impl Partition {
     }
 
     fn note_found(&mut self, index: usize) {
+        // One copy is there, and central may forget the producer again before the other arrives.
+        let held = &self.held[index];
+        if self.proof.has_blind_copy && held.lost_answers > 1 {
+            self.tally.count(
+                held.chunk.from..held.chunk.next,
+                held.records,
+                Cause::Expired,
+            );
+        }
         // The refusal concerned the oldest batch. As that is there, the others keep their numbers.
         if self.is_oldest(index) && !self.renew && self.will_renumber() {
             self.rewind = Some(Rewind::Resend);
@@ -295,6 +313,7 @@ impl Partition {
         let held = &mut self.held[index];
         held.sent = Sent::Acked;
         self.proof.read_bytes = 0;
+        self.proof.has_blind_copy = false;
         // Directly behind the batch before it there is no room for an earlier copy.
         let is_first_copy = offset.is_some() && offset == self.proof.there;
         if let Some(cause) = held.unchecked.take().filter(|_| !is_first_copy) {
@@ -338,8 +357,10 @@ impl Partition {
     fn take_absence(&mut self, search: &Search, told_at: Ms) {
         if !self.will_renumber() {
             let until = self.proof.in_transit_until;
-            if matches!(search.memory, Memory::Knows(..)) || told_at >= until {
+            let is_known = self.is_recognised(search.memory);
+            if is_known || told_at >= until {
                 self.proof.checked_at = Some(told_at);
+                self.proof.has_blind_copy |= !is_known && self.held.iter().any(|it| it.is_slow());
             } else {
                 // Central may forget the producer between two copies, so the first gets its time.
                 self.not_before = until.min(told_at + TRANSIT_LOOK_MS);

@@ -176,11 +176,17 @@ fn a_large_record_passes_a_buffer_at_any_rate() {
 }
 
 #[test]
-fn a_copy_in_a_buffer_is_waited_for_where_producers_expire() {
-    let mut world = behind_a_buffer(2_000, 300_000);
-    pass_forgetting(&mut world);
-    assert_eq!(world.backlog().log, [0, 1, 2]);
-    assert_eq!(world.site.causes, []);
+fn a_copy_in_a_buffer_is_waited_for_or_counted_where_producers_expire() {
+    for bytes_per_s in [4_000, 2_000, 1_200, 600, 450, 300] {
+        let mut world = behind_a_buffer(bytes_per_s, 300_000);
+        pass_forgetting(&mut world);
+        let log = world.backlog().log.clone();
+        world.check_once();
+        assert!(
+            bytes_per_s < 1_200 || log == [0, 1, 2] && world.site.causes.is_empty(),
+            "{log:?} at {bytes_per_s}"
+        );
+    }
 }
 
 #[test]

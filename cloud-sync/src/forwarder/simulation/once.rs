@@ -80,7 +80,8 @@ impl World {
             Cause::NoIdempotence => self.central.refuses_idempotence,
             Cause::NoWrites => self.site.has_bad_card,
             Cause::OtherTopic | Cause::Removed => self.central.was_replaced,
-            Cause::Uncommitted | Cause::Expired => self.central.sweeps_at_any_time,
+            Cause::Expired => self.central.sweeps_at_any_time || self.is_buffered,
+            Cause::Uncommitted => self.central.sweeps_at_any_time,
             Cause::Unanswered => true,
             _ => false,
         }
