@@ -43,7 +43,7 @@ pub(crate) struct Continuity {
     fruitless: u32,
 }
 
-/// What the partition's producer id may be used for.
+/// The use that is left for the partition's producer id.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     #[default]

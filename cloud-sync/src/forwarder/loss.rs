@@ -19,8 +19,8 @@ use super::{
 const CLEARING_MS: Ms = 10_000;
 
 impl Forwarder {
-    /// Takes the cluster id of an answer. In another cluster, nobody has deleted the topics that are
-    /// missing, so they are created at once.
+    /// Takes the cluster id of an answer. In another cluster, nobody has deleted the topics that
+    /// are missing, so they are created at once.
     pub(super) fn take_cluster(&mut self, cluster: Option<u32>) {
         if self.cluster.zip(cluster).is_some_and(|(a, b)| a != b) {
             for topic in self.topics.values_mut().filter(|it| it.was_there) {
@@ -110,7 +110,8 @@ impl Forwarder {
         };
         let name = self.settings.label.name();
         let message = format!(
-            "{name} lacks messages that it had acknowledged, in partition {} of {}{others}: {cause}",
+            "{name} lacks messages that it had acknowledged, in partition {} of {}{others}: \
+             {cause}",
             tp.partition,
             topic.central_name()
         );

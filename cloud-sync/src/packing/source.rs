@@ -1,9 +1,9 @@
 //! The headers by which consumers at central recognise a record: `edge-id` and `edge-src`.
 //!
 //! `edge-src` names a place in the log, which a new card or an older image fills with another
-//! record. `edge-id` is a hash of the place and of the record as it is stored. It needs no state, so
-//! it is the same at every gateway of a site and at each repetition. Consumers keep these ids, so
-//! the input of the hash must never change.
+//! record. `edge-id` is a hash of the place and of the record as it is stored. It needs no state,
+//! so it is the same at every gateway of a site and at each repetition. Consumers keep these ids,
+//! so the input of the hash must never change.
 
 use edge_site::{Header, Record, TopicPartition};
 use ring::digest::{Context, SHA256};

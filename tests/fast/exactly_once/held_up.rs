@@ -27,7 +27,8 @@ fn messages_behind_an_open_transaction_wait_and_status_says_for_what() {
 #[test]
 fn a_record_that_event_hubs_would_close_the_connection_for_is_a_dead_letter() {
     let central = Gateway::fresh();
-    let keys = "profile = 'azure-event-hubs'\ncreate_topics = true\ntls.enabled = false\nsasl.mechanism = ''";
+    let keys = "profile = 'azure-event-hubs'\ncreate_topics = true\n\
+                tls.enabled = false\nsasl.mechanism = ''";
     let gateway = forwarding(Setup::fresh(), &central, keys).start();
     forward(&gateway, &["before"]);
     for bytes in [1_047_000, 1_045_000] {

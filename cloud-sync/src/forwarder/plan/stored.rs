@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     pub history: History,
 }
 
-/// What central has acknowledged of a partition, and whether it has lost any of that.
+/// The newest acknowledgement of a partition, and whether central has lost records of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     /// The fingerprint of the cluster id.

@@ -125,7 +125,7 @@ impl Producers {
         });
     }
 
-    /// Others write the batches that a lost log had beyond this one, and then one of `more` records.
+    /// Others write the batches that a lost log had beyond this one, and one of `more` records.
     /// They have the same producer ids, as far as those are above `last_producer`.
     pub fn imitate(&mut self, lost: &Self, last_producer: i64, more: i32) {
         let mut next = None;
