@@ -3,7 +3,7 @@
 //! A close looks the same in all three cases, and behind a proxy the socket does not even show how
 //! much of a message has arrived. So a message that two closes have followed is sent only on a
 //! connection that has already lasted much longer than the last close took to come. A close is a
-//! *strike* if it then comes sooner than that. A link that flaps ends the wait, and clears them.
+//! *strike* if it then comes about as late as the last. A cut during the wait clears all strikes.
 //!
 //! Three strikes may still be a busy broker. They count only if another message passes afterwards
 //! (`search`), and the suspect then gets three more.
@@ -19,11 +19,15 @@ use crate::codec::packet::Reason;
 /// After so many closes in a row, a message waits for a connection that lasts.
 const CLOSES_MAX: u8 = 2;
 const STRIKES_MAX: u8 = 3;
-/// Fewer are needed if the closes come late, since each then takes a long time without a cut. Some
-/// brokers, like this one, delay the close further each time that a client repeats a fault.
+/// Fewer are needed if the delay of the closes doubles, since the link then has to last ever
+/// longer. Some brokers, like this one, do that to a client that repeats a fault.
 const LATE_STRIKES_MAX: u8 = 2;
+/// More are needed after a suspicion has turned out to be wrong.
+const CAUTIOUS_STRIKES_MAX: u8 = 4;
+/// The delays of two closes for the same cause may differ by so much, however short they are.
+const JITTER_MS: Ms = 500;
 /// The least age of a connection for each strike. They differ, so that no period of cuts fits all.
-const AGES_MS: [Ms; 3] = [750, 1500, 3000];
+const AGES_MS: [Ms; 4] = [750, 1500, 3000, 6000];
 /// A broker that closes because of a packet's header does so within this time.
 const PROMPT_MS: Ms = 2000;
 /// Error codes that name no cause equal three strikes after so many answers and so much time.
@@ -161,7 +165,7 @@ impl Evidence {
     /// A connection of this age has ended while the next message had not been sent.
     pub(super) fn handle_cut(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
         if next.closes >= CLOSES_MAX {
-            self.raise_caution(2 * age_ms, now);
+            self.raise_caution(2 * age_ms.max(next.close_ms), now);
         }
     }
 
@@ -191,7 +195,14 @@ impl Evidence {
         let is_strike = close.was_alone
             && it.closes >= CLOSES_MAX
             && (close.was_written || is_prompt)
+            && close.after_ms + JITTER_MS >= it.close_ms * 3 / 4
+            && close.after_ms <= it.close_ms * 5 / 2 + JITTER_MS
             && close.before_ms >= close.after_ms + close.after_ms / 4;
+        let has_doubled = !is_prompt && close.after_ms >= it.close_ms * 7 / 4;
+        if !is_strike && it.closes >= CLOSES_MAX && it.close_ms.max(close.after_ms) > PROMPT_MS {
+            // Closes that come at any time are a sign of cuts.
+            self.raise_caution(close.before_ms, now);
+        }
         it.strikes = if is_strike { it.strikes + 1 } else { 0 };
         it.closes = it.closes.saturating_add(1);
         it.close_ms = close.after_ms;
@@ -208,7 +219,7 @@ impl Evidence {
             Outcome::Unfit(format!(
                 "{reason}; so did those of its topic and size before it"
             ))
-        } else if it.strikes >= STRIKES_MAX || it.strikes >= LATE_STRIKES_MAX && !is_prompt {
+        } else if it.strikes >= self.strikes_max(has_doubled, now) {
             if it.failed_before == Some(Cause::Unknown) {
                 self.given_up.truncate(GIVEN_UP_MAX - 1);
                 self.given_up.push_front(kind);
@@ -220,6 +231,14 @@ impl Evidence {
             return (is_strike, None);
         };
         (true, Some(outcome))
+    }
+
+    fn strikes_max(&self, has_doubled: bool, now: Ms) -> u8 {
+        match self.caution_ms(now) {
+            0 if has_doubled => LATE_STRIKES_MAX,
+            0 => STRIKES_MAX,
+            _ => CAUTIOUS_STRIKES_MAX,
+        }
     }
 
     /// Whether two messages of a kind have shown that the broker closes for it, as a broker of MQTT

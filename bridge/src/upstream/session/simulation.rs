@@ -133,7 +133,7 @@ fn every_message_arrives_in_order_or_is_a_dead_letter_for_a_fault_of_its_own() {
     for_each_seed(simulate);
 }
 
-fn for_each_seed(simulate: fn(u64)) {
+pub(super) fn for_each_seed(simulate: fn(u64)) {
     let number = |name| {
         std::env::var(name)
             .ok()

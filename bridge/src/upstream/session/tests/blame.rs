@@ -1,7 +1,7 @@
 //! A message is given up only on evidence against it, and holds up no others for ever.
 
 use super::*;
-use crate::upstream::session::simulation::Busy;
+use crate::upstream::session::simulation::{Busy, for_each_seed};
 
 fn padded(word: &str, bytes: usize) -> Vec<u8> {
     [word.as_bytes(), &vec![0; bytes]].concat()
@@ -152,7 +152,7 @@ fn a_broker_that_delays_its_closes_more_and_more_does_not_hold_a_partition_for_e
         world.publish_all(&["close 1", "a", "close 2", "b"]);
         world.run(90_000);
         assert_eq!(world.letter_payloads(), ["close 1"]);
-        world.run(1_500_000);
+        world.run(2_000_000);
         assert!(world.is_drained() && world.broker.payloads() == ["a", "b"]);
     }
 }
@@ -179,4 +179,22 @@ fn a_keep_alive_that_the_broker_imposes_is_no_evidence_against_a_large_message()
     world.bytes_per_s = None;
     world.run(100_000);
     assert_eq!(world.broker.payloads(), ["large", "small"]);
+}
+
+#[test]
+fn cuts_at_random_times_do_not_add_up_to_evidence() {
+    for_each_seed(|seed| {
+        let mut world = World::new(seed, |_| {});
+        world.bytes_per_s = Some(400);
+        world.is_buffered = true;
+        world.publish(0, "t", padded("large", 20_000));
+        world.publish_many(3);
+        let ms_max = world.random.u64(2000..45_000);
+        for _ in 0..60 {
+            let ms = world.random.u64(..ms_max);
+            world.run(ms);
+            world.cut();
+        }
+        assert!(world.letters.is_empty());
+    });
 }
