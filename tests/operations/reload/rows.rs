@@ -77,7 +77,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("mqtt", _) => vec![json!([format!("mqtts://{}", server())])],
         ("addresses", _) => vec![json!([1]), json!([server()])],
         ("deadband", _) => vec![json!({ "payload": 1 })],
-        ("extensions", _) => vec![json!(["a=b"])],
+        ("extensions" | "token_parameters", _) => vec![json!(["a=b"])],
         (_, Value::Array(_)) => vec![json!(["other"])],
         ("modules", _) => vec![json!({ "door": "warn" })],
         ("address" | "advertised" | "listener" | "listen" | "http", _) => vec![json!(server())],
@@ -101,6 +101,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("client_certificate", _) => texts(&["optional"]),
         ("client_identity", _) => texts(&["san"]),
         ("compression" | "referee" | "seal", _) => texts(&["none"]),
+        ("content_encoding", _) => texts(&["utf-8"]),
         ("filter", _) => texts(&["other/+"]),
         ("format", _) => texts(&["text"]),
         ("guarantee", _) => texts(&["at-least-once"]),
@@ -148,7 +149,8 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
 /// Chooses the source of tokens that a key of `sasl` belongs to, if it belongs to one.
 fn log_in_by_token(name: &str, table: &mut Value, secret: Value) {
     match name {
-        "token_url" | "token_ca_file" | "client_id" | "secret_file" | "scope" => {
+        "token_url" | "token_ca_file" | "client_id" | "secret_file" | "scope"
+        | "token_parameters" => {
             let url = json!("http://127.0.0.1:1");
             fill(
                 table,
@@ -246,6 +248,9 @@ fn try_row(
             key.starts_with("mqtt."),
             json!(plant.path("secret")),
         );
+        if name == "content_encoding" {
+            changed["uplink"][1]["profile"] = json!("azure-iot-hub");
+        }
         fs::write(plant.file(), as_toml(&changed, "\n")).unwrap();
         let (code, said) = reload(gateway, &["--json"]);
         if code != 78 {
