@@ -9,8 +9,7 @@ use kafka_wire::{
     protocol::{ErrorCode, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
 use ring::rand::{SecureRandom, SystemRandom};
-use uplink::causes::{NO_TOKEN, TOKEN_REFUSED};
-use uplink::{Dialer, quote, token::Tokens};
+use uplink::{Cause, Dialer, quote, token::Tokens};
 
 use super::{Connection, files::PASSWORD_FILE, scram};
 use crate::{
@@ -68,7 +67,7 @@ impl Login {
         let address = to.address.clone();
         let refused = |reason: String| ConnectError::new(Stage::Sasl, &address, reason);
         let tokens = self.tokens.as_ref();
-        let tokens = tokens.ok_or_else(|| refused(format!("{NO_TOKEN}source is named")))?;
+        let tokens = tokens.ok_or_else(|| refused("no token source is named".into()))?;
         let token = tokens.get(dialer, &address).await?;
         shake_hands(to, Mechanism::OAuthBearer).await?;
         let mut parts = vec!["n,,".to_owned(), format!("auth=Bearer {token}")];
@@ -86,7 +85,7 @@ impl Login {
         };
         tokens.discard(&token).await;
         let reason = quote(&reason.replace(&token, "[left out]"));
-        Err(refused(format!("{TOKEN_REFUSED}: {reason}")))
+        Err(refused(format!("the token is refused: {reason}")).because(Cause::TokenRefused))
     }
 }
 

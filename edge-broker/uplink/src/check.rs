@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ConnectError, Dialer, Label, Stage, causes};
+use crate::{Cause, ConnectError, Dialer, Label, Stage};
 
 /// How a step ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,7 +60,11 @@ impl Step {
 
     /// A step that failed with a connection, and the remedy for that.
     pub fn of_error(name: impl Into<String>, error: &ConnectError, label: &Label) -> Self {
-        Self::failed(name, error.describe(label)).fix(for_one_try(&error.hint_for(label)))
+        let problem = error.problem(label);
+        Self {
+            fixes: problem.remedies,
+            ..Self::failed(name, problem.message)
+        }
     }
 
     /// Adds a remedy.
@@ -111,7 +115,7 @@ impl Check {
         let steps = [first, second, Some(tls), Some(login)];
         let (passed, name) = match error {
             None => (steps.len(), ""),
-            Some(error) if error.reason.starts_with(causes::PROXY) => (0, "proxy"),
+            Some(error) if error.cause.is_some_and(Cause::is_of_proxy) => (0, "proxy"),
             Some(error) => place(error.stage),
         };
         self.steps.extend(steps.into_iter().take(passed).flatten());

@@ -16,10 +16,11 @@ use smol::{
     net::TcpStream,
 };
 
+use self::proxy::Refusal;
 pub use self::{proxy::Proxy, tls::TlsOptions};
 use crate::{
-    ConnectError, Label, Meter, Stage, Traffic, causes, meter::Metered, plain_words,
-    timeout::stalled, url::Server,
+    ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_words, timeout::stalled,
+    url::Server,
 };
 
 /// For a name and a socket, and for a TLS handshake in which nothing moves.
@@ -96,16 +97,14 @@ impl Dialer {
     /// Connects to the first address of `host` that answers, or has the proxy do so.
     pub async fn dial(&self, host: &str, port: u16) -> Result<Dialed, ConnectError> {
         let address = format!("{host}:{port}");
-        let failed = |(stage, reason)| ConnectError::new(stage, &address, reason);
-        let opened = match &self.proxy {
-            None => self.open(host, port).await,
+        let (socket, traffic, peer) = match &self.proxy {
+            None => self.open(host, port).await?,
             Some(proxy) => self.open_tunnel(proxy, host, port).await.map_err(|why| {
-                let reason = format!("{}{} {why}", causes::PROXY, proxy.server());
-                (Stage::Tcp, reason)
-            }),
+                let reason = format!("the proxy {} {}", proxy.server(), why.words);
+                ConnectError::new(Stage::Tcp, &address, reason).because(why.cause)
+            })?,
         };
-        let (socket, traffic, peer) = opened.map_err(failed)?;
-        let stream = self.secure(host, socket, &traffic).await.map_err(failed)?;
+        let stream = self.secure(host, &address, socket, &traffic).await?;
         let is_local = self.proxy.is_none() && peer.ip().is_loopback();
         Ok(Dialed {
             stream,
@@ -115,54 +114,58 @@ impl Dialer {
         })
     }
 
-    fn open<'a>(
-        &'a self,
-        host: &'a str,
-        port: u16,
-    ) -> BoxFuture<'a, Result<Opened, (Stage, String)>> {
+    fn open<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, Result<Opened, ConnectError>> {
         Box::pin(async move {
+            let failed =
+                |stage, why: String| ConnectError::new(stage, &format!("{host}:{port}"), why);
             let resolved = timed(smol::net::resolve((host, port))).await;
-            let resolved = resolved.map_err(|why| (Stage::Dns, why))?;
+            let resolved = resolved.map_err(|why| failed(Stage::Dns, why))?;
             if resolved.is_empty() {
-                return Err((Stage::Dns, "the name has no address".into()));
+                return Err(failed(Stage::Dns, "the name has no address".into()));
             }
-            let (socket, peer) = connect(&resolved).await.map_err(|why| (Stage::Tcp, why))?;
+            let (socket, peer) = connect(&resolved)
+                .await
+                .map_err(|why| failed(Stage::Tcp, why))?;
             let (socket, traffic) = Metered::new(socket, self.meter.clone());
             Ok((socket, traffic, peer))
         })
     }
 
-    /// An error is the rest of a sentence about the proxy.
-    async fn open_tunnel(&self, proxy: &Proxy, host: &str, port: u16) -> Result<Opened, String> {
+    async fn open_tunnel(&self, proxy: &Proxy, host: &str, port: u16) -> Result<Opened, Refusal> {
         let password = match proxy.password_file.as_str() {
             "" => Ok(String::new()),
             path => self.read_secret(Proxy::PASSWORD_FILE, path, "").await,
         };
-        let password = password.map_err(|it| format!("{}: {}", causes::PROXY_LOGIN, it.reason))?;
+        let password = password.map_err(|it| Refusal::login(&it.reason))?;
         let opened = self.open(&proxy.server().host, proxy.server().port).await;
-        let mut opened = opened.map_err(|(_, why)| format!("cannot be reached: {why}"))?;
+        let mut opened = opened
+            .map_err(|it| Refusal::unreachable(format!("cannot be reached: {}", it.reason)))?;
         let host = host.to_owned();
         let target = Server { host, port };
         let tunnel = proxy.tunnel(&mut opened.0, &target, &password);
         let late = || format!("gives no answer within {} s", PROXY_TIMEOUT.as_secs());
-        let outcome = within(PROXY_TIMEOUT, tunnel).await.ok_or_else(late)?;
-        outcome.map(|()| opened).map_err(|refusal| refusal.0)
+        let outcome = within(PROXY_TIMEOUT, tunnel).await;
+        outcome.ok_or_else(|| Refusal::unreachable(late()))??;
+        Ok(opened)
     }
 
     async fn secure(
         &self,
         host: &str,
+        address: &str,
         socket: Metered,
         traffic: &Traffic,
-    ) -> Result<Box<dyn Stream>, (Stage, String)> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let Some(tls) = &self.tls else {
             return Ok(Box::new(socket));
         };
         let late = async {
             stalled(traffic, STAGE_TIMEOUT).await;
-            Err((Stage::Tls, no_answer()))
+            Err(ConnectError::new(Stage::Tls, address, no_answer()))
         };
-        Ok(Box::new(tls.handshake(host, socket).or(late).await?))
+        Ok(Box::new(
+            tls.handshake(host, address, socket).or(late).await?,
+        ))
     }
 
     /// Reads the password or key in the file that `key` names, without its final line break.

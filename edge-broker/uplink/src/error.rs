@@ -3,14 +3,15 @@
 //! An answer about one topic or record is no error of the connection, but a state of that topic
 //! (see [`crate::TopicStatus`]).
 
-pub mod causes;
+mod cause;
 
 use std::{fmt, io};
 
 use alarm_codes::AlarmCode;
-use door::pki::words::{self, tls_error};
+use door::pki::words::{self, Fault, tls_error};
 
-use crate::{Label, Protocol};
+pub use self::cause::Cause;
+use crate::{Label, Problem, Protocol};
 
 const QUOTE_BYTES_MAX: usize = 400;
 
@@ -50,6 +51,8 @@ pub enum Stage {
 pub struct ConnectError {
     /// The stage that failed.
     pub stage: Stage,
+    /// The cause, if it has another remedy than its stage.
+    pub cause: Option<Cause>,
     /// `host:port`.
     pub address: String,
     /// The cause in words.
@@ -64,7 +67,7 @@ impl Stage {
     pub(crate) fn hint(self) -> &'static str {
         match self {
             Stage::Dns => "check the host name in central.bootstrap and this gateway's DNS",
-            Stage::Tcp => "check the uplink, the port and firewalls; it is tried again by itself",
+            Stage::Tcp => "check the uplink, the port and firewalls",
             Stage::Tls => {
                 "set central.tls.ca_file to the authority that signed the broker's certificate; \
                  a plain listener needs central.tls.enabled = false"
@@ -81,14 +84,12 @@ impl Stage {
             Stage::Sasl => {
                 "check central.sasl.mechanism, user and password_file against the cluster"
             }
-            Stage::Refused => "look at the brokers and their logs; it is tried again by itself",
+            Stage::Refused => "look at the brokers and their logs",
             Stage::Protocol => {
                 "check that the port is a Kafka listener of version 1.0 or newer, and whether it \
                  expects TLS or SASL"
             }
-            Stage::Broken | Stage::Request => {
-                "check the uplink and this broker; it is tried again by itself"
-            }
+            Stage::Broken | Stage::Request => "check the uplink and this broker",
             Stage::Program => {
                 "start the gateway again: what waits is stored; the log says where it ended"
             }
@@ -129,7 +130,7 @@ impl Stage {
                 "check central.user, its password or key, the client certificate and \
                  central.client_id against the broker"
             }
-            Stage::Refused => "look at the broker and its log; it is tried again by itself",
+            Stage::Refused => "look at the broker and its log",
             Stage::Protocol => {
                 "check that central.bootstrap names an MQTT listener, and whether it expects TLS \
                  (mqtts://) or a client certificate"
@@ -139,52 +140,34 @@ impl Stage {
     }
 
     /// The alarm an error there belongs to.
-    pub(crate) fn alarm_code(self) -> &'static str {
+    pub(crate) fn alarm(self) -> AlarmCode {
         match self {
             Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => {
-                AlarmCode::CentralTls.as_str()
+                AlarmCode::CentralTls
             }
-            Stage::Sasl | Stage::PasswordFile => AlarmCode::CentralAuth.as_str(),
-            _ => AlarmCode::CentralUnreachable.as_str(),
+            Stage::Sasl | Stage::PasswordFile => AlarmCode::CentralAuth,
+            _ => AlarmCode::CentralUnreachable,
         }
     }
 }
-
-const LEGACY: &str = "set central.tls.legacy_certificates = true, with its authority in \
-                      central.tls.ca_file; or name a copy of it as central.tls.pinned_cert_file \
-                      in the place of ca_file";
-const OWN: &str = "set central.tls.cert_file and central.tls.key_file to a client certificate that \
-                   the broker trusts";
-
-/// Causes as [`words`] tells them, each with its remedy.
-const TLS_HINTS: [(&str, &str); 7] = [
-    (words::VERSION_1, LEGACY),
-    (words::NO_NAME, LEGACY),
-    (words::REFUSES_OURS, OWN),
-    (words::MISSES_OURS, OWN),
-    (
-        words::OWN_AUTHORITY,
-        "name a copy of that certificate as central.tls.ca_file",
-    ),
-    (
-        words::NOT_PINNED,
-        "if the broker has a new key, add its certificate to central.tls.pinned_cert_file",
-    ),
-    (
-        words::NO_VERSION,
-        "the broker needs TLS 1.2 or 1.3, and no older one than central.tls.version_min",
-    ),
-];
 
 impl ConnectError {
     /// An error at a configured address.
     pub fn new(stage: Stage, address: &str, reason: impl fmt::Display) -> Self {
         Self {
             stage,
+            cause: None,
             address: address.to_owned(),
             reason: reason.to_string(),
             advertised: false,
         }
+    }
+
+    /// The same error with its cause.
+    #[must_use]
+    pub fn because(self, cause: Cause) -> Self {
+        let cause = Some(cause);
+        Self { cause, ..self }
     }
 
     /// The same, of an address that the cluster named.
@@ -198,7 +181,7 @@ impl ConnectError {
     /// The remedy for the uplink `central`.
     pub fn hint(&self) -> &'static str {
         let advertised = self.stage.hint_advertised().filter(|_| self.advertised);
-        let special = self.hint_of_cause().or(advertised);
+        let special = self.cause.map(Cause::hint).or(advertised);
         special.unwrap_or_else(|| self.stage.hint())
     }
 
@@ -206,20 +189,25 @@ impl ConnectError {
     pub fn hint_for(&self, label: &Label) -> String {
         let for_mqtt = self.stage.hint_mqtt();
         let for_mqtt = for_mqtt.filter(|_| label.protocol() == Protocol::Mqtt);
-        let special = self.hint_of_cause().or(for_mqtt);
+        let special = self.cause.map(Cause::hint).or(for_mqtt);
         label.with_own_keys(special.unwrap_or_else(|| self.hint()))
     }
 
-    fn hint_of_cause(&self) -> Option<&'static str> {
-        causes::hint(&self.reason).or_else(|| self.hint_tls())
+    /// The error as a problem of this uplink.
+    pub fn problem(&self, label: &Label) -> Problem {
+        Problem::new(
+            self.stage.alarm(),
+            self.describe(label),
+            self.hint_for(label),
+        )
     }
 
-    /// The remedy for a failure of TLS that another authority or another name would not mend.
-    fn hint_tls(&self) -> Option<&'static str> {
-        let is_of_tls = matches!(self.stage, Stage::Tls | Stage::TlsName);
-        let says = |cause: &str| is_of_tls && self.reason.contains(cause);
-        let mut hints = TLS_HINTS.into_iter();
-        hints.find_map(|(cause, hint)| says(cause).then_some(hint))
+    /// Whether it may pass without anybody doing something.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self.stage {
+            Stage::Tcp => matches!(self.cause, None | Some(Cause::ProxyUnreachable)),
+            stage => matches!(stage, Stage::Refused | Stage::Broken | Stage::Request),
+        }
     }
 
     /// There was no connection: next to nothing was sent, and nothing there needs a person.
@@ -229,7 +217,7 @@ impl ConnectError {
 
     /// The alarm this error belongs to.
     pub fn alarm_code(&self) -> &'static str {
-        self.stage.alarm_code()
+        self.stage.alarm().as_str()
     }
 
     /// The end of a request: its connection broke, or nothing came in time.
@@ -240,7 +228,10 @@ impl ConnectError {
             io::ErrorKind::TimedOut => Stage::Request,
             _ => Stage::Broken,
         };
-        Self::new(stage, address, plain_words(error))
+        Self {
+            cause: tls_error(error).and_then(Fault::of).map(Cause::Tls),
+            ..Self::new(stage, address, plain_words(error))
+        }
     }
 
     /// The address, the stage and the cause, in the words of this uplink's protocol.
@@ -253,7 +244,7 @@ impl ConnectError {
             Stage::TlsDate => "certificate is not valid now",
             Stage::LocalFile => "file cannot be used",
             Stage::PasswordFile => "password file cannot be used",
-            Stage::Sasl if self.reason.starts_with(causes::NO_TOKEN) => "no login",
+            Stage::Sasl if self.cause.is_some_and(Cause::lacks_token) => "no login",
             Stage::Sasl => "authentication refused",
             Stage::Refused if label.protocol() == Protocol::Mqtt => "refused by the broker",
             Stage::Refused => "refused by the cluster",

@@ -60,7 +60,7 @@ fn problem(label: &Label, key: &'static str, stage: Stage, message: String) -> F
     let full = label.key(key);
     let central = CENTRAL_KEYS.into_iter().find(|known| *known == full);
     FileProblem {
-        alarm_code: stage.alarm_code(),
+        alarm_code: stage.alarm().as_str(),
         key: central.unwrap_or(key),
         message,
     }

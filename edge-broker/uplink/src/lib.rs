@@ -14,7 +14,7 @@
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
 //! | running only at the leader, and surviving a panic | [`leadership`], [`Guard`] |
-//! | reporting | [`Report`], [`check`] |
+//! | reporting | [`Report`], [`Problem`], [`check`] |
 //!
 //! The types that `cloud-sync` re-exports are released under its name, and must stay as they are.
 
@@ -30,6 +30,8 @@ mod label;
 pub mod leadership;
 mod meter;
 pub mod pace;
+mod problem;
+pub mod released;
 mod report;
 pub mod resend;
 mod retry;
@@ -41,11 +43,12 @@ pub mod url;
 pub use crate::{
     credential::{CERTIFICATE_NOTICE_MS, Credential},
     dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
-    error::{ConnectError, Stage, causes, plain_words, quote},
+    error::{Cause, ConnectError, Stage, plain_words, quote},
     files::{FileProblem, check_secret_file, check_tls_files},
     guard::Guard,
     label::{Label, Protocol},
     meter::{Meter, Traffic},
+    problem::Problem,
     report::{Alarm, Report},
     retry::{Backoff, Tries},
     status::{

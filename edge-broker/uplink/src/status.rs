@@ -72,11 +72,15 @@ pub struct Failure {
 impl Failure {
     /// The failure of an uplink after so many tries.
     pub fn new(error: &ConnectError, tries: u64, label: &Label) -> Self {
+        let mut problem = error.problem(label);
+        if error.is_transient() {
+            problem.remedies.push("it is tried again by itself".into());
+        }
         Self {
             stage: error.stage,
-            message: error.describe(label),
-            hint: error.hint_for(label),
-            code: error.alarm_code(),
+            hint: problem.remedy(),
+            message: problem.message,
+            code: problem.cause.as_str(),
             tries,
         }
     }

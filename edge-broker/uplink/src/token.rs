@@ -16,8 +16,7 @@ use smol::lock::Mutex;
 
 pub use self::oauth::ClientCredentials;
 use self::response::Token;
-use crate::error::causes::NO_TOKEN;
-use crate::{ConnectError, Dialer, Stage};
+use crate::{Cause, ConnectError, Dialer, Stage};
 
 /// The key of the client's secret within the uplink's table.
 pub const SECRET_FILE: &str = "sasl.secret_file";
@@ -77,8 +76,15 @@ impl Tokens {
             }
             Err(why) => {
                 let valid = kept.as_ref().filter(|it| Instant::now() < it.expires_at);
-                let failed = || ConnectError::new(Stage::Sasl, address, format!("{NO_TOKEN}{why}"));
-                valid.map(|kept| kept.text.clone()).ok_or_else(failed)
+                let cause = match self.source {
+                    TokenSource::Server(_) => Cause::TokenServer,
+                    TokenSource::Command(_) => Cause::TokenCommand,
+                    TokenSource::Msk(_) | TokenSource::File(_) => Cause::TokenFile,
+                };
+                let error = ConnectError::new(Stage::Sasl, address, format!("no token {why}"));
+                valid
+                    .map(|kept| kept.text.clone())
+                    .ok_or(error.because(cause))
             }
         }
     }

@@ -22,6 +22,50 @@ pub const NO_VERSION: &str = "it has no version of TLS in common with this gatew
 
 const NO_CIPHER: &str = "it has no cipher or kind of key in common with this gateway";
 
+/// A failure of a handshake that has a remedy of its own.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// See [`VERSION_1`].
+    Version1,
+    /// See [`NO_NAME`].
+    NoName,
+    /// See [`OWN_AUTHORITY`].
+    OwnAuthority,
+    /// See [`NOT_PINNED`].
+    NotPinned,
+    /// See [`REFUSES_OURS`].
+    RefusesOurs,
+    /// See [`MISSES_OURS`].
+    MissesOurs,
+    /// See [`NO_VERSION`].
+    NoVersion,
+}
+
+impl Fault {
+    /// The fault that an error stands for, if it is one of these.
+    pub fn of(error: &Error) -> Option<Fault> {
+        use CertificateError as Reason;
+        Some(match error {
+            Error::InvalidCertificate(reason) => match (reason, of_webpki(error)) {
+                (Reason::NotValidForName, _) => Fault::NoName,
+                (Reason::NotValidForNameContext { presented, .. }, _) if presented.is_empty() => {
+                    Fault::NoName
+                }
+                (Reason::ApplicationVerificationFailure, _) => Fault::NotPinned,
+                (_, Some(webpki::Error::UnsupportedCertVersion)) => Fault::Version1,
+                (_, Some(webpki::Error::CaUsedAsEndEntity)) => Fault::OwnAuthority,
+                _ => return None,
+            },
+            Error::AlertReceived(AlertDescription::CertificateRequired) => Fault::MissesOurs,
+            Error::AlertReceived(AlertDescription::ProtocolVersion) => Fault::NoVersion,
+            Error::AlertReceived(alert) if why_refused(*alert).is_some() => Fault::RefusesOurs,
+            Error::PeerIncompatible(reason) if is_about_version(reason) => Fault::NoVersion,
+            _ => return None,
+        })
+    }
+}
+
 /// The error of TLS in the error of a stream, if there is one.
 pub fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
@@ -121,20 +165,30 @@ fn of_other(error: Option<&webpki::Error>) -> &'static str {
 
 fn of_alert(alert: AlertDescription) -> String {
     use AlertDescription as Alert;
-    let why = match alert {
-        Alert::CertificateRequired => return MISSES_OURS.to_owned(),
-        Alert::ProtocolVersion => return NO_VERSION.to_owned(),
+    if let Some(why) = why_refused(alert) {
+        return format!("{REFUSES_OURS}{why}");
+    }
+    match alert {
+        Alert::CertificateRequired => MISSES_OURS.to_owned(),
+        Alert::ProtocolVersion => NO_VERSION.to_owned(),
         Alert::HandshakeFailure | Alert::InsufficientSecurity => {
-            return format!("{NO_CIPHER}, or it needs a client certificate");
+            format!("{NO_CIPHER}, or it needs a client certificate")
         }
-        Alert::UnrecognisedName => return "it does not know the name that was asked for".into(),
+        Alert::UnrecognisedName => "it does not know the name that was asked for".into(),
+        _ => format!("it ended the connection with TLS alert {}", u8::from(alert)),
+    }
+}
+
+/// The end of the sentence for an alert that refuses our certificate.
+fn why_refused(alert: AlertDescription) -> Option<&'static str> {
+    use AlertDescription as Alert;
+    Some(match alert {
         Alert::UnknownCA => ", whose authority it does not know",
         Alert::CertificateExpired => ", which is not valid by its clock",
         Alert::CertificateRevoked => ", which is revoked",
         // Its authority has the same name as ours, and another key.
         Alert::DecryptError => ", whose signature it finds wrong",
         Alert::BadCertificate | Alert::UnsupportedCertificate | Alert::CertificateUnknown => "",
-        _ => return format!("it ended the connection with TLS alert {}", u8::from(alert)),
-    };
-    format!("{REFUSES_OURS}{why}")
+        _ => return None,
+    })
 }

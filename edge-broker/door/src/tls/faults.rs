@@ -5,7 +5,7 @@ use std::io;
 use rustls::{CertificateError, Error};
 
 use crate::Refused;
-use crate::pki::words::{self, describe, tls_error};
+use crate::pki::words::{Fault, describe, tls_error};
 
 const UNTRUSTED: &str = "the client does not trust the certificate of this gateway: give it the \
                          file of the authority (ca.crt), and connect by a name or address that \
@@ -36,6 +36,7 @@ pub(super) fn explain(error: &io::Error) -> Refused {
         });
     };
     let detail = describe(error);
+    let fault = Fault::of(error);
     let what = match error {
         Error::NoCertificatesPresented => return Refused::new(NONE_SHOWN),
         Error::InvalidCertificate(reason) => match reason {
@@ -43,12 +44,12 @@ pub(super) fn explain(error: &io::Error) -> Refused {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
                 return Refused::new(ENDED);
             }
-            _ if detail == words::VERSION_1 => return Refused::new(VERSION_1),
+            _ if fault == Some(Fault::Version1) => return Refused::new(VERSION_1),
             _ => UNFIT,
         },
-        _ if detail == words::NO_VERSION => return Refused::new(TOO_OLD),
+        _ if fault == Some(Fault::NoVersion) => return Refused::new(TOO_OLD),
         Error::PeerIncompatible(_) => return Refused::new(NO_CIPHER),
-        _ if detail.starts_with(words::REFUSES_OURS) => UNTRUSTED,
+        _ if fault == Some(Fault::RefusesOurs) => UNTRUSTED,
         _ => BROKEN,
     };
     Refused { what, detail }

@@ -9,9 +9,8 @@ use data_encoding::BASE64;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Stream;
-use crate::error::causes::{PROXY_DENIES, PROXY_LOGIN};
 use crate::url::{Server, Url};
-use crate::{plain_words, quote};
+use crate::{Cause, plain_words, quote};
 
 const SCHEMES: [(&str, u16); 3] = [("http", 80), ("socks5", 1080), ("socks5h", 1080)];
 const EXAMPLE: &str = "http://proxy.example.com:3128";
@@ -41,13 +40,38 @@ pub struct Proxy {
     pub(super) password_file: String,
 }
 
-/// Why there is no tunnel, as the rest of a sentence about the proxy.
-pub(super) struct Refusal(pub String);
+/// Why there is no tunnel.
+pub(super) struct Refusal {
+    pub cause: Cause,
+    /// The rest of a sentence about the proxy.
+    pub words: String,
+}
+
+impl Refusal {
+    pub fn unreachable(words: String) -> Self {
+        let cause = Cause::ProxyUnreachable;
+        Self { cause, words }
+    }
+
+    pub fn login(why: &str) -> Self {
+        Self {
+            cause: Cause::ProxyLogin,
+            words: format!("refuses the login: {why}"),
+        }
+    }
+
+    fn denied(why: &str) -> Self {
+        Self {
+            cause: Cause::ProxyDenies,
+            words: format!("does not connect to this server: {why}"),
+        }
+    }
+}
 
 impl From<io::Error> for Refusal {
     fn from(error: io::Error) -> Self {
         let cause = plain_words(&error);
-        Refusal(format!("does not answer as this kind of proxy: {cause}"))
+        Refusal::unreachable(format!("does not answer as this kind of proxy: {cause}"))
     }
 }
 
@@ -85,7 +109,7 @@ impl Proxy {
     ) -> Result<(), Refusal> {
         // A cluster advertises whatever it likes, and the name becomes a part of the request.
         if !target.host.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Refusal(format!("{PROXY_DENIES}: the name is no host name")));
+            return Err(Refusal::denied("the name is no host name"));
         }
         let login = (!self.url.user.is_empty()).then_some((self.url.user.as_str(), password));
         match self.url.scheme.as_str() {
@@ -131,15 +155,15 @@ fn judge_response(head: &str) -> Result<(), Refusal> {
     let offered: Vec<String> = head.lines().filter_map(offer).collect();
     let has_basic = offered.iter().any(|it| it.eq_ignore_ascii_case("basic"));
     let shown = quote(status);
-    Err(Refusal(match status.get(..3).unwrap_or_default() {
+    Err(match status.get(..3).unwrap_or_default() {
         success if success.starts_with('2') => return Ok(()),
-        "401" | "407" if has_basic || offered.is_empty() => format!("{PROXY_LOGIN}: {shown}"),
+        "401" | "407" if has_basic || offered.is_empty() => Refusal::login(&shown),
         "401" | "407" => {
             let offered = quote(&offered.join(", "));
-            format!("{PROXY_LOGIN}: it offers {offered}, and only Basic is supported")
+            Refusal::login(&format!("it offers {offered}, and only Basic is supported"))
         }
-        _ => format!("{PROXY_DENIES}: {shown}"),
-    }))
+        _ => Refusal::denied(&shown),
+    })
 }
 
 async fn socks_log_in(stream: &mut dyn Stream, login: Option<(&str, &str)>) -> Result<(), Refusal> {
@@ -148,7 +172,7 @@ async fn socks_log_in(stream: &mut dyn Stream, login: Option<(&str, &str)>) -> R
         None => &[SOCKS_VERSION, 1, SOCKS_NO_LOGIN],
     };
     stream.write_all(offer).await?;
-    let refused = |why: &str| Refusal(format!("{PROXY_LOGIN}: {why}"));
+    let refused = Refusal::login;
     let (user, password) = match (read(stream).await?, login) {
         ([SOCKS_VERSION, SOCKS_NO_LOGIN], _) => return Ok(()),
         ([SOCKS_VERSION, SOCKS_PASSWORD], Some(login)) => login,
@@ -168,7 +192,7 @@ async fn socks_log_in(stream: &mut dyn Stream, login: Option<(&str, &str)>) -> R
 }
 
 async fn socks_connect(stream: &mut dyn Stream, target: &Server) -> Result<(), Refusal> {
-    let denied = |why: &str| Refusal(format!("{PROXY_DENIES}: {why}"));
+    let denied = Refusal::denied;
     let (kind, address) = match target.host.parse() {
         Ok(IpAddr::V4(address)) => (1, Some(address.octets().to_vec())),
         Ok(IpAddr::V6(address)) => (4, Some(address.octets().to_vec())),

@@ -15,7 +15,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use crate::{Label, Stage, meter::Metered, plain_words};
+use crate::{ConnectError, Label, Stage, meter::Metered, plain_words};
 
 /// The TLS settings of an uplink. An empty text is a key that is not set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -115,26 +115,32 @@ impl Tls {
     pub async fn handshake(
         &self,
         host: &str,
+        address: &str,
         stream: Metered,
-    ) -> Result<TlsStream<Metered>, (Stage, String)> {
+    ) -> Result<TlsStream<Metered>, ConnectError> {
         let (config, cached) = (self.config.clone(), self.cached.clone());
         let label = self.label.clone();
         let client = background::unblock(move || client_config(&label, &config, &cached)).await;
-        let client = client.map_err(|why| (Stage::LocalFile, why))?;
+        let client = client.map_err(|why| ConnectError::new(Stage::LocalFile, address, why))?;
         let name = match self.config.server_name.as_str() {
             "" => host,
             name => name,
         };
         let name = ServerName::try_from(name.to_owned()).map_err(|_| {
-            (
-                Stage::TlsName,
-                format!("not a name a certificate can have: {name}"),
-            )
+            let why = format!("not a name a certificate can have: {name}");
+            ConnectError::new(Stage::TlsName, address, why)
         })?;
         TlsConnector::from(client)
             .connect(name, stream)
             .await
-            .map_err(|error| explain(&self.label, &error))
+            .map_err(|error| {
+                let (stage, reason) = explain(&self.label, &error);
+                ConnectError {
+                    stage,
+                    reason,
+                    ..ConnectError::of_io(address, &error)
+                }
+            })
     }
 }
 

@@ -1,0 +1,92 @@
+//! The causes of a failed connection that have a remedy of their own.
+//!
+//! [`Stage`](super::Stage) is released and cannot get a variant. So a proxy fails at the stage
+//! `Tcp` and a token at the stage `Sasl`, and the cause tells them from other failures there.
+
+use door::pki::words::Fault;
+
+/// A cause that the remedy of its stage does not fit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The proxy cannot be reached, or is not of the configured kind.
+    ProxyUnreachable,
+    /// The proxy wants another user or password.
+    ProxyLogin,
+    /// The proxy cannot reach the server, or may not.
+    ProxyDenies,
+    /// The token server gives no token.
+    TokenServer,
+    /// The command gives no token.
+    TokenCommand,
+    /// The file with the token, or with the keys for it, cannot be used.
+    TokenFile,
+    /// The cluster does not take the token.
+    TokenRefused,
+    /// The handshake failed in a way that another authority or another name would not mend.
+    Tls(Fault),
+}
+
+impl Cause {
+    pub(crate) fn is_of_proxy(self) -> bool {
+        matches!(
+            self,
+            Self::ProxyUnreachable | Self::ProxyLogin | Self::ProxyDenies
+        )
+    }
+
+    pub(super) fn lacks_token(self) -> bool {
+        matches!(
+            self,
+            Self::TokenServer | Self::TokenCommand | Self::TokenFile
+        )
+    }
+
+    /// The remedy, with the keys of `[central]`.
+    pub(super) fn hint(self) -> &'static str {
+        match self {
+            Self::ProxyUnreachable => {
+                "check the address and the scheme of central.proxy, and that the proxy runs"
+            }
+            Self::ProxyLogin => {
+                "check the user in central.proxy, as in http://USER@HOST:PORT, and \
+                 central.proxy_password_file"
+            }
+            Self::ProxyDenies => {
+                "allow this host and port at the proxy (Squid: SSL_ports; tinyproxy: \
+                 ConnectPort), and check that the server runs"
+            }
+            Self::TokenServer => {
+                "check central.sasl.token_url, client_id, secret_file and scope against the token \
+                 server"
+            }
+            Self::TokenCommand => {
+                "run central.sasl.token_command as the gateway's user: it must print a token and \
+                 end"
+            }
+            Self::TokenFile => "repair the named file; it is read again at the next try",
+            Self::TokenRefused => {
+                "check the token's issuer, audience and scope, and central.sasl.extensions, \
+                 against the cluster, whose log says more; for Amazon MSK, check the keys and \
+                 their IAM policy"
+            }
+            Self::Tls(Fault::Version1 | Fault::NoName) => {
+                "set central.tls.legacy_certificates = true, with its authority in \
+                 central.tls.ca_file; or name a copy of it as central.tls.pinned_cert_file in the \
+                 place of ca_file"
+            }
+            Self::Tls(Fault::RefusesOurs | Fault::MissesOurs) => {
+                "set central.tls.cert_file and central.tls.key_file to a client certificate that \
+                 the broker trusts"
+            }
+            Self::Tls(Fault::OwnAuthority) => {
+                "name a copy of that certificate as central.tls.ca_file"
+            }
+            Self::Tls(Fault::NotPinned) => {
+                "if the broker has a new key, add its certificate to central.tls.pinned_cert_file"
+            }
+            Self::Tls(Fault::NoVersion) => {
+                "the broker needs TLS 1.2 or 1.3, and no older one than central.tls.version_min"
+            }
+        }
+    }
+}
