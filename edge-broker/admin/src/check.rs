@@ -7,7 +7,8 @@ use host::failure::Failure;
 use serde::{Deserialize, Serialize};
 pub use uplink::check::{Check, Outcome, Step, for_one_try};
 
-use crate::uplinks::{Target, UplinkConfig};
+pub use crate::uplinks::CheckedSite;
+use crate::uplinks::UplinkConfig;
 
 /// The uplinks to check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,19 +31,6 @@ pub struct Checked {
     /// The steps and the guarantee.
     #[serde(flatten)]
     pub check: Check,
-}
-
-/// The site whose uplinks are checked.
-#[derive(Debug, Clone, Default)]
-pub struct CheckedSite {
-    /// Its name; none if only its data folder knows it.
-    pub name: Option<String>,
-    /// Its topics, whether they are forwarded or not.
-    pub topics: Vec<CheckedTopic>,
-    /// The number of its gateways, or 0 if there is no site yet.
-    pub gateways: usize,
-    /// Whether central is to be tried as its referee.
-    pub has_central_referee: bool,
 }
 
 impl CheckedSite {
@@ -98,45 +86,16 @@ pub fn choose(uplinks: &[UplinkConfig], name: Option<&str>) -> Result<Vec<Uplink
 
 /// Checks one uplink.
 pub async fn check(uplink: &UplinkConfig, site: &CheckedSite) -> Checked {
-    let (kind, check) = match &uplink.target {
-        Target::Kafka(config) => ("kafka", Box::pin(kafka(uplink, config, site)).await),
-        Target::Mqtt(config) => {
-            let site_name = site.name.as_deref().unwrap_or("site");
-            let check = bridge::upstream::check(config, uplink.name(), site_name);
-            ("mqtt", Box::pin(check).await)
-        }
+    let site = CheckedSite {
+        topics: site.topics_of(uplink),
+        ..site.clone()
     };
+    let check = uplink.kind().check(uplink.name(), site).await;
     Checked {
         name: uplink.name().to_owned(),
-        kind: kind.to_owned(),
+        kind: uplink.cursor().kind.to_string(),
         addresses: uplink.addresses().to_vec(),
         ok: check.has_passed(),
         check,
     }
-}
-
-async fn kafka(
-    uplink: &UplinkConfig,
-    config: &cloud_sync::CentralConfig,
-    site: &CheckedSite,
-) -> Check {
-    let mut topics = site.topics_of(uplink);
-    let remark = if site.name.is_none() && config.topic.contains("{site}") {
-        topics.clear();
-        let step = Step::warning(
-            "topics",
-            "not checked: their names there need the site's name",
-        );
-        Some(step.fix("set site.name, or check again while the gateway runs"))
-    } else {
-        (topics.is_empty()).then(|| Step::warning("topics", "this uplink takes no topic yet"))
-    };
-    let site_name = site.name.as_deref().unwrap_or_default();
-    let referee = site.without_referee();
-    let mut check =
-        cloud_sync::check_with_referee(config, uplink.name(), site_name, &topics, referee).await;
-    if check.guarantee.is_some() {
-        check.steps.extend(remark);
-    }
-    check
 }

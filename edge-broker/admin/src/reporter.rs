@@ -1,15 +1,13 @@
 //! Sends the status records of one uplink: in an interval, and when the alarms change.
 
 use std::sync::{Arc, LazyLock, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use bridge::upstream::Upstream;
-use cloud_sync::{StatusTopic, TopicFailure};
+use door::background::BoxFuture;
 use door::{background, lock};
-use edge_site::Site;
+use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
-use smol::{Task, Timer};
-use uplink::clock::ServerClock;
+use uplink::{Backoff, Problem};
 
 use crate::report::Report;
 use crate::status_record::StatusRecord;
@@ -18,68 +16,31 @@ use crate::status_record::StatusRecord;
 const CHANGE_INTERVAL_MS: u64 = 120_000;
 const CHANGE_BURST: u64 = 5;
 
-/// The wait after the first failure. It doubles up to the interval.
+/// The longest wait after the first failure. It doubles up to the interval.
 const RETRY_MS_MIN: u64 = 2000;
-
-/// Records wait at most so long until the log has taken note of a date that central has corrected.
-const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The site looks at the clock again after so long, and takes a change of this size for a leap.
-const CLOCK_LOOK: Duration = Duration::from_secs(1);
-const LEAP_MS: u64 = 1000;
 
 static RUN: LazyLock<String> = LazyLock::new(|| format!("{:08x}", fastrand::u32(..)));
 
 /// The destination of the records.
-pub enum Outlet {
-    Kafka(Box<KafkaOutlet>),
-    /// Only the leader has a connection, so it reports for the whole site.
-    Mqtt(Upstream),
-}
+pub trait Outlet: Send {
+    /// Whether only the leader has a connection, and so reports for the whole site.
+    fn is_of_site(&self) -> bool;
 
-/// The status topic of a cluster, whose answers also tell its time.
-pub struct KafkaOutlet {
-    topic: StatusTopic,
-    clock: Arc<ServerClock>,
-    site: Site,
-    /// The date less the steady clock, at the last answer or else at the start.
-    offset_ms: i64,
-}
-
-fn offset_ms() -> i64 {
-    door::wall_ms() - door::date::steady_ms()
-}
-
-impl KafkaOutlet {
-    pub fn new(topic: StatusTopic, clock: Arc<ServerClock>, site: Site) -> KafkaOutlet {
-        KafkaOutlet {
-            topic,
-            clock,
-            site,
-            offset_ms: offset_ms(),
-        }
+    /// Whether it wants a record now, whatever the schedule says.
+    fn is_due(&self) -> bool {
+        false
     }
 
-    /// After a leap of the date, waits until the log has the mends that follow from the answer.
-    async fn await_mends(&mut self) {
-        let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
-        if self.offset_ms.abs_diff(before_ms) > LEAP_MS {
-            Timer::after(CLOCK_LOOK).await;
-            // The first call has the site look at the clock, and its note goes with the next frame.
-            let _ = self.site.ask(|_| ()).await;
-            door::within(MENDS_TIMEOUT, self.site.flush()).await;
-        }
-    }
+    /// Sends the record of the gateway with this name.
+    fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written>;
+}
 
-    /// Writes a record, and lets those go on who wait for the comparison of the clocks.
-    async fn write(&mut self, name: &str, json: Vec<u8>) -> Option<TopicFailure> {
-        self.clock.handle_request();
-        let failure = self.topic.write(name, Some(json)).await.err();
-        if failure.as_ref().is_none_or(|it| it.code.is_none()) {
-            self.await_mends().await;
-            self.clock.handle_answer();
-        }
-        failure
-    }
+/// What became of a record.
+pub enum Written {
+    Sent,
+    /// There is no connection, which the uplink reports itself.
+    Unreachable,
+    Refused(Problem),
 }
 
 /// Reports until it is dropped.
@@ -93,11 +54,11 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn start(outlet: Outlet, interval_s: u64) -> Reporter {
+    pub fn start(outlet: Box<dyn Outlet>, interval_s: u64) -> Reporter {
         let ((records, newest), refusal) = (bounded(1), Arc::<Mutex<_>>::default());
         Reporter {
             interval_s,
-            is_of_site: matches!(outlet, Outlet::Mqtt(_)),
+            is_of_site: outlet.is_of_site(),
             records,
             _task: background::spawn(send_when_due(outlet, newest, refusal.clone())),
             refusal,
@@ -117,45 +78,53 @@ impl Reporter {
 }
 
 async fn send_when_due(
-    mut outlet: Outlet,
+    mut outlet: Box<dyn Outlet>,
     records: Receiver<StatusRecord>,
     refusal: Arc<Mutex<Option<String>>>,
 ) {
-    let (started, mut schedule) = (Instant::now(), Schedule::default());
+    let started = Instant::now();
+    let mut schedule = Schedule::new(fastrand::u64(..));
     let now_ms = || started.elapsed().as_millis() as u64;
     while let Ok(record) = records.recv().await {
-        let wants_time = matches!(&outlet, Outlet::Kafka(kafka) if kafka.clock.is_due());
-        if !wants_time && !schedule.is_due(now_ms(), &record) {
+        if !outlet.is_due() && !schedule.is_due(now_ms(), &record) {
             continue;
         }
         let json = serde_json::to_vec(&record).unwrap_or_default();
-        let is_sent = match &mut outlet {
-            Outlet::Mqtt(upstream) => upstream.publish_status(json),
-            Outlet::Kafka(kafka) => {
-                let failure = kafka.write(&record.name, json).await;
-                let refused = failure.as_ref().filter(|it| it.code.is_none());
-                let note = refused
-                    .map(|it| format!("fleet lacks this gateway: {}; {}", it.message, it.hint));
-                *lock(&refusal) = note;
-                failure.is_none()
-            }
+        let written = outlet.write(&record.name, json).await;
+        *lock(&refusal) = match &written {
+            Written::Refused(why) => Some(format!(
+                "fleet lacks this gateway: {}; {}",
+                why.message,
+                why.remedy()
+            )),
+            Written::Sent | Written::Unreachable => None,
         };
-        schedule.handle_outcome(now_ms(), record, is_sent);
+        schedule.handle_outcome(now_ms(), record, matches!(written, Written::Sent));
     }
 }
 
 /// Decides when a record is sent. Pure.
-#[derive(Default)]
 struct Schedule {
     /// The last record that was sent, unless a later try has failed.
     sent: Option<StatusRecord>,
     due_ms: u64,
-    retry_ms: u64,
+    backoff: Backoff,
+    failures: u32,
     /// The time by which all changes so far are paid for.
     changes_paid_ms: u64,
 }
 
 impl Schedule {
+    fn new(seed: u64) -> Schedule {
+        Schedule {
+            sent: None,
+            due_ms: 0,
+            backoff: Backoff::new(RETRY_MS_MIN, u64::MAX, seed),
+            failures: 0,
+            changes_paid_ms: 0,
+        }
+    }
+
     fn is_due(&self, now_ms: u64, record: &StatusRecord) -> bool {
         let differs = |sent: &StatusRecord| {
             (&sent.name, sent.verdict, &sent.alarms)
@@ -170,11 +139,16 @@ impl Schedule {
             self.changes_paid_ms = self.changes_paid_ms.max(now_ms) + CHANGE_INTERVAL_MS;
         }
         let interval_ms = record.interval_s * 1000;
-        self.retry_ms = match is_sent {
-            true => 0,
-            false => (self.retry_ms * 2).max(RETRY_MS_MIN).min(interval_ms),
+        self.failures = if is_sent {
+            0
+        } else {
+            self.failures.saturating_add(1)
         };
-        self.due_ms = now_ms + if is_sent { interval_ms } else { self.retry_ms };
+        let wait_ms = match self.failures {
+            0 => interval_ms,
+            failures => self.backoff.wait_within(failures, interval_ms),
+        };
+        self.due_ms = now_ms + wait_ms;
         self.sent = is_sent.then_some(record);
     }
 }
@@ -185,7 +159,7 @@ mod tests {
 
     /// The seconds at which a record is tried within an hour.
     fn tries(has_alarm: impl Fn(u64) -> bool, is_up: impl Fn(u64) -> bool) -> Vec<u64> {
-        let mut schedule = Schedule::default();
+        let mut schedule = Schedule::new(7);
         let is_tried = |&second: &u64| {
             let record = StatusRecord {
                 interval_s: 300,
@@ -212,10 +186,16 @@ mod tests {
 
     #[test]
     fn a_record_that_fails_is_tried_again_ever_more_slowly() {
-        assert_eq!(
-            tries(|_| false, |second| second > 10)[..5],
-            [0, 2, 6, 14, 314]
-        );
-        assert!(tries(|second| second % 2 == 0, |_| false).len() <= 20);
+        let failed = tries(|second| second % 2 == 0, |_| false);
+        for (count, pair) in failed.windows(2).enumerate() {
+            let longest_s = (2 << count).min(300);
+            assert!(
+                (longest_s / 2..=longest_s).contains(&(pair[1] - pair[0])),
+                "{failed:?}"
+            );
+        }
+        let mut sent = tries(|_| false, |second| second > 10);
+        sent.retain(|second| *second > 10);
+        assert_eq!(sent[1] - sent[0], 300);
     }
 }

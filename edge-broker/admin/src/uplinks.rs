@@ -1,18 +1,24 @@
-//! The uplinks of a gateway: their configuration, and one handle for both kinds.
+//! The uplinks of a gateway: their configuration, and one handle for all kinds.
+
+mod kafka;
+mod kind;
+mod mqtt;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge::Bridge;
-use bridge::upstream::{self, Upstream, UpstreamConfig};
-use cloud_sync::{CentralConfig, CloudSync, Command, Commands, CommandsConfig};
+use bridge::upstream::UpstreamConfig;
+use cloud_sync::{CentralConfig, Commands, CommandsConfig};
 use door::{Live, background};
-use edge_site::{CursorConfig, CursorKind, CursorStart, Record, Site};
+use edge_site::{CursorConfig, CursorStart, Site};
 use host::machine;
 use uplink::clock::ServerClock;
-use uplink::{Credential, FileProblem, Label, token};
+use uplink::{Credential, FileProblem, Label};
 
-use crate::reporter::{KafkaOutlet, Outlet, Reporter};
+pub use self::kind::CheckedSite;
+use self::kind::{Client, Context, Kind};
+use crate::reporter::Reporter;
 
 /// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,20 +63,31 @@ impl UplinkConfig {
         &self.settings.name
     }
 
+    pub(crate) fn kind(&self) -> &dyn Kind {
+        match &self.target {
+            Target::Kafka(config) => &**config,
+            Target::Mqtt(config) => &**config,
+        }
+    }
+
     /// Identifies it in messages.
     pub fn label(&self) -> Label {
-        match self.target {
-            Target::Kafka(_) => Label::kafka(self.name()),
-            Target::Mqtt(_) => Label::mqtt(self.name()),
-        }
+        Label::new(self.name(), self.kind().protocol())
     }
 
     /// The addresses of its server.
     pub fn addresses(&self) -> &[String] {
-        match &self.target {
-            Target::Kafka(config) => &config.bootstrap,
-            Target::Mqtt(config) => &config.mqtt,
-        }
+        self.kind().addresses()
+    }
+
+    /// The promise that it is set up for, such as `exactly-once`.
+    pub fn guarantee(&self) -> &'static str {
+        self.kind().guarantee()
+    }
+
+    /// Each wrong key of its server, with the rest of a sentence about it.
+    pub fn wrong_keys(&self) -> Vec<(String, String)> {
+        self.kind().wrong_keys()
     }
 
     /// The settings of its cluster, if it sends to Kafka.
@@ -81,50 +98,14 @@ impl UplinkConfig {
         }
     }
 
-    /// Whether its login is signed with the time, and so is refused while the clock is wrong.
-    pub(crate) fn signs_with_clock(&self) -> bool {
-        match &self.target {
-            Target::Kafka(config) => !config.sasl.aws_credentials_file.is_empty(),
-            Target::Mqtt(config) => !config.sas_key_file.is_empty(),
-        }
-    }
-
     /// Whether it learns its server's time, from the answers to status records.
     fn asks_for_time(&self) -> bool {
         self.kafka().is_some_and(|it| !it.status_topic.is_empty())
     }
 
-    /// Reads its certificates and tokens, and returns those that have a known end.
-    pub(crate) fn credentials(&self) -> Vec<Credential> {
-        let (certificate, authority, secrets) = match &self.target {
-            Target::Kafka(it) => {
-                let secrets = vec![
-                    ("sasl.password_file", &it.sasl.password_file),
-                    (token::TOKEN_FILE, &it.sasl.token_file),
-                    (token::AWS_CREDENTIALS_FILE, &it.sasl.aws_credentials_file),
-                ];
-                (&it.tls.cert_file, &it.tls.ca_file, secrets)
-            }
-            Target::Mqtt(it) => {
-                let secrets = vec![("password_file", &it.password_file)];
-                (&it.tls.cert_file, &it.tls.ca_file, secrets)
-            }
-        };
-        let certificates = [
-            Credential::of_chain("tls.cert_file", certificate),
-            Credential::of_authorities("tls.ca_file", authority),
-        ];
-        let secrets = secrets.into_iter();
-        let tokens = secrets.map(|(key, path)| Credential::of_secret(key, path));
-        certificates.into_iter().chain(tokens).flatten().collect()
-    }
-
     /// The settings of its cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
-        let kind = match self.target {
-            Target::Kafka(_) => CursorKind::Kafka,
-            Target::Mqtt(_) => CursorKind::Mqtt,
-        };
+        let kind = self.kind().protocol().cursor_kind();
         let mut cursor = CursorConfig::new(self.name(), kind);
         cursor.topics.clone_from(&self.settings.topics);
         cursor.hold = self.settings.hold;
@@ -140,10 +121,7 @@ impl UplinkConfig {
 
     /// Reads its certificates, keys and passwords, and returns those that cannot be used.
     pub fn check_files(&self) -> Vec<FileProblem> {
-        match &self.target {
-            Target::Kafka(config) => cloud_sync::check_files_of(&self.label(), config),
-            Target::Mqtt(config) => upstream::check_files(&self.label(), config),
-        }
+        self.kind().check_files(&self.label())
     }
 }
 
@@ -151,17 +129,12 @@ impl UplinkConfig {
 pub struct Uplink {
     /// The configuration that it was started with.
     pub config: UplinkConfig,
-    client: Client,
+    client: Box<dyn Client>,
     pub(crate) clock: Arc<ServerClock>,
     /// As of the last look at its files.
     pub(crate) credentials: Live<Vec<Credential>>,
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,
-}
-
-enum Client {
-    Kafka(CloudSync),
-    Mqtt(Upstream),
 }
 
 impl Uplink {
@@ -171,73 +144,30 @@ impl Uplink {
         let is_synced = || machine::clock_synced() == Some(true);
         let (is_central, is_asked) = (config.label().is_central(), config.asks_for_time());
         let clock = Arc::new(ServerClock::new(is_synced, is_central, is_asked));
-        let client = match config.target.clone() {
-            Target::Kafka(config) => {
-                let (site, clock) = (site.clone(), clock.clone());
-                Client::Kafka(cloud_sync::start_with_clock(*config, site, cursor, clock))
-            }
-            Target::Mqtt(config) => Client::Mqtt(upstream::start(*config, bridge, cursor)),
-        };
-        let commands = match (&client, config.kafka().filter(|it| it.commands.is_on())) {
-            (Client::Kafka(client), Some(kafka)) => {
-                Some(client.fetch_commands(kafka, site, encode))
-            }
-            _ => None,
-        };
+        let started = config.kind().start(Context {
+            site,
+            bridge,
+            cursor,
+            clock: clock.clone(),
+        });
         Uplink {
-            reporter: reporter(&client, &config.target, &clock, site),
-            credentials: Live::default(),
-            clock,
             config,
-            client,
-            commands,
+            client: started.client,
+            clock,
+            credentials: Live::default(),
+            commands: started.commands,
+            reporter: started.reporter,
         }
     }
 
     pub(crate) fn report(&self) -> uplink::Report {
-        match &self.client {
-            Client::Kafka(client) => client.report(),
-            Client::Mqtt(client) => client.report(),
-        }
+        self.client.report()
     }
 
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     pub(crate) async fn retry(&self, topic: &str) -> bool {
-        match &self.client {
-            Client::Kafka(client) => client.retry(topic).await,
-            Client::Mqtt(client) => client.retry(topic).await,
-        }
+        self.client.retry(topic).await
     }
-
-    async fn stop(&self) {
-        match &self.client {
-            Client::Kafka(client) => client.stop().await,
-            Client::Mqtt(client) => client.stop().await,
-        }
-    }
-}
-
-fn encode(command: &Command<'_>) -> Result<Record, &'static str> {
-    bridge::command_record(&command.record, command.topic, command.id, command.expiry_s)
-}
-
-fn reporter(
-    client: &Client,
-    target: &Target,
-    clock: &Arc<ServerClock>,
-    site: &Site,
-) -> Option<Reporter> {
-    let (outlet, interval_s) = match (client, target) {
-        (Client::Kafka(client), Target::Kafka(it)) if !it.status_topic.is_empty() => {
-            let outlet = KafkaOutlet::new(client.status_topic(it), clock.clone(), site.clone());
-            (Outlet::Kafka(outlet.into()), it.status_interval_s)
-        }
-        (Client::Mqtt(client), Target::Mqtt(it)) if !it.status_topic.is_empty() => {
-            (Outlet::Mqtt(client.clone()), it.status_interval_s)
-        }
-        _ => return None,
-    };
-    Some(Reporter::start(outlet, interval_s))
 }
 
 /// All uplinks of the configuration. If any sends to Kafka, the first one does, and is "central".
@@ -322,7 +252,7 @@ impl Uplinks {
     /// Reads the certificates and tokens of all of them again.
     pub(crate) fn read_credentials(&self) {
         for uplink in self.all() {
-            uplink.credentials.set(uplink.config.credentials());
+            uplink.credentials.set(uplink.config.kind().credentials());
         }
     }
 
@@ -334,7 +264,7 @@ impl Uplinks {
 
 /// Stops uplinks at the same time, because each waits a moment for its last responses.
 async fn stop_all(uplinks: Vec<Arc<Uplink>>) {
-    let stop = |one: Arc<Uplink>| background::spawn(async move { one.stop().await });
+    let stop = |one: Arc<Uplink>| background::spawn(async move { one.client.stop().await });
     for task in Vec::from_iter(uplinks.into_iter().map(stop)) {
         task.await;
     }

@@ -123,8 +123,8 @@ impl Walk {
         let mut left: Vec<_> = before.iter().enumerate().collect();
         for (at, to) in after.iter().enumerate() {
             let is_it = |from: &Table| {
-                from.get("name") == to.get("name")
-                    && from.contains_key("mqtt") == to.contains_key("mqtt")
+                let is_alike = |key: &&str| from.contains_key(*key) == to.contains_key(*key);
+                from.get("name") == to.get("name") && schema::server_keys().iter().all(is_alike)
             };
             let path = format!("{UPLINK}[{at}]");
             let Some(found) = left.iter().position(|(_, from)| is_it(from)) else {
@@ -177,7 +177,7 @@ fn given(section: &Section, table: &Table) -> Value {
 
 fn name_and_server(uplink: &Table) -> Value {
     let mut uplink = uplink.clone();
-    uplink.retain(|key, _| ["name", "mqtt", "kafka"].contains(&key));
+    uplink.retain(|key, _| key == "name" || schema::server_keys().contains(&key));
     uplink.into()
 }
 

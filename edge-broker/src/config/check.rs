@@ -227,8 +227,8 @@ impl Reader<'_> {
             self.schema = outer;
             fill_uplink(&mut inner);
         } else {
-            let message = format!("{path} needs either mqtt or kafka");
-            let examples = r#"mqtt = "mqtts://broker.example.com", or kafka = "example.com:9092""#;
+            let message = format!("{path} needs either {}", schema::server_keys().join(" or "));
+            let examples = schema::UPLINK_EXAMPLES;
             self.problem(line, path, message).allowed = Some(format!("write {examples}"));
         }
         inner

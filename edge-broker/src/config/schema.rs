@@ -5,7 +5,7 @@
 //! knows how each kind of setting looks in TOML.
 
 use admin::AdminSettings;
-use admin::uplinks::UplinkSettings;
+use admin::uplinks::{Target, UplinkSettings};
 use bridge::upstream::{InConfig, OutConfig, UpstreamConfig, UpstreamTls};
 use bridge::{ListenerConfig, MqttConfig, RouteConfig};
 use cloud_sync::{CentralConfig, CommandsConfig, SaslConfig, TlsConfig};
@@ -94,6 +94,27 @@ const KAFKA_UPLINK: Schema = &[
 
 /// The sections of each kind of uplink, behind the key that names its server.
 pub const UPLINKS: [(&str, Schema); 2] = [("mqtt", MQTT_UPLINK), ("kafka", KAFKA_UPLINK)];
+
+/// How each kind of uplink names its server.
+pub const UPLINK_EXAMPLES: &str =
+    r#"mqtt = "mqtts://broker.example.com", or kafka = "example.com:9092""#;
+
+/// Types the checked keys that are particular to an uplink's kind; none if it names no server.
+pub fn target(mut table: Table) -> Result<Option<Target>, toml::de::Error> {
+    Ok(match table.remove("kafka") {
+        Some(servers) => {
+            table.insert("bootstrap".into(), servers);
+            Some(Target::Kafka(table.try_into()?))
+        }
+        None if table.is_empty() => None,
+        None => Some(Target::Mqtt(table.try_into()?)),
+    })
+}
+
+/// The keys that name the server of an uplink, and so decide its kind.
+pub fn server_keys() -> [&'static str; UPLINKS.len()] {
+    UPLINKS.map(|(key, _)| key)
+}
 
 settings::settings! {
     /// The key of an `[[uplink]]` that takes the place of `central.bootstrap`.

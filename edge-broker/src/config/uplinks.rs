@@ -8,7 +8,7 @@ use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
 use settings::Settings;
 use toml::{Table, Value};
 
-use super::{Config, Place, Problem, check};
+use super::{Config, Place, Problem, check, schema};
 
 /// The name of the uplink that `--uplink` or variables add.
 pub(super) const UPSTREAM: &str = "upstream";
@@ -24,13 +24,8 @@ pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
         let shared: Table = shared
             .filter_map(|it| table.remove_entry(it.name))
             .collect();
-        let target = match table.remove("kafka") {
-            Some(servers) => {
-                table.insert("bootstrap".into(), servers);
-                Target::Kafka(table.try_into()?)
-            }
-            None if table.is_empty() => continue,
-            None => Target::Mqtt(table.try_into()?),
+        let Some(target) = schema::target(table)? else {
+            continue;
         };
         let settings = shared.try_into()?;
         sections.push((position, UplinkConfig { settings, target }));
@@ -92,7 +87,7 @@ pub(super) fn problems(
     let mut problems: Vec<_> = central.problems().into_iter().map(told).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     for (position, uplink) in sections {
-        let mut found = of_target(&uplink.target);
+        let mut found = uplink.wrong_keys();
         found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
         if uplink.settings.topics.is_empty() {
             found.push((
@@ -105,28 +100,6 @@ pub(super) fn problems(
         problems.extend(found.into_iter().map(placed));
     }
     problems
-}
-
-/// Each wrong key of a server, with the rest of a sentence about it.
-fn of_target(target: &Target) -> Vec<(String, String)> {
-    match target {
-        Target::Kafka(config) if config.bootstrap.is_empty() => {
-            let reason = r#"is empty: name a server, as in "kafka-1.example.com:9092""#;
-            vec![("kafka".into(), reason.into())]
-        }
-        Target::Kafka(config) => {
-            let own = |text: &str| {
-                text.replace("central.bootstrap", "kafka")
-                    .replace("central.", "")
-            };
-            let problems = config.problems().into_iter();
-            problems.map(|it| (own(&it.key), own(&it.reason))).collect()
-        }
-        Target::Mqtt(config) => {
-            let problems = config.problems().into_iter();
-            problems.map(|it| (it.key, it.reason)).collect()
-        }
-    }
 }
 
 fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {

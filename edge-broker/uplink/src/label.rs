@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-/// The name of the uplink that `[central]` configures.
-const CENTRAL: &str = "central";
+use edge_site::{CENTRAL, CursorKind};
 
 /// The protocol that an uplink speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,6 +13,16 @@ pub enum Protocol {
     Mqtt,
 }
 
+impl Protocol {
+    /// The kind of its cursor, whose name is also the key for its server in an `[[uplink]]`.
+    pub fn cursor_kind(self) -> CursorKind {
+        match self {
+            Protocol::Kafka => CursorKind::Kafka,
+            Protocol::Mqtt => CursorKind::Mqtt,
+        }
+    }
+}
+
 /// Identifies an uplink in messages and hints; cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Label {
@@ -22,6 +31,12 @@ pub struct Label {
 }
 
 impl Label {
+    /// An uplink of any kind.
+    pub fn new(name: &str, protocol: Protocol) -> Self {
+        let name = name.into();
+        Self { name, protocol }
+    }
+
     /// The uplink that `[central]` configures.
     pub fn central() -> Self {
         Self::kafka(CENTRAL)
@@ -29,14 +44,12 @@ impl Label {
 
     /// An uplink to a Kafka cluster.
     pub fn kafka(name: &str) -> Self {
-        let (name, protocol) = (name.into(), Protocol::Kafka);
-        Self { name, protocol }
+        Self::new(name, Protocol::Kafka)
     }
 
     /// An uplink to an MQTT broker.
     pub fn mqtt(name: &str) -> Self {
-        let (name, protocol) = (name.into(), Protocol::Mqtt);
-        Self { name, protocol }
+        Self::new(name, Protocol::Mqtt)
     }
 
     /// The uplink's name.
@@ -66,10 +79,9 @@ impl Label {
 
     /// The full name of the key that holds the server's addresses.
     pub fn address_key(&self) -> String {
-        self.key(match self.protocol {
-            Protocol::Kafka if self.is_central() => "bootstrap",
-            Protocol::Kafka => "kafka",
-            Protocol::Mqtt => "mqtt",
+        self.key(match self.is_central() {
+            true => "bootstrap",
+            false => self.protocol.cursor_kind().as_str(),
         })
     }
 

@@ -84,7 +84,7 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
     if let Some(failure) = uplink.commands.as_ref().and_then(|it| it.failure()) {
         uplink_alarms::add_commands(&mut alarms, &config.label(), &failure, now_ms);
     }
-    if config.signs_with_clock() && !report.clock.trusted {
+    if config.kind().signs_with_clock() && !report.clock.trusted {
         uplink_alarms::blame_clock(&mut alarms, config.name());
     }
     let label = config.label();

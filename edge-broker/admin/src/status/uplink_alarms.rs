@@ -185,7 +185,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
         format!("{used} were sent and received on the link to {name}{when}, {budget} are planned");
     let linger = match label.protocol() {
         uplink::Protocol::Kafka => format!("raise {}, ", label.key("linger_ms")),
-        uplink::Protocol::Mqtt => String::new(),
+        _ => String::new(),
     };
     let key = label.key("link_gb_per_month_max");
     let fix = format!("{linger}forward fewer topics, or raise {key}; forwarding goes on");

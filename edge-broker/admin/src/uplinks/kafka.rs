@@ -1,0 +1,191 @@
+//! The uplink to a Kafka cluster, with its commands and its status records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarm_codes::AlarmCode;
+use cloud_sync::{CentralConfig, CloudSync, Command, StatusTopic};
+use door::background::BoxFuture;
+use edge_site::{Record, Site};
+use smol::Timer;
+use uplink::check::{Check, Step};
+use uplink::clock::ServerClock;
+use uplink::{Credential, FileProblem, Label, Problem, Protocol, Report, token};
+
+use super::kind::{CheckedSite, Client, Context, Kind, Started};
+use crate::reporter::{Outlet, Reporter, Written};
+
+/// Records wait at most so long until the log has taken note of a date that central has corrected.
+const MENDS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The site looks at the clock again after so long, and takes a change of this size for a leap.
+const CLOCK_LOOK: Duration = Duration::from_secs(1);
+const LEAP_MS: u64 = 1000;
+
+impl Kind for CentralConfig {
+    fn protocol(&self) -> Protocol {
+        Protocol::Kafka
+    }
+
+    fn addresses(&self) -> &[String] {
+        &self.bootstrap
+    }
+
+    fn guarantee(&self) -> &'static str {
+        self.guarantee.as_str()
+    }
+
+    fn wrong_keys(&self) -> Vec<(String, String)> {
+        if self.bootstrap.is_empty() {
+            let reason = r#"is empty: name a server, as in "kafka-1.example.com:9092""#;
+            return vec![("kafka".into(), reason.into())];
+        }
+        let own = |text: &str| {
+            text.replace("central.bootstrap", "kafka")
+                .replace("central.", "")
+        };
+        let problems = self.problems().into_iter();
+        problems.map(|it| (own(&it.key), own(&it.reason))).collect()
+    }
+
+    fn signs_with_clock(&self) -> bool {
+        !self.sasl.aws_credentials_file.is_empty()
+    }
+
+    fn credentials(&self) -> Vec<Credential> {
+        let all = vec![
+            Credential::of_chain("tls.cert_file", &self.tls.cert_file),
+            Credential::of_authorities("tls.ca_file", &self.tls.ca_file),
+            Credential::of_secret("sasl.password_file", &self.sasl.password_file),
+            Credential::of_secret(token::TOKEN_FILE, &self.sasl.token_file),
+            Credential::of_secret(token::AWS_CREDENTIALS_FILE, &self.sasl.aws_credentials_file),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
+    fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        cloud_sync::check_files_of(label, self)
+    }
+
+    fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check> {
+        Box::pin(check(self, name, site))
+    }
+
+    fn start(&self, context: Context<'_>) -> Started {
+        let Context {
+            site,
+            cursor,
+            clock,
+            ..
+        } = context;
+        let client =
+            cloud_sync::start_with_clock(self.clone(), site.clone(), cursor, clock.clone());
+        let report = || {
+            let outlet = StatusOutlet {
+                topic: client.status_topic(self),
+                clock,
+                site: site.clone(),
+                offset_ms: offset_ms(),
+            };
+            Reporter::start(Box::new(outlet), self.status_interval_s)
+        };
+        Started {
+            commands: (self.commands.is_on()).then(|| client.fetch_commands(self, site, encode)),
+            reporter: (!self.status_topic.is_empty()).then(report),
+            client: Box::new(client),
+        }
+    }
+}
+
+impl Client for CloudSync {
+    fn report(&self) -> Report {
+        CloudSync::report(self)
+    }
+
+    fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(CloudSync::retry(self, topic))
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(CloudSync::stop(self))
+    }
+}
+
+fn encode(command: &Command<'_>) -> Result<Record, &'static str> {
+    bridge::command_record(&command.record, command.topic, command.id, command.expiry_s)
+}
+
+async fn check(config: &CentralConfig, name: &str, site: CheckedSite) -> Check {
+    let referee = site.without_referee();
+    let mut topics = site.topics;
+    let remark = if site.name.is_none() && config.topic.contains("{site}") {
+        topics.clear();
+        let step = Step::warning(
+            "topics",
+            "not checked: their names there need the site's name",
+        );
+        Some(step.fix("set site.name, or check again while the gateway runs"))
+    } else {
+        (topics.is_empty()).then(|| Step::warning("topics", "this uplink takes no topic yet"))
+    };
+    let site_name = site.name.as_deref().unwrap_or_default();
+    let mut check = cloud_sync::check_with_referee(config, name, site_name, &topics, referee).await;
+    if check.guarantee.is_some() {
+        check.steps.extend(remark);
+    }
+    check
+}
+
+/// The status topic of a cluster, whose answers also tell its time.
+struct StatusOutlet {
+    topic: StatusTopic,
+    clock: Arc<ServerClock>,
+    site: Site,
+    /// The date less the steady clock, at the last answer or else at the start.
+    offset_ms: i64,
+}
+
+fn offset_ms() -> i64 {
+    door::wall_ms() - door::date::steady_ms()
+}
+
+impl StatusOutlet {
+    /// After a leap of the date, waits until the log has the mends that follow from the answer.
+    async fn await_mends(&mut self) {
+        let before_ms = std::mem::replace(&mut self.offset_ms, offset_ms());
+        if self.offset_ms.abs_diff(before_ms) > LEAP_MS {
+            Timer::after(CLOCK_LOOK).await;
+            // The first call has the site look at the clock, and its note goes with the next frame.
+            let _ = self.site.ask(|_| ()).await;
+            door::within(MENDS_TIMEOUT, self.site.flush()).await;
+        }
+    }
+}
+
+impl Outlet for StatusOutlet {
+    fn is_of_site(&self) -> bool {
+        false
+    }
+
+    fn is_due(&self) -> bool {
+        self.clock.is_due()
+    }
+
+    /// Writes a record, and lets those go on who wait for the comparison of the clocks.
+    fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written> {
+        Box::pin(async move {
+            self.clock.handle_request();
+            let written = match self.topic.write(name, Some(json)).await {
+                Ok(()) => Written::Sent,
+                Err(failure) if failure.code.is_some() => return Written::Unreachable,
+                Err(failure) => Written::Refused(Problem::new(
+                    AlarmCode::CentralDegraded,
+                    failure.message,
+                    failure.hint,
+                )),
+            };
+            self.await_mends().await;
+            self.clock.handle_answer();
+            written
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! What a gateway needs of each kind of uplink.
+//!
+//! A new kind implements these traits in a module beside this one. It is then named in four places:
+//! [`Target`](super::Target), [`uplink::Protocol`], [`edge_site::CursorKind`], and the program's
+//! table of sections.
+
+use std::sync::Arc;
+
+use bridge::Bridge;
+use cloud_sync::{CheckedTopic, Commands};
+use door::background::BoxFuture;
+use edge_site::{Cursor, Site};
+use uplink::check::Check;
+use uplink::clock::ServerClock;
+use uplink::{Credential, FileProblem, Label, Protocol, Report};
+
+use crate::reporter::Reporter;
+
+/// The settings of one kind of uplink.
+pub(crate) trait Kind: Sync {
+    fn protocol(&self) -> Protocol;
+
+    /// The addresses of its server.
+    fn addresses(&self) -> &[String];
+
+    /// The promise that it is set up for, such as `exactly-once`.
+    fn guarantee(&self) -> &'static str;
+
+    /// Each wrong key within its `[[uplink]]`, with the rest of a sentence about it.
+    fn wrong_keys(&self) -> Vec<(String, String)>;
+
+    /// Whether its login is signed with the time, and so is refused while the clock is wrong.
+    fn signs_with_clock(&self) -> bool;
+
+    /// Reads its certificates and tokens, and returns those that have a known end.
+    fn credentials(&self) -> Vec<Credential>;
+
+    /// Reads its certificates, keys and passwords, and returns those that cannot be used.
+    fn check_files(&self, label: &Label) -> Vec<FileProblem>;
+
+    /// Tries every step to its server for `central check`. `site` has only its topics.
+    fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check>;
+
+    /// Starts it. A server that cannot be reached is an alarm, and is tried again.
+    fn start(&self, context: Context<'_>) -> Started;
+}
+
+/// An uplink that runs.
+pub(crate) trait Client: Send + Sync {
+    fn report(&self) -> Report;
+
+    /// Tries a topic again at once. Returns false if this uplink does not take the topic.
+    fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
+
+    /// Stops sending, and waits a moment for the responses in flight.
+    fn stop(&self) -> BoxFuture<'_, ()>;
+}
+
+/// The parts of the gateway that an uplink works with.
+pub(crate) struct Context<'a> {
+    pub site: &'a Site,
+    pub bridge: &'a Bridge,
+    pub cursor: Cursor,
+    pub clock: Arc<ServerClock>,
+}
+
+/// The tasks of one uplink.
+pub(crate) struct Started {
+    pub client: Box<dyn Client>,
+    pub commands: Option<Commands>,
+    pub reporter: Option<Reporter>,
+}
+
+/// The site whose uplinks are checked.
+#[derive(Debug, Clone, Default)]
+pub struct CheckedSite {
+    /// Its name; none if only its data folder knows it.
+    pub name: Option<String>,
+    /// Its topics, whether they are forwarded or not.
+    pub topics: Vec<CheckedTopic>,
+    /// The number of its gateways, or 0 if there is no site yet.
+    pub gateways: usize,
+    /// Whether central is to be tried as its referee.
+    pub has_central_referee: bool,
+}
