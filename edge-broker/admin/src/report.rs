@@ -506,6 +506,9 @@ pub struct Alarm {
     /// The topic it is about; "" where it is about no topic.
     #[serde(default)]
     pub about: String,
+    /// The uplink that it belongs to; "" where it belongs to none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub uplink: String,
     /// Wall clock when it began.
     pub since_ms: i64,
     /// The cause in words.

@@ -66,11 +66,13 @@ fn line_of(alarm: &Alarm) -> (Line, bool) {
     (line.about(about), may_be_found)
 }
 
-/// The alarms of `central` name no uplink, but perhaps a topic.
+/// An alarm without the field `uplink` has the name at the start of `about`, unless it is central's.
 fn uplink_of(alarm: &Alarm) -> &str {
-    match alarm.message.starts_with("uplink ") || alarm.code.starts_with("uplink.") {
-        true => alarm.about.split('/').next().unwrap_or_default(),
-        false => CENTRAL,
+    match alarm.about.split_once('/') {
+        _ if !alarm.uplink.is_empty() => &alarm.uplink,
+        Some((uplink, _topic)) => uplink,
+        None if alarm.about.is_empty() || alarm.code == AlarmCode::TopicParked => CENTRAL,
+        None => &alarm.about,
     }
 }
 

@@ -26,6 +26,7 @@ pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Ala
 }
 
 fn named(label: &Label, mut alarm: Alarm) -> Alarm {
+    label.name().clone_into(&mut alarm.uplink);
     if !label.is_central() {
         let name = label.name();
         alarm.message = format!("uplink {name}: {}", alarm.message);
