@@ -30,6 +30,7 @@ mod kafka_hostile;
 mod kafka_rules;
 mod ledger;
 mod legal;
+mod local_names;
 mod misrouted;
 mod mqtt_clients;
 mod old_data;

@@ -2,6 +2,9 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::process::Command;
+
+const GETENT_NOT_FOUND: i32 = 2;
 
 /// Host and port of `host:port`, `:port`, `[::1]:port`; says what is wrong otherwise.
 pub fn parse_address(text: &str) -> Result<(String, u16), String> {
@@ -32,6 +35,39 @@ pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     match host {
         "" => both([Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()]),
         "localhost" => both([Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]),
+        _ if is_multicast_name(host) => resolve_multicast(host, port),
+        _ => (host, port).to_socket_addrs().map(Iterator::collect),
+    }
+}
+
+/// Whether a name belongs to multicast DNS (RFC 6762).
+#[doc(hidden)]
+pub fn is_multicast_name(host: &str) -> bool {
+    let domain = host.trim_end_matches('.').rsplit_once('.');
+    domain.is_some_and(|(_, domain)| domain.eq_ignore_ascii_case("local"))
+}
+
+/// The resolver of the static programs cannot load nss-mdns, so `getent` asks for them. Many
+/// networks have such names in their ordinary DNS, which serves where there is no `getent`.
+fn resolve_multicast(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let Ok(output) = Command::new("getent").args(["--", "ahosts", host]).output() else {
+        return (host, port).to_socket_addrs().map(Iterator::collect);
+    };
+    let address = |line: &str| {
+        Some(SocketAddr::new(
+            line.split_whitespace().next()?.parse().ok()?,
+            port,
+        ))
+    };
+    let mut found: Vec<_> = String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter_map(address)
+        .collect();
+    // It lists each address once for each kind of socket.
+    found.dedup();
+    match output.status.code() {
+        _ if !found.is_empty() => Ok(found),
+        Some(GETENT_NOT_FOUND) => Err(io::Error::other("getent knows no address for this name")),
         _ => (host, port).to_socket_addrs().map(Iterator::collect),
     }
 }

@@ -19,8 +19,8 @@ use smol::{
 use self::proxy::Refusal;
 pub use self::{proxy::Proxy, tls::TlsOptions};
 use crate::{
-    ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_words, timeout::stalled,
-    url::Server,
+    Cause, ConnectError, Label, Meter, Stage, Traffic, meter::Metered, plain_words,
+    timeout::stalled, url::Server,
 };
 
 /// For a name and a socket, and for a TLS handshake in which nothing moves.
@@ -118,8 +118,14 @@ impl Dialer {
         Box::pin(async move {
             let failed =
                 |stage, why: String| ConnectError::new(stage, &format!("{host}:{port}"), why);
-            let resolved = timed(smol::net::resolve((host, port))).await;
-            let resolved = resolved.map_err(|why| failed(Stage::Dns, why))?;
+            let resolved = if door::is_multicast_name(host) {
+                let host = host.to_owned();
+                let found = timed(background::unblock(move || door::resolve(&host, port))).await;
+                found.map_err(|why| failed(Stage::Dns, why).because(Cause::MulticastDns))?
+            } else {
+                let found = timed(smol::net::resolve((host, port))).await;
+                found.map_err(|why| failed(Stage::Dns, why))?
+            };
             if resolved.is_empty() {
                 return Err(failed(Stage::Dns, "the name has no address".into()));
             }

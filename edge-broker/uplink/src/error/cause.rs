@@ -8,6 +8,8 @@ use door::pki::words::Fault;
 /// A cause that the remedy of its stage does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
+    /// A name that ends in `.local` has no address.
+    MulticastDns,
     /// The proxy cannot be reached, or is not of the configured kind.
     ProxyUnreachable,
     /// The proxy wants another user or password.
@@ -44,6 +46,11 @@ impl Cause {
     /// The remedy, with the keys of `[central]`.
     pub(super) fn hint(self) -> &'static str {
         match self {
+            Self::MulticastDns => {
+                "a name in .local needs multicast DNS, which a container lacks: install \
+                 libnss-mdns and avahi-daemon, enter the name in /etc/hosts, or use the server's \
+                 IP address"
+            }
             Self::ProxyUnreachable => {
                 "check the address and the scheme of central.proxy, and that the proxy runs"
             }
