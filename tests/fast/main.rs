@@ -6,6 +6,7 @@
 
 mod accounts;
 mod age;
+mod backlog;
 mod bridge;
 mod central_commands;
 mod clients;

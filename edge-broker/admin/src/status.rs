@@ -2,6 +2,7 @@
 
 pub mod alarm_log;
 pub mod alarms;
+pub mod backlog;
 pub mod forecast;
 pub mod members;
 pub mod rates;

@@ -4,7 +4,7 @@ mod kafka;
 mod kind;
 mod mqtt;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bridge::Bridge;
@@ -19,6 +19,7 @@ use uplink::{Credential, FileProblem, Label};
 pub use self::kind::CheckedSite;
 use self::kind::{Client, Context, Kind};
 use crate::reporter::Reporter;
+use crate::status::backlog::BacklogAge;
 
 /// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,6 +37,8 @@ settings::settings! {
         #[serde(with = "settings::text")]
         start: CursorStart = CursorStart::Now, Choice(CursorStart::NAMES),
             "where a new uplink begins: now | oldest = with the messages that are stored already";
+        backlog_age_s_max: u64 = 300, Int(0, 31_536_000),
+            "messages that wait longer although the server answers raise an alarm; 0 = no alarm";
     }
 }
 
@@ -98,6 +101,12 @@ impl UplinkConfig {
         }
     }
 
+    /// The age at which a backlog raises an alarm. The time for which it lingers does not count.
+    pub(crate) fn backlog_age_ms_max(&self) -> Option<u64> {
+        let age_ms = self.settings.backlog_age_s_max * 1000;
+        (age_ms > 0).then(|| age_ms + self.kind().linger_ms())
+    }
+
     /// Whether it learns its server's time, from the answers to status records.
     fn asks_for_time(&self) -> bool {
         self.kafka().is_some_and(|it| !it.status_topic.is_empty())
@@ -135,6 +144,7 @@ pub struct Uplink {
     pub(crate) credentials: Live<Vec<Credential>>,
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,
+    pub(crate) backlog_age: Mutex<BacklogAge>,
 }
 
 impl Uplink {
@@ -157,6 +167,7 @@ impl Uplink {
             credentials: Live::default(),
             commands: started.commands,
             reporter: started.reporter,
+            backlog_age: Mutex::default(),
         }
     }
 

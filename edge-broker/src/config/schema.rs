@@ -84,7 +84,7 @@ const KAFKA_UPLINK: Schema = &[
     section::<UplinkSettings>(UPLINK, "an uplink to a Kafka cluster, like [central]"),
     section::<KafkaServers>(UPLINK, ""),
     Section {
-        without: &["bootstrap", "include", "exclude"],
+        without: &["bootstrap", "include", "exclude", "backlog_age_s_max"],
         ..section::<CentralConfig>(UPLINK, "")
     },
     section::<TlsConfig>("uplink.tls", ""),

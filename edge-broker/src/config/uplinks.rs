@@ -40,6 +40,7 @@ pub(super) fn all(central: &mut CentralConfig, sections: &Sections) -> Vec<Uplin
         settings: UplinkSettings {
             name: CENTRAL.into(),
             start: CursorStart::Oldest,
+            backlog_age_s_max: central.backlog_age_s_max,
             ..UplinkSettings::default()
         },
         target: Target::Kafka(central.clone().into()),

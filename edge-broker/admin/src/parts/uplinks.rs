@@ -7,11 +7,11 @@ use door::background;
 use edge_site::{CursorPhase, CursorStatus};
 use host::machine;
 use smol::future::Boxed;
-use uplink::Credential;
+use uplink::{CentralStatus, Credential, TopicState};
 
 use super::{Part, Snapshot, site};
-use crate::report::{self, Forward, Report, Topic, UplinkTopic};
-use crate::status::{forecast, members, uplink_alarms};
+use crate::report::{self, Alarm, Forward, Report, Topic, UplinkTopic};
+use crate::status::{backlog, forecast, members, uplink_alarms};
 use crate::uplinks::{Uplink, Uplinks};
 
 impl Part for Uplinks {
@@ -79,6 +79,9 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
         shown.oldest_age_ms = shown.oldest_age_ms.filter(|_| shown.waiting > 0);
         shown.forward = Some(forward(&shown, &own, at.rates.uplink_per_s(&shown.name)));
     }
+    report
+        .alarms
+        .extend(judge_backlog(uplink, &shown, &own.status, now_ms));
     report.uplinks.push(shown);
     let mut alarms = uplink_alarms::of_report(&config.label(), &own, now_ms);
     if let Some(failure) = uplink.commands.as_ref().and_then(|it| it.failure()) {
@@ -98,6 +101,30 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
         alarms.push(uplink_alarms::of_skew(&label, skew, report, machine_ms));
     }
     report.alarms.extend(alarms);
+}
+
+/// The alarm of a backlog that is too old, at the gateway that runs the uplink.
+fn judge_backlog(
+    uplink: &Uplink,
+    shown: &report::Uplink,
+    status: &CentralStatus,
+    now_ms: i64,
+) -> Option<Alarm> {
+    let is_parked = status
+        .topics
+        .iter()
+        .any(|it| it.state == TopicState::Parked);
+    let is_explained = is_parked || status.failure.is_some() || status.clock.is_some();
+    let oldest_age_ms = shown.forward.as_ref().and_then(|it| it.oldest_age_ms);
+    let mut age = door::lock(&uplink.backlog_age);
+    age.handle_report(
+        door::date::steady_ms().unsigned_abs(),
+        oldest_age_ms,
+        is_explained,
+    );
+    let label = uplink.config.label();
+    let alarm = || uplink_alarms::of_problem(&label, &backlog::problem(&label, shown), now_ms);
+    age.exceeds(uplink.config.backlog_age_ms_max()?).then(alarm)
 }
 
 fn credential(read: &Credential) -> report::Credential {

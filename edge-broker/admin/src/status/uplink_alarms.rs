@@ -9,7 +9,7 @@ use edge_site::{CURSORS_MAX, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_age, show_bytes, show_time};
 use uplink::clock::Skew;
-use uplink::{CentralStatus, Credential, FileProblem, Label, LinkStatus, TopicState};
+use uplink::{CentralStatus, Credential, FileProblem, Label, LinkStatus, Problem, TopicState};
 
 use crate::report::{Alarm, Report};
 
@@ -23,6 +23,12 @@ pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Ala
     alarms.extend(of_refused_clock(status, now_ms));
     alarms.extend(report.alarms.iter().map(own));
     alarms.into_iter().map(|one| named(label, one)).collect()
+}
+
+/// The alarm of a problem that has stood since that time.
+pub fn of_problem(label: &Label, problem: &Problem, since_ms: i64) -> Alarm {
+    let alarm = Alarm::new(problem.cause, since_ms, &*problem.message, problem.remedy());
+    named(label, alarm.about(&problem.subject))
 }
 
 fn named(label: &Label, mut alarm: Alarm) -> Alarm {

@@ -4,7 +4,7 @@ use alarm_codes::AlarmCode;
 use host::table::counted;
 use host::units::show_age;
 
-use super::forecast;
+use super::{backlog, forecast};
 use crate::report::{Alarm, Degree, Forward, Report, Topic, Uplink, Verdict};
 
 const STARTING: &str = "Messages are not stored yet: the first write to the log is under way.";
@@ -82,6 +82,10 @@ fn all_well(report: &Report) -> String {
     let well = match report.has_named_uplinks() {
         true => devices_and_uplinks(report),
         false => devices_and_central(report),
+    };
+    let well = match report.uplinks.iter().find_map(backlog::cause) {
+        Some(cause) => format!("{well} Topic {}", full_stop(&cause)),
+        None => well,
     };
     let well = match last_expired_age_ms(report) {
         Some(age_ms) => format!(

@@ -47,6 +47,10 @@ impl Kind for CentralConfig {
         problems.map(|it| (own(&it.key), own(&it.reason))).collect()
     }
 
+    fn linger_ms(&self) -> u64 {
+        self.linger_ms.max(self.linger_ms_high)
+    }
+
     fn signs_with_clock(&self) -> bool {
         !self.sasl.aws_credentials_file.is_empty()
     }

@@ -29,6 +29,11 @@ pub(crate) trait Kind: Sync {
     /// Each wrong key within its `[[uplink]]`, with the rest of a sentence about it.
     fn wrong_keys(&self) -> Vec<(String, String)>;
 
+    /// The longest time for which it holds messages back, to send them together.
+    fn linger_ms(&self) -> u64 {
+        0
+    }
+
     /// Whether its login is signed with the time, and so is refused while the clock is wrong.
     fn signs_with_clock(&self) -> bool;
 
