@@ -46,7 +46,7 @@ use std::sync::Arc;
 use door::background;
 use edge_site::{CENTRAL, Cursor, Site};
 use smol::channel::{Sender, bounded};
-pub use uplink::{FileProblem, dead_letter::letter_at};
+pub use uplink::{FileProblem, dead_letter::letter_at, released::ConnectError};
 use uplink::{Report, clock::ServerClock, resend::Resender};
 
 pub use crate::{
@@ -57,7 +57,7 @@ pub use crate::{
         TlsConfig,
     },
     connection::{check_files, check_files_of},
-    error::{ConfigError, ConnectError, Stage},
+    error::{ConfigError, Stage},
     remote_topic::TopicFailure,
     seat::{Seat, SeatError},
     status::{

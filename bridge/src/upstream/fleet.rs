@@ -34,12 +34,12 @@ pub async fn follow_status(
     config: &UpstreamConfig,
     uplink_name: &str,
     mut tell: impl FnMut(StatusMessage<'_>),
-) -> ConnectError {
+) -> uplink::released::ConnectError {
     let tell = |message: StatusMessage<'_>| match message {
         StatusMessage::Retained => {}
         message => tell(message),
     };
-    follow_sites(config, uplink_name, &[], tell).await
+    follow_sites(config, uplink_name, &[], tell).await.into()
 }
 
 /// The same, and asks for the retained records of these sites by name.

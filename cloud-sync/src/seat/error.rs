@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
+use uplink::released::ConnectError;
 
 use super::TOPIC;
 use crate::{
     call::CallError,
-    error::ConnectError,
     forwarder::outcome::{concerns_brokers, for_now},
 };
 
@@ -63,10 +63,20 @@ impl From<ConnectError> for SeatError {
     }
 }
 
+impl From<uplink::ConnectError> for SeatError {
+    fn from(error: uplink::ConnectError) -> Self {
+        match error.cause {
+            // The released error has no cause, and would lose the remedy for it.
+            Some(_) => Self::refused(error.to_string(), error.hint()),
+            None => Self::Connect(error.into()),
+        }
+    }
+}
+
 impl From<CallError> for SeatError {
     fn from(error: CallError) -> Self {
         let (api, code) = match error {
-            CallError::Connect(error) => return Self::Connect(error),
+            CallError::Connect(error) => return error.into(),
             CallError::NotCreated(why) => return Self::refused(why, CREATE_IT),
             CallError::Refused(api, code) => (api, code),
         };

@@ -5,7 +5,7 @@
 use cloud_sync::CheckedTopic;
 use host::failure::Failure;
 use serde::{Deserialize, Serialize};
-pub use uplink::check::{Check, Outcome, Step, for_one_try};
+pub use uplink::check::{Check, Outcome, Step};
 
 pub use crate::uplinks::CheckedSite;
 use crate::uplinks::UplinkConfig;

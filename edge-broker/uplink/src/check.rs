@@ -148,8 +148,3 @@ fn place(stage: Stage) -> (usize, &'static str) {
         _ => (3, "protocol"),
     }
 }
-
-/// Adapts a hint, which is written for an uplink that runs, to a command that tries once.
-pub fn for_one_try(hint: &str) -> &str {
-    hint.trim_end_matches("; it is tried again by itself")
-}
