@@ -42,7 +42,7 @@ impl Refusal {
     /// One more refusal after `before`, if that still stood: it waits twice as long.
     fn after(before: Option<Self>, reason: String, now: Ms) -> Self {
         let (since, times) = before.map_or((now, 0), |before| (before.since, before.times));
-        let wait = (PARK_MS_MIN << times.min(10)).min(PARK_MS_MAX);
+        let wait = uplink::Backoff::doubled(PARK_MS_MIN, PARK_MS_MAX, times + 1);
         Self {
             reason,
             since,

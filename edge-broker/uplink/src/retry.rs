@@ -66,9 +66,13 @@ impl Backoff {
 
     /// The same with another upper limit.
     pub fn wait_within(&mut self, failures: u32, ms_max: Ms) -> Ms {
-        let exponent = failures.saturating_sub(1).min(16);
-        let wait = (self.ms_min << exponent).min(ms_max);
+        let wait = Self::doubled(self.ms_min, ms_max, failures);
         wait / 2 + self.random_below(wait / 2 + 1)
+    }
+
+    /// The wait after so many failures in a row, without jitter.
+    pub fn doubled(ms_min: Ms, ms_max: Ms, failures: u32) -> Ms {
+        (ms_min << failures.saturating_sub(1).min(16)).min(ms_max)
     }
 
     /// The wait after a connection that failed, `early` if that was before there was a socket.
