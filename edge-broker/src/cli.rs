@@ -22,6 +22,7 @@ pub mod fleet;
 pub mod ledger;
 mod parse;
 pub mod reload;
+pub mod resend;
 pub mod rules;
 mod site;
 #[cfg(test)]
@@ -461,6 +462,9 @@ pub enum UplinkCommand {
     /// List the uplinks with their state and backlog.
     #[command(after_help = examples::UPLINK_LIST)]
     List(Common),
+    /// Send stored messages to an uplink again.
+    #[command(after_help = resend::HELP)]
+    Resend(resend::ResendArgs),
     /// Give up an uplink that has left the configuration, so that nothing waits for it any more.
     #[command(after_help = examples::UPLINK_FORGET)]
     Forget {
@@ -468,6 +472,9 @@ pub enum UplinkCommand {
         common: Common,
         /// Name of the uplink
         name: String,
+        /// Give up only the messages of the alarm uplink.abandoned, and keep the uplink
+        #[arg(long)]
+        abandoned: bool,
         /// Do not ask, even if it lacks messages
         #[arg(long, short)]
         yes: bool,

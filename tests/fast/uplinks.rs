@@ -1,5 +1,8 @@
 //! Several uplinks at once, as an operator sees them. Their servers are further gateways.
 
+mod abandoned;
+mod resend;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,6 +14,7 @@ use test_support::{
 };
 
 const TIME: Duration = Duration::from_secs(60);
+const QUICK: &str = "linger_ms = 0\ndrain_jitter_s = 0\nretry_ms_max = 500\n";
 
 fn mqtt_uplink(name: &str, address: SocketAddr) -> String {
     format!("[[uplink]]\nname = \"{name}\"\nmqtt = \"mqtt://{address}\"\nretry_ms_max = 500\n")

@@ -53,3 +53,33 @@ fn three_gateways_take_each_message_in_once_also_after_a_takeover() {
         assert_eq!(log.filter(|it| it.key == "plant/goal").count(), 100);
     }
 }
+
+#[test]
+fn a_resend_is_asked_for_at_a_follower_and_goes_on_after_a_takeover() {
+    let network = Network::new();
+    let upstream = Gateway::fresh();
+    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    relay.take_down();
+    let start = |number| network.start(number, &format!("{uplink}{OUT}"));
+    let mut site = Vec::from(network.site::<3>(start));
+    all_may_fail(&site[0], 3);
+    let leader = site.remove(site.iter().position(leads).unwrap());
+    let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/count"]);
+    relay.bring_up();
+    publish_numbers(site[0].mqtt(), "plant/count", 0..50, 0);
+    there.expect_numbers("north/plant/count", 0..50);
+    let uplink = || site[0].json("uplink list")[0].clone();
+    wait_until("nothing waits", AGREED, || uplink()["waiting"] == 0);
+
+    relay.take_down();
+    std::thread::scope(|scope| {
+        let command = scope.spawn(|| site[0].json("uplink resend up --since 1h"));
+        wait_until("the job waits for the link", AGREED, || {
+            uplink()["notes"].to_string().contains("it waits")
+        });
+        leader.kill9();
+        relay.bring_up();
+        assert_eq!(command.join().unwrap()["sent"], 50);
+    });
+    assert_eq!(there.take(50), numbered("north/plant/count", 0..50));
+}

@@ -19,11 +19,13 @@ pub use clients::{
 pub use dashboard::Ticket;
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
 pub use reload::{AskReload, KeyChange, Reloaded};
+pub use resend::{AskResend, REPEATED_MAX, ResendMode, Resent};
 
 mod clients;
 mod dashboard;
 mod import;
 mod reload;
+mod resend;
 mod settings;
 
 /// Largest body of a command: one message and its frame.
@@ -66,6 +68,10 @@ pub mod path {
     pub const CHECK: &str = "/central/check";
     /// [`crate::verify::AskVerify`] → lines of [`crate::verify::VerifyLine`].
     pub const VERIFY: &str = "/central/verify";
+    /// [`super::AskResend`] → lines of [`super::Resent`].
+    pub const RESEND: &str = "/uplinks/resend";
+    /// [`super::ByName`] → [`super::Forgotten`].
+    pub const FORGET_ABANDONED: &str = "/uplinks/forget-abandoned";
     /// [`super::AddDevice`] → [`super::DeviceInfo`].
     pub const ADD_DEVICE: &str = "/devices/add";
     /// `()` → `Vec<DeviceInfo>`.

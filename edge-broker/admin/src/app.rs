@@ -21,6 +21,7 @@ use users::Users;
 use crate::api::{AskReload, Reloaded};
 use crate::http::Refused;
 use crate::report::{Clock, Report};
+use crate::resend::Resends;
 use crate::status::alarm_log::AlarmLog;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
@@ -70,6 +71,7 @@ pub struct App {
     handles: Handles,
     parts: Parts,
     pub(crate) facts: Facts,
+    pub(crate) resends: Resends,
     started: Instant,
     rates: Mutex<Rates>,
     alarms: Mutex<AlarmLog>,
@@ -93,6 +95,7 @@ impl App {
     /// Puts the parts together; nothing listens yet.
     pub fn new(handles: Handles, parts: Parts, facts: Facts) -> App {
         App {
+            resends: Resends::new(handles.uplinks.clone()),
             handles,
             parts,
             facts,
@@ -208,6 +211,7 @@ impl App {
 /// Builds the report: each part adds its metrics and alarms, and the verdict follows from them.
 async fn collect(app: &App) -> Report {
     let site = app.site.status().await;
+    app.resends.refresh().await;
     let letters = dead_letters::unseen(app, &site).await;
     let mut report = Report {
         letters,
@@ -220,6 +224,7 @@ async fn collect(app: &App) -> Report {
         current: &app.current(),
     };
     app.parts.status(&snapshot, &mut report);
+    app.resends.status(&app.bridge, &mut report);
     let unset_ms = machine::unset_clock_ms();
     (report.alarms).extend(unset_ms.map(|ms| alarms::of_clock(&report, ms)));
     let volatile = snapshot.current.volatile.as_deref();

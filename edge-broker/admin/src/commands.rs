@@ -7,6 +7,7 @@ pub mod clients;
 mod connections;
 pub mod devices;
 pub mod import;
+pub mod resend;
 pub mod uplinks;
 pub mod users;
 

@@ -23,6 +23,7 @@ mod parts;
 pub mod record;
 pub mod report;
 mod reporter;
+mod resend;
 pub mod rule_trial;
 mod server;
 mod socket;

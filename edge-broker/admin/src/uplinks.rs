@@ -112,6 +112,11 @@ impl UplinkConfig {
         self.kafka().is_some_and(|it| !it.status_topic.is_empty())
     }
 
+    /// The filters on local MQTT topics by which it chooses records; none if it sends all.
+    pub fn filters(&self) -> Option<Vec<String>> {
+        self.kind().filters()
+    }
+
     /// The settings of its cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
         let kind = self.kind().protocol().cursor_kind();
@@ -139,6 +144,7 @@ pub struct Uplink {
     /// The configuration that it was started with.
     pub config: UplinkConfig,
     client: Box<dyn Client>,
+    new_resender: kind::NewResender,
     pub(crate) clock: Arc<ServerClock>,
     /// As of the last look at its files.
     pub(crate) credentials: Live<Vec<Credential>>,
@@ -163,12 +169,17 @@ impl Uplink {
         Uplink {
             config,
             client: started.client,
+            new_resender: started.new_resender,
             clock,
             credentials: Live::default(),
             commands: started.commands,
             reporter: started.reporter,
             backlog_age: Mutex::default(),
         }
+    }
+
+    pub(crate) fn resender(&self) -> Box<dyn uplink::resend::Resender> {
+        (self.new_resender)()
     }
 
     pub(crate) fn report(&self) -> uplink::Report {

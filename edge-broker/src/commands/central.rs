@@ -41,6 +41,7 @@ fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
 /// The next steps.
 const LOOK_AT_THEM: &str = "
 look at them  edge-broker tail _dead_letter --from-beginning -e --json
+send again    edge-broker uplink resend NAME --dead-letters
 then          edge-broker central letters --seen
 ";
 

@@ -24,6 +24,7 @@ mod progress;
 pub mod publish;
 pub mod referee;
 pub mod reload;
+mod resend;
 pub mod retained;
 pub mod rule;
 pub mod site;

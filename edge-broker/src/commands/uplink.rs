@@ -19,7 +19,16 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
             let report: Report = common.gateway()?.get(path::STATUS)?;
             common.answer(&report.uplinks, |uplinks| listed(uplinks))
         }
-        UplinkCommand::Forget { common, name, yes } => forget(common, name, *yes),
+        UplinkCommand::Resend(args) => super::resend::run(args),
+        UplinkCommand::Forget {
+            common,
+            name,
+            abandoned,
+            yes,
+        } => match abandoned {
+            true => forget_abandoned(common, name),
+            false => forget(common, name, *yes),
+        },
     }
 }
 
@@ -50,6 +59,17 @@ pub(super) fn state(uplink: &Uplink) -> &'static str {
         Some(forward) if forward.reachable => "up",
         Some(_) => "down",
     }
+}
+
+fn forget_abandoned(common: &Common, name: &str) -> Result<ExitCode, Failure> {
+    let name = name.to_owned();
+    let done: Forgotten = common
+        .gateway()?
+        .ask(path::FORGET_ABANDONED, &ByName { name })?;
+    common.answer(&done, |done| {
+        let messages = counted(done.waiting, "message");
+        format!("gave up {messages} that waited for {}\n", done.name)
+    })
 }
 
 fn forget(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use admin::Parts;
 use admin::api::{AskReload, KeyChange, LastReload, Outcome, Reloaded};
 use door::background;
+use edge_site::resend::TrialPhase;
 use host::failure::{Exit, Failure};
 use host::logger;
 use smol::Task;
@@ -19,6 +20,7 @@ use smol::Task;
 use self::status::State;
 pub use self::status::StatusPart;
 use super::last_good;
+use super::start::selections;
 use super::switch::{Gateway, Prepared};
 use super::trial::{Trial, Undo, not_kept};
 use crate::config::{Config, Refused, note_data_dir};
@@ -90,7 +92,7 @@ impl Reloader {
     pub async fn handle(&mut self, ask: AskReload) -> Reloaded {
         let mut answer = Reloaded::default();
         let done = match ask {
-            AskReload::Keep => self.keep(),
+            AskReload::Keep => self.keep().await,
             _ => self.reload(ask, &mut answer).await,
         };
         if matches!(ask, AskReload::Apply | AskReload::Try(_)) {
@@ -125,7 +127,7 @@ impl Reloader {
         if ask == AskReload::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
             return Err(not_kept(&self.state.source));
         }
-        let (new, prepared) = self.prepare(&fresh, answer)?;
+        let (new, mut prepared) = self.prepare(&fresh, answer)?;
         let mut outcome = outcome_of(&answer.changes);
         if ask == AskReload::DryRun {
             return Ok(outcome);
@@ -137,6 +139,7 @@ impl Reloader {
         };
         if trial_ends.is_some() {
             self.record_trial(&new, &answer.changes).await?;
+            prepared.store.selections = Some(selections(&new, TrialPhase::On));
             outcome = Outcome::OnTrial;
         } else {
             self.forget_trial();
@@ -218,7 +221,7 @@ impl Reloader {
         Ok(())
     }
 
-    fn keep(&mut self) -> Result<Outcome, Failure> {
+    async fn keep(&mut self) -> Result<Outcome, Failure> {
         if self.state.trial_ends.is_none() {
             return Err(match self.state.trial {
                 Some(_) => not_kept(&self.state.source),
@@ -228,6 +231,7 @@ impl Reloader {
         }
         Trial::remove(&self.state.running.storage.dir)?;
         (self.state.trial, self.state.trial_ends) = (None, None);
+        self.gateway.keep_trial(&self.state.running).await;
         log::info!("the trial is over, and its settings stay");
         Ok(Outcome::Kept)
     }

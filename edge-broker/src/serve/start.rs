@@ -10,6 +10,7 @@ use std::sync::Arc;
 use admin::uplinks::{UplinkConfig, Uplinks};
 use admin::{Admin, App, Facts, Handles, Parts, RulesPart, Stage};
 use bridge::{Bridge, BridgeConfig};
+use edge_site::resend::{Selection, Selections, TrialPhase};
 use edge_site::{Site, SiteConfig, node_id};
 use host::bind_failure::cannot_listen;
 use host::failure::{Exit, Failure};
@@ -34,12 +35,13 @@ pub async fn start(
     parts: &mut Parts,
 ) -> Result<Gateway, Failure> {
     let config = &*status.running();
-    let folder = Folder::lock(config)?;
+    let mut folder = Folder::lock(config)?;
     status.close_trial();
     crate::private::close_data_folder(config);
     let admin = Admin::start(&config.storage.dir, &config.admin)?;
     let admin = parts.add(Stage::Admin, Arc::new(admin));
     let (store, wear_budget) = (folder.site.clone(), folder.wear_budget.clone());
+    folder.site.selections = Some(selections(config, TrialPhase::Off));
     let budgets = budget_lines(&folder);
     let (site, opened) = folder.open()?;
     parts.add(Stage::Log, Arc::new(site.clone()));
@@ -56,6 +58,18 @@ pub async fn start(
     admin.set_program(status.clone());
     admin.enter(&app);
     Ok(gateway)
+}
+
+/// The records that the uplinks send, by which the log finds those that a change abandons.
+pub fn selections(config: &Config, trial: TrialPhase) -> Selections {
+    let uplinks = config.uplinks.iter().map(|uplink| Selection {
+        cursor: uplink.cursor(),
+        filters: uplink.filters(),
+    });
+    Selections {
+        uplinks: uplinks.collect(),
+        trial,
+    }
 }
 
 /// The lines of the banner about room, wear and memory.

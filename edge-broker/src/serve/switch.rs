@@ -14,6 +14,7 @@ use admin::{Admin, App, Current};
 use bridge::PreparedBridge;
 use device_door::PreparedDevices;
 use door::{BindError, Endpoint, background, within};
+use edge_site::resend::TrialPhase;
 use edge_site::{AckLevel, SiteConfig};
 use host::bind_failure::cannot_listen_by_key;
 use host::failure::{Exit, Failure};
@@ -22,7 +23,7 @@ use kafka_door::PreparedKafka;
 use smol::Task;
 use users::PreparedUsers;
 
-use super::start::kafka_config;
+use super::start::{kafka_config, selections};
 use crate::config::{Config, Disk, site_config, wear_budget};
 
 /// A reload waits this long for the topics of its routes. Later ones come with their first message.
@@ -86,6 +87,7 @@ impl Gateway {
         let mut store = site_config(new, &Disk { bytes, medium });
         let changes_referee =
             self.has_peers() && store.referee != app.site.current_config().referee;
+        store.selections = Some(selections(new, TrialPhase::Off));
         store.referee ^= changes_referee;
         let mqtt = &new.bridge.mqtt;
         Ok(Prepared {
@@ -125,6 +127,15 @@ impl Gateway {
         app.uplinks.complete(&new.uplinks, &app.bridge);
         app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);
+    }
+
+    /// Tells the log that the configuration on trial stays.
+    pub async fn keep_trial(&self, config: &Config) {
+        let mut store = SiteConfig::clone(&self.app.site.current_config());
+        store.selections = Some(selections(config, TrialPhase::Kept));
+        if let Err(error) = self.app.site.reload(&store).await {
+            log::error!("the log keeps its settings: {error}");
+        }
     }
 
     /// Gives the admin server the facts about the configuration that runs now.

@@ -11,7 +11,7 @@ use smol::stream::{self, Stream, StreamExt};
 use crate::App;
 use crate::api::{BODY_BYTES_MAX, ByName, JoinSite, RemoveFromSite, path};
 use crate::check::{AskCheck, Checked, CheckedSite, choose};
-use crate::commands::{self, clients, devices, import, users};
+use crate::commands::{self, clients, devices, import, resend, users};
 use crate::http::{Body, Refused, body, ok, parse, respond, streamed};
 use crate::messages::{self, export::AskExport};
 use crate::tail::{Query, Tail, TailError};
@@ -59,6 +59,8 @@ pub async fn command(
         path::PUBLISH => ok(&commands::publish(app, parse(&body)?).await?),
         path::RETRY => ok(&commands::uplinks::retry(app, parse(&body)?).await?),
         path::FORGET_UPLINK => ok(&commands::uplinks::forget(app, parse(&body)?).await?),
+        path::RESEND => Ok(json_lines(resend::resend(app, parse(&body)?).await?)),
+        path::FORGET_ABANDONED => ok(&resend::forget_abandoned(app, parse(&body)?).await?),
         path::FORGET_RULE => ok(&commands::uplinks::forget_rule(app, parse(&body)?).await?),
         path::TRY_RULE => Ok(json_lines(crate::rule_trial::lines(app, &parse(&body)?)?)),
         path::LETTERS => ok(&commands::letters(app, parse(&body)?).await?),

@@ -95,7 +95,12 @@ impl Kind for CentralConfig {
         Started {
             commands: (self.commands.is_on()).then(|| client.fetch_commands(self, site, encode)),
             reporter: (!self.status_topic.is_empty()).then(report),
-            client: Box::new(client),
+            client: Box::new(client.clone()),
+            new_resender: {
+                let config = self.clone();
+                let site = site.clone();
+                Box::new(move || client.resender(&config, &site))
+            },
         }
     }
 }

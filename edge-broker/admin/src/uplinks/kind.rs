@@ -12,6 +12,7 @@ use door::background::BoxFuture;
 use edge_site::{Cursor, Site};
 use uplink::check::Check;
 use uplink::clock::ServerClock;
+use uplink::resend::Resender;
 use uplink::{Credential, FileProblem, Label, Protocol, Report};
 
 use crate::reporter::Reporter;
@@ -32,6 +33,11 @@ pub(crate) trait Kind: Sync {
     /// The longest time for which it holds messages back, to send them together.
     fn linger_ms(&self) -> u64 {
         0
+    }
+
+    /// The filters on local MQTT topics by which it chooses records; none if it sends all.
+    fn filters(&self) -> Option<Vec<String>> {
+        None
     }
 
     /// Whether its login is signed with the time, and so is refused while the clock is wrong.
@@ -69,9 +75,13 @@ pub(crate) struct Context<'a> {
     pub clock: Arc<ServerClock>,
 }
 
+/// Makes a resender for each job.
+pub(crate) type NewResender = Box<dyn Fn() -> Box<dyn Resender> + Send + Sync>;
+
 /// The tasks of one uplink.
 pub(crate) struct Started {
     pub client: Box<dyn Client>,
+    pub new_resender: NewResender,
     pub commands: Option<Commands>,
     pub reporter: Option<Reporter>,
 }

@@ -26,6 +26,10 @@ impl Kind for UpstreamConfig {
         problems.map(|it| (it.key, it.reason)).collect()
     }
 
+    fn filters(&self) -> Option<Vec<String>> {
+        Some(upstream::out_filters(self))
+    }
+
     fn signs_with_clock(&self) -> bool {
         !self.sas_key_file.is_empty()
     }
@@ -56,7 +60,8 @@ impl Kind for UpstreamConfig {
         Started {
             commands: None,
             reporter: (!self.status_topic.is_empty()).then(report),
-            client: Box::new(client),
+            client: Box::new(client.clone()),
+            new_resender: Box::new(move || client.resender()),
         }
     }
 }

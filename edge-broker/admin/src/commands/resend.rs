@@ -1,0 +1,169 @@
+//! `uplink resend`: begins, follows or cancels a job, at any gateway of the site.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use edge_site::resend::{Cause, ResendChange};
+use edge_site::{Level, PartitionPlan};
+use smol::Timer;
+use smol::lock::Semaphore;
+use smol::stream::{self, Boxed, StreamExt};
+
+use super::unknown_topic;
+use crate::App;
+use crate::api::{AskResend, ByName, Forgotten, ResendMode, Resent};
+use crate::check::choose;
+use crate::http::Refused;
+use crate::resend::{Job, Runner, plan, store};
+use crate::uplinks::Uplink;
+
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+
+/// One dry run at a time, which bounds the memory that they take.
+static DRY_RUN: Semaphore = Semaphore::new(1);
+
+/// The progress of the job, and at last its result. Only a dry run ends with the command.
+pub async fn resend(app: &Arc<App>, ask: AskResend) -> Result<Boxed<Resent>, Refused> {
+    let uplink = check(app, &ask)?;
+    if ask.dry_run {
+        let busy = || Refused::conflict("another dry run is running").fix("wait until it ends");
+        let permit = DRY_RUN.try_acquire().ok_or_else(busy)?;
+        // The marks of the last second go with the next frame. A dry run can do without them.
+        let _ = app.site.flush().await;
+        let state = app.resends.refresh().await;
+        let job = plan::job(&app.site, &state, &ask).await;
+        let runner = Runner::new(&app.uplinks, &uplink, job.map_err(Refused::unavailable)?);
+        let lines = stream::unfold(Box::new((runner, permit)), |mut run| async move {
+            Some((run.0.count().await?, run))
+        });
+        return Ok(lines.boxed());
+    }
+    let first = submit(app, &ask).await?;
+    let start = (app.clone(), first.clone());
+    let later = stream::unfold(start, |(app, last)| async move {
+        let next = next_progress(&app, &last).await?;
+        Some((next.clone(), (app, next)))
+    });
+    Ok(stream::once(first).chain(later).boxed())
+}
+
+/// The uplink, if it can do what is asked for.
+fn check(app: &App, ask: &AskResend) -> Result<Arc<Uplink>, Refused> {
+    let name = &ask.uplink;
+    choose(&app.uplinks.configs(), Some(name))?;
+    let cursor = app.site.cursor(name);
+    let Some(uplink) = app.uplinks.get(name).filter(|_| cursor.is_ready()) else {
+        let text = format!("the uplink has not begun to forward: {name}");
+        return Err(Refused::unavailable(text).fix("to see why: edge-broker status"));
+    };
+    if let Some(topic) = &ask.topic {
+        let found = app.site.topics().get(topic).cloned();
+        if !cursor.takes(&*found.ok_or_else(|| unknown_topic(app, topic))?) {
+            let text = format!("topic is not forwarded to {name}: {topic}");
+            let fix = "to see which topics are forwarded: edge-broker topic list";
+            return Err(Refused::conflict(text).fix(fix));
+        }
+    }
+    // The comparison is not awaited, so nothing is read.
+    let any = PartitionPlan::OF_CURSOR;
+    if ask.mode == Some(ResendMode::Missing) && uplink.resender().missing(any, 0).is_none() {
+        let text = format!("--missing needs a server that can be read back, unlike that of {name}");
+        let fix = format!("send a period again: edge-broker uplink resend {name} --since 1h");
+        return Err(Refused::conflict(text).fix(fix));
+    }
+    Ok(uplink)
+}
+
+/// Writes a new or cancelled job to the log, or finds the one to follow.
+async fn submit(app: &App, ask: &AskResend) -> Result<Resent, Refused> {
+    let name = &ask.uplink;
+    if ask.mode.is_some() || ask.cancel {
+        prepare_write(app).await?;
+    }
+    let mut begun = None;
+    loop {
+        let state = app.resends.refresh().await;
+        let mut job = Job::of(&state, name);
+        let is_open = job.is_running() || begun == Some(job.report.job);
+        let mut changes = Vec::new();
+        match ask.mode {
+            None if job.report.job == 0 => {
+                let text = format!("nothing has been sent again to this uplink: {name}");
+                return Err(Refused::not_found(text).fix("edge-broker uplink resend --help"));
+            }
+            None if ask.cancel && is_open => changes = job.cancel(),
+            Some(_) if !is_open => {
+                let planned = plan::job(&app.site, &state, ask).await;
+                job = planned.map_err(Refused::unavailable)?;
+                begun = Some(job.report.job);
+            }
+            Some(_) if !includes(&job.report, ask) => {
+                return Err(
+                    Refused::conflict(format!("another resend is running for {name}"))
+                        .fix(format!(
+                            "wait for it: edge-broker uplink resend {name} --wait"
+                        ))
+                        .fix(format!(
+                            "or end it: edge-broker uplink resend {name} --cancel"
+                        )),
+                );
+            }
+            _ => return Ok(job.progress(&state)),
+        }
+        // The next turn shows whether somebody else was quicker.
+        let saved = store::save(&app.site, &mut job, changes).await;
+        saved.map_err(Refused::unavailable)?;
+    }
+}
+
+/// Whether a job does what is asked for. The same `--since 1h` means a later time when it is
+/// typed again.
+fn includes(job: &Resent, ask: &AskResend) -> bool {
+    Some(job.mode) == ask.mode && job.topic == ask.topic && job.since_ms <= ask.since_ms
+}
+
+/// Makes sure that the log takes a job, and that it has the marks of the last second.
+async fn prepare_write(app: &App) -> Result<(), Refused> {
+    if !app.site.has_leader() {
+        return Err(Refused::unavailable(edge_site::Refused::NoLeader));
+    }
+    app.site.flush().await.map_err(Refused::unavailable)?;
+    let level = app.site.ask(|state| state.level).await;
+    if level.map_err(Refused::unavailable)? < Level::RESEND {
+        let text = "a gateway of the site runs a version that cannot send again";
+        return Err(Refused::conflict(text).fix("update every gateway of the site"));
+    }
+    Ok(())
+}
+
+async fn next_progress(app: &App, last: &Resent) -> Option<Resent> {
+    if last.done {
+        return None;
+    }
+    Timer::after(PROGRESS_EVERY).await;
+    let state = app.resends.refresh().await;
+    let job = Job::of(&state, &last.uplink);
+    let known = [job.progress(&state), job.previous];
+    known.into_iter().find(|it| it.job == last.job)
+}
+
+/// Gives up the abandoned records of an uplink, which ends their alarm. The ledger has them.
+pub async fn forget_abandoned(app: &App, ByName { name }: ByName) -> Result<Forgotten, Refused> {
+    let state = app.resends.refresh().await;
+    let mut changes = Vec::new();
+    let mut waiting = 0;
+    for one in &state.abandoned {
+        let is_final = !one.is_on_trial && one.cause != Cause::Trial;
+        if let Some(count) = one.count.filter(|_| is_final && one.uplink == name) {
+            changes.push(ResendChange::Counted(one.number, 0));
+            waiting += count;
+        }
+    }
+    if changes.is_empty() {
+        let text = format!("no messages of this uplink are abandoned: {name}");
+        return Err(Refused::not_found(text).fix("to see the alarms: edge-broker status"));
+    }
+    let committed = store::commit(&app.site, changes).await;
+    committed.map_err(Refused::unavailable)?;
+    Ok(Forgotten { name, waiting })
+}

@@ -1,0 +1,124 @@
+//! Sends records again that an uplink has passed, and reports those that a change has abandoned.
+//!
+//! ```text
+//! command, at any gateway ─▶ plan ─▶ job in the log ◀─▶ runner, at the leader ─▶ Resender
+//! ```
+//! An uplink has one job at a time. The job is replicated state, so it outlives the command, the
+//! process and the leader. With each report, the leader starts the tasks that this state calls for.
+
+mod abandoned;
+mod job;
+mod letters;
+mod newest;
+pub mod plan;
+mod read;
+mod runner;
+mod source;
+pub mod store;
+
+use std::sync::{Arc, Mutex};
+
+use bridge::Bridge;
+use door::{Live, background, lock};
+use edge_site::resend::ResendState;
+use host::units::show_count;
+use smol::Task;
+
+pub use self::job::Job;
+pub use self::runner::Runner;
+use crate::report::Report;
+use crate::uplinks::{Uplink, Uplinks};
+
+/// The jobs of all uplinks.
+pub(crate) struct Resends {
+    uplinks: Arc<Uplinks>,
+    /// As of the last refresh.
+    state: Live<ResendState>,
+    running: Mutex<Vec<Running>>,
+    /// Counts abandoned records, and begins the jobs that follow a trial.
+    upkeep: Mutex<Option<Task<()>>>,
+}
+
+/// The task of a job. Dropping it stops the job where the log has it.
+struct Running {
+    uplink: Arc<Uplink>,
+    job: u64,
+    task: Task<()>,
+}
+
+impl Resends {
+    pub fn new(uplinks: Arc<Uplinks>) -> Resends {
+        Resends {
+            uplinks,
+            state: Live::default(),
+            running: Mutex::default(),
+            upkeep: Mutex::default(),
+        }
+    }
+
+    /// Reads the replicated state, and starts and stops tasks to match it.
+    pub async fn refresh(&self) -> Arc<ResendState> {
+        let site = &self.uplinks.site;
+        let known = self.state.get();
+        let changed = site.ask(move |it| (*it.resend() != *known).then(|| it.resend().clone()));
+        if let Ok(Some(state)) = changed.await {
+            self.state.set(state);
+        }
+        let state = self.state.get();
+        let mut upkeep = lock(&self.upkeep);
+        if site.lead().is_here {
+            self.run_jobs(&state);
+            if !state.abandoned.is_empty() && upkeep.as_ref().is_none_or(Task::is_finished) {
+                let work = abandoned::upkeep(self.uplinks.clone(), state.clone());
+                *upkeep = Some(background::spawn(work));
+            }
+        } else {
+            lock(&self.running).clear();
+            *upkeep = None;
+        }
+        state
+    }
+
+    fn run_jobs(&self, state: &ResendState) {
+        let mut running = lock(&self.running);
+        let mut before = std::mem::take(&mut *running);
+        for uplink in self.uplinks.all() {
+            let job = Job::of(state, uplink.config.name());
+            if !job.is_running() || job.is_paused(state) {
+                continue;
+            }
+            let number = job.report.job;
+            let goes_on = |it: &Running| {
+                Arc::ptr_eq(&it.uplink, &uplink) && it.job == number && !it.task.is_finished()
+            };
+            running.push(match before.iter().position(goes_on) {
+                Some(at) => before.swap_remove(at),
+                None => Running {
+                    task: background::spawn(Runner::new(&self.uplinks, &uplink, job).run()),
+                    job: number,
+                    uplink,
+                },
+            });
+        }
+    }
+
+    /// Adds the alarms about abandoned records, and a note for each job that runs.
+    pub fn status(&self, bridge: &Bridge, report: &mut Report) {
+        let state = self.state.get();
+        let alarms = abandoned::alarms(&self.uplinks.site, bridge, &state, report.time_ms);
+        report.alarms.extend(alarms);
+        for uplink in &mut report.uplinks {
+            let job = Job::of(&state, &uplink.name);
+            if job.is_running() {
+                let progress = job.progress(&state);
+                let waits = progress.problem.map(|it| format!("; it waits: {it}"));
+                uplink.notes.push(format!(
+                    "sending again: {} %, {} sent{}",
+                    progress.percent,
+                    show_count(progress.sent),
+                    waits.unwrap_or_default()
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Abandoned records: their count, their alarm, and the job that sends what a trial has skipped.
+
+use std::sync::Arc;
+
+use alarm_codes::AlarmCode;
+use bridge::Bridge;
+use edge_site::resend::{Abandoned, Cause, ResendChange, ResendState, Span, TrialPhase};
+use edge_site::{Site, Topic};
+use host::table::counted;
+
+use super::job::Job;
+use super::{plan, read, store};
+use crate::api::{AskResend, ResendMode};
+use crate::report::Alarm;
+use crate::uplinks::{Uplink, Uplinks};
+
+const FORWARD: &str = "edge.forward";
+
+/// The leader's work on the entries. The next call takes up whatever fails here.
+pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
+    let site = &uplinks.site;
+    let topics = site.topics();
+    let mut changes = Vec::new();
+    let mut after_trial = None;
+    for one in &state.abandoned {
+        let Some(topic) = topics.by_id(one.topic) else {
+            continue;
+        };
+        let is_gone = |span: &Span| {
+            let marks = site.marks(topic.partition(span.partition));
+            span.from >= span.to || marks.is_some_and(|marks| marks.start >= span.to)
+        };
+        if one.cause == Cause::Trial {
+            if state.selections.trial == TrialPhase::On || after_trial.is_some() {
+                continue;
+            }
+            let is_idle = !Job::of(&state, &one.uplink).is_running();
+            if is_idle && site.cursor(&one.uplink).takes(topic) {
+                after_trial = Some(&one.uplink);
+            }
+        } else if one.spans.iter().all(is_gone) {
+            changes.push(ResendChange::Counted(one.number, 0));
+        } else if one.count.is_none()
+            && let Some(uplink) = counting_uplink(&uplinks, one)
+            && let Ok(count) = count(site, &uplink, topic, one).await
+        {
+            changes.push(ResendChange::Counted(one.number, count));
+        }
+    }
+    if let Some(uplink) = after_trial {
+        let ask = AskResend {
+            uplink: uplink.clone(),
+            mode: Some(ResendMode::Trial),
+            ..AskResend::default()
+        };
+        let job = plan::job(site, &state, &ask).await;
+        changes.extend(job.map(|job| ResendChange::Job(job.to_stored())));
+    }
+    if !changes.is_empty() {
+        let _ = store::commit(site, changes).await;
+    }
+}
+
+/// The uplink of an entry. If that has left, any with filters knows the MQTT topics of records.
+fn counting_uplink(uplinks: &Uplinks, one: &Abandoned) -> Option<Arc<Uplink>> {
+    let has_filters = |it: &Arc<Uplink>| it.config.filters().is_some();
+    let other = || uplinks.all().into_iter().find(has_filters);
+    uplinks.get(&one.uplink).or_else(other)
+}
+
+async fn count(
+    site: &Site,
+    uplink: &Uplink,
+    topic: &Topic,
+    one: &Abandoned,
+) -> Result<u64, String> {
+    let resender = uplink.resender();
+    let mut count = 0;
+    for span in &one.spans {
+        let mut from = span.from;
+        while from < span.to {
+            let mut page = read::page(site, topic.partition(span.partition), from..span.to).await?;
+            if uplink.config.filters().is_some() {
+                page.keep_matching(site, &*resender, topic, one.only.as_deref(), &one.except);
+            }
+            count += page.records.len() as u64;
+            from = page.next;
+        }
+    }
+    Ok(count)
+}
+
+/// One alarm for each uplink that has abandoned records. It explains the oldest of them.
+pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) -> Vec<Alarm> {
+    let topics = site.topics();
+    let mut sums: Vec<(&Abandoned, &Topic, u64)> = Vec::new();
+    for one in &state.abandoned {
+        let Some((topic, count)) = topics.by_id(one.topic).zip(one.count) else {
+            continue;
+        };
+        if one.cause == Cause::NotForwarded && is_kept_by_hand(bridge, topic) {
+            continue;
+        }
+        match sums.iter_mut().find(|sum| sum.0.uplink == one.uplink) {
+            Some((.., sum)) => *sum += count,
+            None => sums.push((one, topic, count)),
+        }
+    }
+    let alarm = |(one, topic, sum): (&Abandoned, &Topic, u64)| {
+        let name = &one.uplink;
+        let (cause, remedy) = explain(site, state, one, topic);
+        let messages = counted(sum, "message");
+        let message = match one.count.filter(|count| *count < sum) {
+            Some(count) if one.cause != Cause::Removed => format!("{count} of them because"),
+            _ => "because".to_owned(),
+        };
+        let message =
+            format!("{messages} waited for {name} and will not be sent, {message} {cause}");
+        let fix = match one.is_on_trial {
+            true => "do not keep the trial: they are sent when it has gone back".to_owned(),
+            false => format!(
+                "{remedy}; or give them up with edge-broker uplink forget {name} --abandoned"
+            ),
+        };
+        Alarm::new(AlarmCode::UplinkAbandoned, now_ms, message, fix).about(name)
+    };
+    sums.into_iter().map(alarm).collect()
+}
+
+/// Whether somebody has set this very topic to stay on the site, which needs no alarm.
+fn is_kept_by_hand(bridge: &Bridge, topic: &Topic) -> bool {
+    topic.config.is_given(FORWARD) && bridge.route_setting(&topic.name, FORWARD).is_none()
+}
+
+/// The cause, and the way to have the records sent.
+fn explain(site: &Site, state: &ResendState, one: &Abandoned, topic: &Topic) -> (String, String) {
+    let resend =
+        |name: &str| format!("send them with edge-broker uplink resend {name} --abandoned");
+    let name = &topic.name;
+    match one.cause {
+        Cause::Removed => {
+            let uplinks = state.selections.uplinks.iter().map(|it| &it.cursor.name);
+            let takers = uplinks.filter(|name| site.cursor(name).takes(topic));
+            let mut ways: Vec<_> = takers.map(|name| resend(name)).collect();
+            ways.push("put [central] back".into());
+            (
+                "[central] has left the configuration".into(),
+                ways.join("; or "),
+            )
+        }
+        Cause::Topics => (
+            format!("its topics no longer include {name}"),
+            format!("add {name} to its topics again, and reload"),
+        ),
+        Cause::NotForwarded => (
+            format!("the topic {name} is no longer forwarded"),
+            "undo the change of central.include, central.exclude or the route's forward".into(),
+        ),
+        Cause::Filters | Cause::Trial => (
+            format!("its out lines did not match them in the topic {name}"),
+            format!("once an out line matches them, {}", resend(&one.uplink)),
+        ),
+    }
+}

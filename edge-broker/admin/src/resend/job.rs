@@ -1,0 +1,192 @@
+//! A job as the log stores it: the offsets that are left, and the counts so far. Pure.
+
+use edge_site::resend::{ResendChange, ResendState, Span, StoredJob, TrialPhase};
+use edge_site::{TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use crate::api::Resent;
+
+/// Ranges of settled letters that are remembered. Letters of older ranges would be sent again.
+const LETTER_RANGES_MAX: usize = 4096;
+
+/// The last job of an uplink. This is a stored form.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Job {
+    /// The revision in the log from which this one follows.
+    #[serde(skip)]
+    pub revision: u64,
+    pub report: Resent,
+    /// The result of the job before, for a command that has not seen it yet.
+    pub previous: Resent,
+    /// The work that is left, in order.
+    pub parts: Vec<Part>,
+    /// The number of offsets at the beginning.
+    pub offsets: u64,
+    /// The filters that the uplink has had all through the job.
+    pub filters: Option<Vec<String>>,
+    /// It was asked for during a trial, and so is meant for the settings on trial.
+    pub is_of_trial: bool,
+    /// A runner has worked on it, so the next one may repeat records.
+    pub has_run: bool,
+    /// It passes from job to job.
+    pub settled_letters: Offsets,
+}
+
+/// The work in one topic.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Part {
+    pub topic: TopicId,
+    pub spans: Vec<Span>,
+    /// Only records that match one of these filters are sent, if there is a list.
+    pub only: Option<Vec<String>>,
+    /// Records that match one of these filters were sent before.
+    pub except: Vec<String>,
+    /// The numbers of the entries of abandoned records that the spans cover.
+    pub settles: Vec<u64>,
+    /// Afterwards the server has all of the topic that the log has behind the cursor.
+    pub is_whole: bool,
+}
+
+impl Job {
+    /// The last job of an uplink, or an empty one with the number 0.
+    pub fn of(state: &ResendState, uplink: &str) -> Job {
+        let Some(stored) = state.job(uplink) else {
+            return Job::default();
+        };
+        Job {
+            revision: stored.revision,
+            ..postcard::from_bytes(&stored.bytes).unwrap_or_default()
+        }
+    }
+
+    /// Its next revision.
+    pub fn to_stored(&self) -> StoredJob {
+        StoredJob {
+            uplink: self.report.uplink.clone(),
+            revision: self.revision + 1,
+            bytes: postcard::to_stdvec(self).unwrap_or_default().into(),
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.report.job > 0 && !self.report.done
+    }
+
+    /// Whether it waits for the end of a trial, whose settings could make it pass records by.
+    pub fn is_paused(&self, state: &ResendState) -> bool {
+        state.selections.trial == TrialPhase::On && !self.is_of_trial
+    }
+
+    /// Its report, with the reasons to wait that no runner is there to note.
+    pub fn progress(&self, state: &ResendState) -> Resent {
+        let mut report = self.report.clone();
+        let mut uplinks = state.selections.uplinks.iter();
+        if !self.is_running() {
+            return report;
+        } else if self.is_paused(state) {
+            report.problem = Some("a configuration is on trial".into());
+        } else if uplinks.all(|it| it.cursor.name != report.uplink) {
+            report.problem = Some("the leader's configuration lacks the uplink".into());
+        }
+        report
+    }
+
+    pub fn offsets_left(&self) -> u64 {
+        let spans = self.parts.iter().flat_map(|part| &part.spans);
+        spans.map(|span| span.to.abs_diff(span.from)).sum()
+    }
+
+    /// The partition and the span that are next, unless the first part is finished.
+    pub fn next_span(&self) -> Option<(TopicPartition, Span)> {
+        let part = self.parts.first()?;
+        let span = *part.spans.first()?;
+        let tp = TopicPartition {
+            topic: part.topic,
+            partition: span.partition,
+        };
+        Some((tp, span))
+    }
+
+    /// The next span is done up to this offset.
+    pub fn advance_to(&mut self, offset: i64) {
+        if let Some(part) = self.parts.first_mut()
+            && let Some(span) = part.spans.first_mut()
+        {
+            debug_assert!(offset >= span.from, "a job never goes back");
+            span.from = offset;
+            part.spans.retain(|span| span.from < span.to);
+        }
+        let passed = self.offsets.saturating_sub(self.offsets_left());
+        self.report.percent = passed * 100 / self.offsets.max(1);
+    }
+
+    /// The uplink has these filters from now on.
+    pub fn narrow(&mut self, present: Option<Vec<String>>) {
+        match (&mut self.filters, present) {
+            (Some(filters), Some(present)) => filters.retain(|it| present.contains(it)),
+            (Some(_), None) => {}
+            (None, present) => self.filters = present,
+        }
+    }
+
+    /// Ends it early, and returns the changes that go with that.
+    pub fn cancel(&mut self) -> Vec<ResendChange> {
+        self.report.done = true;
+        self.report.cancelled = true;
+        self.report.problem = None;
+        let parts = self.parts.drain(..);
+        parts.flat_map(|it| it.settlement(Some(&[]))).collect()
+    }
+}
+
+impl Part {
+    /// The changes once its records are sent as far as they match these filters. The others count
+    /// as abandoned from then on.
+    pub fn settlement(&self, filters: Option<&[String]>) -> Vec<ResendChange> {
+        let change = |&number: &u64| match filters {
+            Some(filters) => ResendChange::SentMatching(number, filters.to_vec()),
+            None => ResendChange::Counted(number, 0),
+        };
+        self.settles.iter().map(change).collect()
+    }
+}
+
+/// Offsets of `_dead_letter`, as ascending ranges `from..to`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Offsets(Vec<(i64, i64)>);
+
+impl Offsets {
+    pub fn contains(&self, offset: i64) -> bool {
+        let at = self.0.partition_point(|range| range.1 <= offset);
+        self.0.get(at).is_some_and(|range| range.0 <= offset)
+    }
+
+    pub fn insert(&mut self, offset: i64) {
+        let at = self.0.partition_point(|range| range.1 < offset);
+        let mut joined = (offset, offset + 1);
+        while self.0.get(at).is_some_and(|range| range.0 <= joined.1) {
+            let range = self.0.remove(at);
+            joined = (joined.0.min(range.0), joined.1.max(range.1));
+        }
+        self.0.insert(at, joined);
+        if self.0.len() > LETTER_RANGES_MAX {
+            self.0.remove(0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_join_with_their_neighbours_in_any_order() {
+        let mut offsets = Offsets::default();
+        for offset in [5, 1, 3, 2, 2, 7, 0] {
+            offsets.insert(offset);
+        }
+        assert_eq!(offsets.0, [(0, 4), (5, 6), (7, 8)]);
+        let absent: Vec<_> = (0..9).filter(|it| !offsets.contains(*it)).collect();
+        assert_eq!(absent, [4, 6, 8]);
+    }
+}

@@ -1,0 +1,152 @@
+//! Makes a job of a request. Its offsets are fixed here, so it ends while new records arrive.
+
+use edge_site::resend::{Abandoned, Cause, ResendState, Span, TrialPhase};
+use edge_site::{Cursor, LETTERS, ReadError, Site, Topic};
+
+use super::job::{Job, Part};
+use crate::api::{AskResend, ResendMode, Resent};
+
+/// The job that follows the last one of the uplink.
+pub async fn job(site: &Site, state: &ResendState, ask: &AskResend) -> Result<Job, ReadError> {
+    let mode = ask.mode.unwrap_or_default();
+    let cursor = site.cursor(&ask.uplink);
+    let topics = site.topics();
+    let mut parts = Vec::new();
+    for topic in topics.iter() {
+        let is_named = ask.topic.as_ref().is_none_or(|name| **name == *topic.name);
+        match mode {
+            ResendMode::DeadLetters if *topic.name == *LETTERS => parts.push(whole(site, topic)),
+            ResendMode::DeadLetters => {}
+            _ if !is_named || !cursor.takes(topic) => {}
+            ResendMode::Missing => parts.push(passed(site, &cursor, topic, ask.since_ms).await?),
+            ResendMode::Since => {
+                let mut part = passed(site, &cursor, topic, ask.since_ms).await?;
+                for one in abandoned_for(site, state, &cursor, topic).await? {
+                    if covers(site, topic, &part, &one) {
+                        part.settles.push(one.number);
+                    }
+                }
+                parts.push(part);
+            }
+            ResendMode::Abandoned | ResendMode::Trial => {
+                for one in abandoned_for(site, state, &cursor, topic).await? {
+                    if (one.cause == Cause::Trial) == (mode == ResendMode::Trial) {
+                        parts.push(Part {
+                            topic: one.topic,
+                            spans: one.spans,
+                            only: one.only,
+                            except: one.except,
+                            settles: vec![one.number],
+                            is_whole: false,
+                        });
+                    }
+                }
+            }
+        }
+    }
+    for part in &mut parts {
+        part.spans.retain(|span| span.from < span.to);
+    }
+    let last = Job::of(state, &ask.uplink);
+    let mut job = Job {
+        revision: last.revision,
+        report: Resent {
+            uplink: ask.uplink.clone(),
+            job: last.report.job + 1,
+            mode,
+            topic: ask.topic.clone(),
+            since_ms: ask.since_ms,
+            dry_run: ask.dry_run,
+            ..Resent::default()
+        },
+        previous: last.report,
+        settled_letters: last.settled_letters,
+        is_of_trial: state.selections.trial == TrialPhase::On,
+        parts,
+        ..Job::default()
+    };
+    job.offsets = job.offsets_left();
+    Ok(job)
+}
+
+/// All of a topic that has one partition.
+fn whole(site: &Site, topic: &Topic) -> Part {
+    let span = site.marks(topic.partition(0)).map(|marks| Span {
+        partition: 0,
+        from: marks.start,
+        to: marks.stable_end,
+    });
+    Part {
+        topic: topic.id,
+        spans: span.into_iter().collect(),
+        ..Part::default()
+    }
+}
+
+/// The offsets of a period that lie behind the cursor, also those from before the uplink began.
+async fn passed(
+    site: &Site,
+    cursor: &Cursor,
+    topic: &Topic,
+    since_ms: Option<i64>,
+) -> Result<Part, ReadError> {
+    let mut part = Part {
+        topic: topic.id,
+        is_whole: true,
+        ..Part::default()
+    };
+    for partition in 0..topic.partitions {
+        let tp = topic.partition(partition);
+        let marks = cursor.marks(tp).ok_or(ReadError::UnknownTopic)?;
+        let to = marks.forwarded.unwrap_or(marks.start);
+        let from = match since_ms {
+            Some(ms) => site.offset_for_timestamp(tp, ms).await?.unwrap_or(to),
+            None => marks.start,
+        };
+        part.is_whole &= from <= marks.start;
+        part.spans.push(Span {
+            partition,
+            from,
+            to,
+        });
+    }
+    Ok(part)
+}
+
+/// The abandoned records of a topic that an uplink can send: its own, and those that waited for
+/// `central` before it began.
+async fn abandoned_for(
+    site: &Site,
+    state: &ResendState,
+    cursor: &Cursor,
+    topic: &Topic,
+) -> Result<Vec<Abandoned>, ReadError> {
+    let mut all = Vec::new();
+    for one in &state.abandoned {
+        if one.topic != topic.id || one.is_on_trial {
+            continue;
+        }
+        let mut one = one.clone();
+        if one.cause == Cause::Removed {
+            for span in &mut one.spans {
+                let name = cursor.name().to_owned();
+                let tp = topic.partition(span.partition);
+                let origin = site.ask(move |state| state.cursor_origin(&name, tp)).await;
+                span.to = span.to.min(origin.map_err(|_| ReadError::Stopping)?);
+            }
+            all.push(one);
+        } else if one.uplink == cursor.name() {
+            all.push(one);
+        }
+    }
+    Ok(all)
+}
+
+/// Whether a part has all the abandoned records that are left. Both have a span for each partition.
+fn covers(site: &Site, topic: &Topic, part: &Part, abandoned: &Abandoned) -> bool {
+    abandoned.spans.iter().zip(&part.spans).all(|(span, sent)| {
+        let marks = site.marks(topic.partition(span.partition));
+        let from = span.from.max(marks.map_or(0, |marks| marks.start));
+        from >= span.to || sent.from <= from && span.to <= sent.to
+    })
+}

@@ -1,0 +1,109 @@
+//! Reads committed records as an uplink would send them, and chooses among them by MQTT filters.
+
+use std::ops::Range;
+
+use door::background;
+use edge_site::{Mend, ReadError, RecordBatch, Site, Topic, TopicPartition, mended_ms};
+use kafka_wire::DECOMPRESSED_BYTES_MAX;
+use uplink::resend::{Resender, Stored};
+
+/// The stored bytes of one read.
+const READ_BYTES_MAX: usize = 64 << 10;
+/// A page ends after so many records, or after so many of their bytes.
+const PAGE_RECORDS_MAX: usize = 4096;
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// The first records of a range of offsets.
+#[derive(Debug, Default)]
+pub struct Page {
+    pub records: Vec<Stored>,
+    /// The offset at which the next page begins.
+    pub next: i64,
+    /// Records that retention has taken, or that cannot be decoded.
+    pub gone: u64,
+}
+
+/// Reads the first page of a range that is not empty. It always gets ahead, or fails.
+pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Result<Page, String> {
+    let gone_below = |next: i64| Page {
+        records: Vec::new(),
+        gone: next.abs_diff(offsets.start),
+        next,
+    };
+    let (batches, next) = match site.read_unbroken(tp, offsets.start, READ_BYTES_MAX).await {
+        Ok((_, next)) if next <= offsets.start => {
+            return Err("a transaction is still open on the gateway".into());
+        }
+        Ok(read) => read,
+        Err(ReadError::OffsetOutOfRange { start, .. }) if start > offsets.start => {
+            return Ok(gone_below(start.min(offsets.end)));
+        }
+        Err(ReadError::UnknownTopic) => return Ok(gone_below(offsets.end)),
+        Err(error) => return Err(error.to_string()),
+    };
+    let mends = site.mends(tp);
+    let offsets = offsets.start..next.min(offsets.end);
+    Ok(background::unblock(move || unpack(&batches, &offsets, &mends)).await)
+}
+
+fn unpack(batches: &[RecordBatch], offsets: &Range<i64>, mends: &[Mend]) -> Page {
+    let mut page = Page {
+        next: offsets.end,
+        ..Page::default()
+    };
+    let mut bytes = 0;
+    for batch in batches.iter().filter(|it| it.base_offset() < offsets.end) {
+        let mut undecoded = u64::from(batch.record_count());
+        let records = batch.records(DECOMPRESSED_BYTES_MAX).into_iter().flatten();
+        for (offset, mut record) in records.map_while(Result::ok) {
+            undecoded = undecoded.saturating_sub(1);
+            if !offsets.contains(&offset) {
+                continue;
+            }
+            if page.records.len() >= PAGE_RECORDS_MAX || bytes >= PAGE_BYTES_MAX {
+                page.next = offset;
+                return page;
+            }
+            bytes += record.bytes();
+            let stored_ms = record.timestamp_ms;
+            if !batch.is_of_client() || batch.header().is_log_append_time() {
+                record.timestamp_ms = mended_ms(mends, offset, stored_ms);
+            }
+            page.records.push(Stored {
+                offset,
+                record,
+                stored_ms,
+                batch: Some(batch.clone()),
+            });
+        }
+        page.gone += undecoded;
+    }
+    page
+}
+
+impl Page {
+    /// Keeps the records whose MQTT topic matches one of `only`, if given, and none of `except`.
+    pub fn keep_matching(
+        &mut self,
+        site: &Site,
+        resender: &dyn Resender,
+        topic: &Topic,
+        only: Option<&[String]>,
+        except: &[String],
+    ) {
+        let site_name = site.name();
+        let expand = |filters: &[String]| -> Vec<String> {
+            let filters = filters.iter();
+            filters.map(|it| it.replace("{site}", &site_name)).collect()
+        };
+        let only = only.map(expand);
+        let except = expand(except);
+        self.records.retain(|stored| {
+            let Some(name) = resender.mqtt_topic(topic, stored) else {
+                return only.is_none();
+            };
+            let matches = |filter: &String| door::filter_matches(filter.as_bytes(), &name);
+            only.as_ref().is_none_or(|it| it.iter().any(matches)) && !except.iter().any(matches)
+        });
+    }
+}

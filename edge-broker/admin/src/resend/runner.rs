@@ -1,0 +1,324 @@
+//! Carries out a job, with one chunk in flight, and stores its progress.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use edge_site::resend::ResendChange;
+use edge_site::{Site, Topic, TopicId, TopicPartition};
+use host::table::counted;
+use smol::Timer;
+use uplink::resend::{Chunk, ClosedGate, Outcome, Resender};
+use uplink::{Backoff, dead_letter};
+
+use super::job::Job;
+use super::newest::Newest;
+use super::source::{Item, Source};
+use super::store;
+use crate::api::{REPEATED_MAX, ResendMode, Resent};
+use crate::uplinks::{Uplink, Uplinks};
+
+/// The records of a chunk. Progress is stored once as many are sent.
+const CHUNK_RECORDS_MAX: u64 = REPEATED_MAX / 2;
+/// The size of a chunk follows the link, because live records may wait behind it.
+const CHUNK_BYTES_MIN: usize = 2 << 10;
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+const CHUNK_TIME: Duration = Duration::from_secs(2);
+/// Progress is also stored after this time.
+const SAVE_EVERY: Duration = Duration::from_secs(1);
+const RETRY_MS_MIN: u64 = 250;
+const RETRY_MS_MAX: u64 = 15_000;
+/// A chunk without an answer may still arrive, so the gate stays closed for so many failures.
+const GATED_FAILURES_MAX: u32 = 6;
+
+/// The work on one job with one started uplink.
+pub struct Runner {
+    site: Site,
+    uplinks: Arc<Uplinks>,
+    uplink: Arc<Uplink>,
+    resender: Box<dyn Resender>,
+    job: Job,
+    source: Source,
+    newest: Newest,
+    /// The last topic, and whether it is compacted here or at the server.
+    compaction: Option<(TopicId, bool)>,
+    gate: Option<ClosedGate>,
+    chunk_bytes: usize,
+    /// So many of the next records may have been sent without a trace in the job.
+    in_doubt: u64,
+    /// They are committed with the next revision of the job.
+    changes: Vec<ResendChange>,
+}
+
+impl Runner {
+    pub fn new(uplinks: &Arc<Uplinks>, uplink: &Arc<Uplink>, mut job: Job) -> Runner {
+        job.narrow(uplink.config.filters());
+        Runner {
+            site: uplinks.site.clone(),
+            uplinks: uplinks.clone(),
+            uplink: uplink.clone(),
+            resender: uplink.resender(),
+            source: Source::new(uplink.config.filters()),
+            newest: Newest::default(),
+            compaction: None,
+            gate: None,
+            chunk_bytes: CHUNK_BYTES_MIN,
+            in_doubt: if job.has_run { REPEATED_MAX } else { 0 },
+            changes: Vec::new(),
+            job,
+        }
+    }
+
+    /// Works until the job is done, or is no longer this runner's.
+    pub async fn run(mut self) {
+        // A new leader may not have applied the newest values yet.
+        let cursor = self.site.cursor(self.uplink.config.name());
+        self.job.has_run = true;
+        if cursor.plans().await.is_err() || !self.save().await {
+            return;
+        }
+        let mut backoff = Backoff::new(RETRY_MS_MIN, RETRY_MS_MAX, fastrand::u64(..));
+        let mut failures = 0;
+        let mut saved = self.job.report.clone();
+        let mut saved_at = Instant::now();
+        while self.job.is_running() && self.is_current() {
+            self.job.report.problem = self.step().await.err();
+            let report = &self.job.report;
+            failures = report.problem.as_ref().map_or(0, |_| failures + 1);
+            let is_due = match &report.problem {
+                Some(_) => *report != saved,
+                None => report.done || saved_at.elapsed() >= SAVE_EVERY,
+            };
+            if is_due || report.sent - saved.sent >= CHUNK_RECORDS_MAX {
+                if !self.save().await {
+                    return;
+                }
+                saved = self.job.report.clone();
+                saved_at = Instant::now();
+            }
+            self.gate.take_if(|_| failures > GATED_FAILURES_MAX);
+            if failures > 0 {
+                Timer::after(Duration::from_millis(backoff.wait(failures))).await;
+            }
+        }
+        if saved.done {
+            log::info!(
+                "uplink {} has sent {} again (refused: {}, no longer in the log: {})",
+                saved.uplink,
+                counted(saved.sent, "message"),
+                saved.refused,
+                saved.gone
+            );
+        }
+    }
+
+    /// Goes on with a dry run for a moment, and returns its progress. A problem ends it.
+    pub async fn count(&mut self) -> Option<Resent> {
+        if !self.job.is_running() {
+            return None;
+        }
+        let begun = Instant::now();
+        while self.job.is_running() && begun.elapsed() < SAVE_EVERY {
+            self.job.report.problem = self.step().await.err();
+            self.job.report.done |= self.job.report.problem.is_some();
+        }
+        Some(self.job.report.clone())
+    }
+
+    /// Whether live records still pass the gate of this runner's uplink.
+    fn is_current(&self) -> bool {
+        let present = self.uplinks.get(self.uplink.config.name());
+        self.site.lead().is_here && present.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink))
+    }
+
+    async fn save(&mut self) -> bool {
+        let changes = std::mem::take(&mut self.changes);
+        store::save(&self.site, &mut self.job, changes).await == Ok(true)
+    }
+
+    /// Reads one page, sends one chunk or ends one part.
+    async fn step(&mut self) -> Result<(), String> {
+        smol::future::yield_now().await;
+        let Some(part) = self.job.parts.first() else {
+            self.job.report.done = true;
+            self.job.report.percent = 100;
+            return Ok(());
+        };
+        // A topic that has ceased to be forwarded must not leave the site this way.
+        let cursor = self.site.cursor(self.uplink.config.name());
+        let is_of_letters = self.job.report.mode == ResendMode::DeadLetters;
+        let topic = self.site.topics().by_id(part.topic).cloned();
+        let topic = topic.filter(|topic| is_of_letters || cursor.takes(topic));
+        match topic {
+            Some(topic) if !part.spans.is_empty() => {
+                if self.source.items.is_empty() {
+                    let resender = &mut *self.resender;
+                    let filled = self
+                        .source
+                        .fill(&self.site, resender, &topic, &mut self.job);
+                    filled.await?;
+                } else {
+                    self.send_chunk().await?;
+                }
+                self.job.advance_to(self.source.position());
+            }
+            topic => self.end_part(topic.as_deref()).await,
+        }
+        Ok(())
+    }
+
+    /// Removes the first part. There is no topic if the uplink no longer takes it.
+    async fn end_part(&mut self, topic: Option<&Topic>) {
+        let left = self.job.offsets_left();
+        let part = self.job.parts.remove(0);
+        self.job.report.skipped += left - self.job.offsets_left();
+        self.source.items.clear();
+        self.gate = None;
+        let Some(topic) = topic else {
+            return self.changes.extend(part.settlement(Some(&[])));
+        };
+        self.changes
+            .extend(part.settlement(self.job.filters.as_deref()));
+        let report = &self.job.report;
+        if part.is_whole && !report.dry_run && report.refused == 0 {
+            // That ends the alarm about the records that the server has lost.
+            self.uplink.retry(&topic.name).await;
+        }
+    }
+
+    async fn send_chunk(&mut self) -> Result<(), String> {
+        let topic = self.source.items[0].topic.clone();
+        let tp = self.source.items[0].tp();
+        let mut count = self.source.items.len();
+        if self.is_compacted(&topic).await? {
+            count = self.leave_out_superseded(tp).await?;
+        }
+        let items = &self.source.items[..count];
+        let items = &items[..chunk_length(items, self.chunk_bytes)];
+        let chunk = Chunk {
+            records: items.iter().map(|item| item.stored.clone()).collect(),
+            partition: tp.partition,
+            topic,
+        };
+        let outcomes = match self.job.report.dry_run || chunk.records.is_empty() {
+            true => vec![Outcome::Delivered; chunk.records.len()],
+            false => self.send(&chunk).await?,
+        };
+        self.gate = None;
+        self.keep_refused(&chunk, &outcomes).await?;
+        let unanswered = chunk.records.len() - outcomes.len();
+        let rest = self.source.items.split_off(outcomes.len());
+        let answered = std::mem::replace(&mut self.source.items, rest);
+        for (item, outcome) in answered.iter().zip(outcomes) {
+            self.note(item, outcome);
+        }
+        self.in_doubt = self.in_doubt.max(unanswered as u64);
+        Ok(())
+    }
+
+    async fn is_compacted(&mut self, topic: &Topic) -> Result<bool, String> {
+        let is_compacted = match self.compaction {
+            Some((id, known)) if id == topic.id => known,
+            _ if topic.config.cleanup_policy.compacts() => true,
+            _ => self.resender.is_compacted(topic).await?,
+        };
+        self.compaction = Some((topic.id, is_compacted));
+        Ok(is_compacted)
+    }
+
+    /// Closes the gate, and removes those of the first items that have a newer value. Returns the
+    /// number of items at the front that have none.
+    async fn leave_out_superseded(&mut self, tp: TopicPartition) -> Result<usize, String> {
+        let first = self.source.items[0].stored.offset;
+        // The long read comes first, so that live records wait only for the short one.
+        self.newest.catch_up(&self.site, tp, first).await?;
+        if self.gate.is_none() && !self.job.report.dry_run {
+            self.gate = Some(self.resender.gate().close(tp));
+            self.newest.catch_up(&self.site, tp, first).await?;
+        }
+        let is_covered = |it: &&Item| it.tp() == tp && self.newest.covers(it.stored.offset);
+        let covered = self.source.items.iter().take_while(is_covered).count();
+        let mut rest = self.source.items.split_off(covered);
+        for item in std::mem::take(&mut self.source.items) {
+            match self.newest.is_superseded(&item.stored) {
+                true => self.note(&item, Outcome::Superseded),
+                false => self.source.items.push(item),
+            }
+        }
+        let count = self.source.items.len();
+        self.source.items.append(&mut rest);
+        Ok(count)
+    }
+
+    async fn send(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+        if !self.is_current() {
+            return Err("the uplink is starting again".into());
+        }
+        let begun = Instant::now();
+        let outcomes = self.resender.send(chunk).await;
+        self.chunk_bytes = match outcomes.is_ok() && begun.elapsed() < CHUNK_TIME {
+            true => (self.chunk_bytes * 2).min(CHUNK_BYTES_MAX),
+            false => (self.chunk_bytes / 2).max(CHUNK_BYTES_MIN),
+        };
+        if outcomes.is_err() {
+            self.in_doubt = self.in_doubt.max(chunk.records.len() as u64);
+        }
+        outcomes
+    }
+
+    /// Makes dead letters of refused records that were sent for the first time. Others may have a
+    /// letter already, and each run would add one.
+    async fn keep_refused(&self, chunk: &Chunk, outcomes: &[Outcome]) -> Result<(), String> {
+        let mut letters = Vec::new();
+        for (stored, outcome) in chunk.records.iter().zip(outcomes) {
+            if let Outcome::Refused(reason) = outcome {
+                letters.push((stored.offset, reason.clone()));
+            }
+        }
+        let mode = self.job.report.mode;
+        if letters.is_empty() || !matches!(mode, ResendMode::Abandoned | ResendMode::Trial) {
+            return Ok(());
+        }
+        let source = format!("{}/{}", self.site.name(), chunk.topic.name);
+        let tp = chunk.topic.partition(chunk.partition);
+        let label = self.uplink.config.label();
+        dead_letter::write(&self.site, &label, &source, tp, &letters).await
+    }
+
+    fn note(&mut self, item: &Item, outcome: Outcome) {
+        let report = &mut self.job.report;
+        let is_settled = matches!(outcome, Outcome::Delivered | Outcome::Superseded);
+        if is_settled && report.mode == ResendMode::DeadLetters {
+            self.job.settled_letters.insert(item.at);
+        }
+        match outcome {
+            Outcome::Delivered => {
+                report.sent += 1;
+                report.bytes += item.stored.record.bytes() as u64;
+                let may_repeat = self.in_doubt > 0 || report.mode == ResendMode::Since;
+                report.may_repeat += u64::from(may_repeat);
+                self.in_doubt = self.in_doubt.saturating_sub(1);
+            }
+            Outcome::Superseded => report.superseded += 1,
+            Outcome::Skipped => report.skipped += 1,
+            Outcome::Refused(reason) => {
+                report.refused += 1;
+                report.refusal = Some(format!(
+                    "{}/{}/{}: {reason}",
+                    item.topic.name, item.partition, item.stored.offset
+                ));
+            }
+        }
+    }
+}
+
+/// The number of the first items that form a chunk: of one partition, ascending, and not too many.
+fn chunk_length(items: &[Item], bytes_max: usize) -> usize {
+    let mut bytes = items.first().map_or(0, |it| it.stored.record.bytes());
+    let further = items.windows(2).take_while(|pair| {
+        bytes += pair[1].stored.record.bytes();
+        let follows = pair[0].tp() == pair[1].tp() && pair[0].stored.offset < pair[1].stored.offset;
+        follows && bytes <= bytes_max
+    });
+    let further = further.take(CHUNK_RECORDS_MAX as usize - 1).count();
+    items.len().min(1 + further)
+}

@@ -1,0 +1,173 @@
+//! Selects the next records of a job, one page of the log at a time.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use edge_site::{LossCause, Site, Topic, TopicPartition};
+use uplink::resend::{Resender, Stored};
+
+use super::job::Job;
+use super::letters::{Letter, Originals};
+use super::read::{self, Page};
+use crate::api::ResendMode;
+
+/// The reads of originals for one page of letters. Each keeps a batch in memory.
+const ORIGINAL_READS_MAX: usize = 4;
+
+/// A record that is to be sent.
+#[derive(Debug)]
+pub struct Item {
+    /// Its offset in the job's span, which for a dead letter is that of the letter.
+    pub at: i64,
+    pub topic: Arc<Topic>,
+    pub partition: u32,
+    pub stored: Stored,
+}
+
+impl Item {
+    pub fn tp(&self) -> TopicPartition {
+        self.topic.partition(self.partition)
+    }
+}
+
+/// The records that were read and are not sent yet.
+#[derive(Debug, Default)]
+pub struct Source {
+    pub items: Vec<Item>,
+    /// The present filters of the uplink.
+    filters: Option<Vec<String>>,
+    read_to: i64,
+    /// The offsets that the server lacks of one partition. Another runner compares anew.
+    missing: Option<(TopicPartition, Vec<Range<i64>>)>,
+}
+
+impl Source {
+    pub fn new(filters: Option<Vec<String>>) -> Source {
+        Source {
+            filters,
+            ..Source::default()
+        }
+    }
+
+    /// The offset up to which the job's span is done.
+    pub fn position(&self) -> i64 {
+        self.items.first().map_or(self.read_to, |item| item.at)
+    }
+
+    /// Reads the next page of the job's span, which may have nothing to send.
+    pub async fn fill(
+        &mut self,
+        site: &Site,
+        resender: &mut dyn Resender,
+        topic: &Arc<Topic>,
+        job: &mut Job,
+    ) -> Result<(), String> {
+        let Some((tp, mut span)) = job.next_span() else {
+            return Ok(());
+        };
+        let mode = job.report.mode;
+        if mode == ResendMode::Missing {
+            if self.missing.as_ref().is_none_or(|(of, _)| *of != tp) {
+                let compared = resender.missing(tp, job.report.since_ms.unwrap_or(0));
+                self.missing = Some((tp, compared.ok_or("the server cannot be read back")?.await?));
+            }
+            span.from = self.next_missing(span.from).unwrap_or(span.to);
+        }
+        if span.from >= span.to {
+            self.read_to = span.to;
+            return Ok(());
+        }
+        let mut page = read::page(site, tp, span.from..span.to).await?;
+        self.read_to = page.next;
+        job.report.gone += page.gone;
+        match mode {
+            ResendMode::DeadLetters => {
+                self.items = self.open_letters(site, page, job).await?;
+                return Ok(());
+            }
+            ResendMode::Missing => {
+                let is_missing = |offset| self.next_missing(offset) == Some(offset);
+                page.records.retain(|stored| is_missing(stored.offset));
+            }
+            // The ledger has not counted them, because the cursor had passed them.
+            ResendMode::Trial => {
+                let cursor = site.cursor(&job.report.uplink);
+                cursor.count_dropped(LossCause::Retention, Some(topic.id), page.gone);
+            }
+            ResendMode::Since | ResendMode::Abandoned => {}
+        }
+        if let Some((filters, part)) = self.filters.as_deref().zip(job.parts.first()) {
+            page.keep_matching(site, resender, topic, part.only.as_deref(), &part.except);
+            let wanted = page.records.len();
+            page.keep_matching(site, resender, topic, Some(filters), &[]);
+            if mode != ResendMode::Since {
+                job.report.skipped += (wanted - page.records.len()) as u64;
+            }
+        }
+        self.items
+            .extend(page.records.into_iter().map(|stored| Item {
+                at: stored.offset,
+                topic: topic.clone(),
+                partition: tp.partition,
+                stored,
+            }));
+        Ok(())
+    }
+
+    /// The first offset from this one on that the server lacks.
+    fn next_missing(&self, from: i64) -> Option<i64> {
+        let (_, ranges) = self.missing.as_ref()?;
+        let range = ranges.get(ranges.partition_point(|it| it.end <= from))?;
+        Some(range.start.max(from))
+    }
+
+    /// The records of those letters of a page that the job asks for.
+    async fn open_letters(
+        &mut self,
+        site: &Site,
+        page: Page,
+        job: &mut Job,
+    ) -> Result<Vec<Item>, String> {
+        let report = &mut job.report;
+        let topics = site.topics();
+        let mut originals = Originals::default();
+        let mut items = Vec::new();
+        for Stored { offset, record, .. } in page.records {
+            if originals.reads >= ORIGINAL_READS_MAX {
+                self.read_to = offset;
+                break;
+            }
+            let is_too_old = report.since_ms.is_some_and(|ms| record.timestamp_ms < ms);
+            let Some(letter) = Letter::parse(record).filter(|it| it.uplink == report.uplink) else {
+                // That keeps the ranges few.
+                job.settled_letters.insert(offset);
+                continue;
+            };
+            let is_of_other_topic = report.topic.as_ref().is_some_and(|it| *it != letter.topic);
+            if is_too_old || is_of_other_topic || job.settled_letters.contains(offset) {
+                continue;
+            }
+            let topic = topics.get(&letter.topic);
+            let Some(topic) = topic.filter(|it| site.cursor(&report.uplink).takes(it)) else {
+                report.skipped += 1;
+                continue;
+            };
+            // The topic may have been created anew with fewer partitions.
+            let partition = letter.partition % topic.partitions;
+            let found = originals.record_of(site, topic.partition(partition), letter);
+            match found.await? {
+                Some(stored) => items.push(Item {
+                    at: offset,
+                    topic: topic.clone(),
+                    partition,
+                    stored,
+                }),
+                None => {
+                    report.gone += 1;
+                    job.settled_letters.insert(offset);
+                }
+            }
+        }
+        Ok(items)
+    }
+}

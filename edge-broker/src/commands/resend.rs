@@ -1,0 +1,126 @@
+//! `uplink resend NAME`: asks for the job, shows its progress, and prints the result.
+
+use std::process::ExitCode;
+
+use admin::api::{AskResend, REPEATED_MAX, ResendMode, Resent, path};
+use door::escape;
+use host::failure::{Exit, Failure};
+use host::table::counted;
+use host::times;
+use host::units::{show_bytes, show_count};
+
+use super::progress::Progress;
+use crate::cli::resend::ResendArgs;
+
+/// Ends with 1 unless all that was asked for has arrived or was rightly left out.
+pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
+    let modes = [
+        (args.dead_letters, ResendMode::DeadLetters),
+        (args.missing, ResendMode::Missing),
+        (args.abandoned, ResendMode::Abandoned),
+        (args.since.is_some(), ResendMode::Since),
+    ];
+    let time = |text| times::flag("--since", text, door::wall_ms());
+    let ask = AskResend {
+        uplink: args.name.clone(),
+        mode: modes
+            .iter()
+            .find_map(|(is_on, mode)| is_on.then_some(*mode)),
+        topic: args.topic.clone(),
+        since_ms: args.since.as_deref().map(time).transpose()?,
+        dry_run: args.dry_run,
+        cancel: args.cancel,
+    };
+    let display = Progress::new();
+    let done = smol::block_on(follow(args, &ask, &display));
+    display.clear();
+    let done = done?;
+    if let Some(problem) = &done.problem {
+        let text = format!("the messages cannot be counted: {problem}");
+        let fix = format!(
+            "try the connection: edge-broker central check {}",
+            args.name
+        );
+        return Err(Failure::new(Exit::UNAVAILABLE, text).fix(fix));
+    }
+    args.common.answer(&done, result)?;
+    let is_whole = done.refused + done.gone == 0 && !done.cancelled;
+    Ok(match is_whole || args.cancel {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(Exit::DEGRADED),
+    })
+}
+
+async fn follow(args: &ResendArgs, ask: &AskResend, display: &Progress) -> Result<Resent, Failure> {
+    let mut lines = args.common.gateway()?.lines(path::RESEND, ask).await?;
+    let name = escape(&args.name);
+    let mut is_first = !ask.dry_run;
+    let mut problem = None;
+    while let Ok(Some(line)) = lines.next().await
+        && let Ok(now) = serde_json::from_slice::<Resent>(&line)
+    {
+        if now.done {
+            return Ok(now);
+        }
+        if std::mem::take(&mut is_first) {
+            display.say(&format!("{name}: {}", repeats(now.mode)));
+            display.say(&format!(
+                "it goes on without this command; to end it: edge-broker uplink resend {name} \
+                 --cancel"
+            ));
+        }
+        if let Some(new) = now.problem.as_ref().filter(|_| now.problem != problem) {
+            display.say(&format!("{name}: waiting: {}", escape(new)));
+        }
+        let messages = counted(now.sent, "message");
+        display.show(&format!("{name}: {} %, {messages}", now.percent));
+        problem = now.problem;
+    }
+    let text = "the gateway ended its answer before the result";
+    let fix = match ask.dry_run {
+        true => "run it again".to_owned(),
+        false => format!("it goes on after a restart: edge-broker uplink resend {name} --wait"),
+    };
+    Err(Failure::new(Exit::NO_GATEWAY, text).fix(fix))
+}
+
+/// The messages that the server may get twice.
+fn repeats(mode: ResendMode) -> String {
+    match mode {
+        ResendMode::Since => "this repeats each message of the period that the server has".into(),
+        _ => format!(
+            "a restart or a lost connection may repeat up to {} messages",
+            show_count(REPEATED_MAX)
+        ),
+    }
+}
+
+fn result(done: &Resent) -> String {
+    let verb = match done {
+        Resent { dry_run: true, .. } => "would send",
+        _ if done.cancelled => "cancelled after",
+        _ => "sent",
+    };
+    let mut text = format!(
+        "{}: {verb} {}, {}\n",
+        escape(&done.uplink),
+        counted(done.sent, "message"),
+        show_bytes(done.bytes)
+    );
+    let refusal = escape(done.refusal.as_deref().unwrap_or_default());
+    let refused = format!("refused by the server, the last one at {refusal}");
+    let lines = [
+        (done.may_repeat, "may repeat what the server already had"),
+        (done.superseded, "left out, so that a newer value stays"),
+        (done.skipped, "left out: expired, or no longer forwarded"),
+        (done.gone, "no longer in the log"),
+        (done.refused, &refused),
+    ];
+    for (count, words) in lines.into_iter().filter(|(count, _)| *count > 0) {
+        text += &format!("  {} {words}\n", show_count(count));
+    }
+    if done.mode == ResendMode::DeadLetters && done.sent > 0 && !done.dry_run {
+        text += "to clear the alarm: edge-broker central letters --seen\n";
+    }
+    text
+}
