@@ -114,16 +114,35 @@ fn an_older_value_never_follows_a_newer_one_in_a_topic_that_central_compacts() {
     lacks(&gateway, "central", 0);
     let done = gateway.json("uplink resend central --since 1h");
     assert_eq!([&done["sent"], &done["superseded"]], [2000, 500]);
+    assert_values_never_fall(&central);
+}
 
-    // New values now arrive all over the keys while the job runs.
+/// The job has to connect over a slow link after it has chosen its records. Live forwarding is
+/// connected already, and would overtake it.
+#[test]
+fn a_new_value_waits_for_an_older_one_that_is_on_its_way() {
+    let central = Gateway::fresh();
+    central.kafka().create("t", 1, &[]);
+    let link = Link::Far(Duration::from_millis(300));
+    let relay = Relay::start(reserved_address(), central.kafka_address(), link);
+    let config = format!("[central]\nbootstrap = ['{}']\n{QUICK}", relay.address);
+    let gateway = Setup::fresh().config(&config).start();
+    gateway.command("topic create t --partitions 1");
+    gateway.command("topic set t cleanup.policy=compact");
+    write(&gateway, &keyed(0..20, 0));
+    lacks(&gateway, "central", 0);
     std::thread::scope(|scope| {
-        let command = scope.spawn(|| gateway.command("uplink resend central --since 1h"));
-        for value in (2..300).take_while(|_| !command.is_finished()) {
-            let some = keyed(value % 100..2000, value).into_iter().step_by(100);
-            write(&gateway, &some.collect::<Vec<_>>());
+        scope.spawn(|| gateway.command("uplink resend central --since 1h"));
+        for key in 0..20 {
+            write(&gateway, &keyed(key..key + 1, 1));
+            std::thread::sleep(Duration::from_millis(100));
         }
     });
     lacks(&gateway, "central", 0);
+    assert_values_never_fall(&central);
+}
+
+fn assert_values_never_fall(central: &Gateway) {
     let mut newest = [0; 2000];
     for stored in central.log("t") {
         let known = &mut newest[stored.key.parse::<usize>().unwrap()];
