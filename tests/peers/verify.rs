@@ -1,5 +1,6 @@
 //! `central check` and `verify` against a real Kafka with ACLs and a listener that is set up wrong.
 
+mod sent_again;
 mod settings;
 
 use std::fs;

@@ -11,13 +11,13 @@ use test_support::{assert_contains_all, scratch, wait_until};
 use super::{PATIENCE, until};
 use crate::shared_kafka::shared_kafka;
 
-fn forwarding_to(kafka: &Kafka, more: &str) -> Setup {
+pub fn forwarding_to(kafka: &Kafka, more: &str) -> Setup {
     let config = format!("[central]\ndrain_jitter_s = 0\nstatus_topic = ''\n{more}");
     Setup::fresh().central(&kafka.address()).config(&config)
 }
 
 /// So many different records, whose timestamps are so far ahead.
-fn numbered(count: usize, ahead_ms: i64) -> Vec<Record> {
+pub fn numbered(count: usize, ahead_ms: i64) -> Vec<Record> {
     let one = |number| Record {
         timestamp_ms: wall_ms() + ahead_ms,
         ..record(format!("{number} of {count}"))
@@ -25,7 +25,7 @@ fn numbered(count: usize, ahead_ms: i64) -> Vec<Record> {
     (0..count).map(one).collect()
 }
 
-fn forward(gateway: &Gateway, topic: &str, records: &[Record]) {
+pub fn forward(gateway: &Gateway, topic: &str, records: &[Record]) {
     gateway.command(&format!("topic create {topic} --partitions 1"));
     let batch = batch_of(Compression::None, records);
     gateway.kafka().produce(topic, &batch).unwrap();
@@ -36,7 +36,7 @@ fn forward(gateway: &Gateway, topic: &str, records: &[Record]) {
 }
 
 #[track_caller]
-fn expect(gateway: &Gateway, command: &[&str], code: i32, words: &[&str]) -> String {
+pub fn expect(gateway: &Gateway, command: &[&str], code: i32, words: &[&str]) -> String {
     let out = gateway.run(command);
     let text = String::from_utf8_lossy(&[out.stderr, out.stdout].concat()).into_owned();
     assert_contains_all(&text, words);
