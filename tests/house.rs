@@ -96,6 +96,7 @@ const CORES: &[&str] = &[
     "cloud-sync/src/commands/judge",
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
+    "cloud-sync/src/resend/batching",
     "cloud-sync/src/seat/value",
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",

@@ -198,8 +198,7 @@ pub async fn print_uplinks(config: &Config, app: &App) {
             false => format!("uplink {}", shown.name),
         };
         let servers = shown.addresses.join(", ");
-        let kafka = uplink.kafka().map(|kafka| kafka.guarantee.as_str());
-        let guarantee = kafka.unwrap_or("at-least-once");
+        let guarantee = uplink.guarantee();
         print(&format!("{name:<15} {servers}   {guarantee}, {backlog}"));
         // On a link that is down no connection comes as far as saying it.
         for problem in uplink.check_files() {

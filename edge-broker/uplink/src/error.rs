@@ -124,7 +124,7 @@ impl Stage {
         Some(match self {
             Stage::Tls => {
                 "set central.tls.ca_file to the authority that signed the broker's certificate; \
-                 a plain listener needs mqtt:// in central.bootstrap"
+                 a plain listener needs mqtt:// or ws:// in central.bootstrap"
             }
             Stage::Sasl => {
                 "check central.user, its password or key, the client certificate and \
@@ -133,7 +133,7 @@ impl Stage {
             Stage::Refused => "look at the broker and its log",
             Stage::Protocol => {
                 "check that central.bootstrap names an MQTT listener, and whether it expects TLS \
-                 (mqtts://) or a client certificate"
+                 (mqtts://), a WebSocket (ws:// or wss://) or a client certificate"
             }
             _ => return None,
         })

@@ -145,12 +145,19 @@ pub fn of_letters(report: &Report) -> Option<Alarm> {
         true => "an uplink",
         false => "central",
     };
+    let name = match report.uplinks.as_slice() {
+        [only] => &only.name,
+        _ => "NAME",
+    };
     Some(Alarm::new(
         AlarmCode::LettersUnseen,
         letters.since_ms,
         format!("{who} refused {count}, kept in _dead_letter{newest}"),
-        "look at them: edge-broker tail _dead_letter --from-beginning -e --json; then: \
-              edge-broker central letters --seen",
+        format!(
+            "look at them: edge-broker tail _dead_letter --from-beginning -e --json; remove the \
+             cause, and send them again: edge-broker uplink resend {name} --dead-letters; then: \
+             edge-broker central letters --seen"
+        ),
     ))
 }
 
