@@ -30,8 +30,8 @@ alarms! {
         "None. Consumers upstream miss those messages.",
         "Send them again with `edge-broker uplink resend NAME --missing`.";
     UplinkBacklog = "uplink.backlog", Warning, ShownWith("uplink"),
-        "Messages have waited for an uplink for longer than its `backlog_age_s_max`, and the \
-         backlog does not shrink.",
+        "Messages have waited for an uplink for longer than its `backlog_age_s_max`, \
+         although its server answers.",
         "None; the messages wait.",
         "Remove the cause that the alarm names, forward less, or raise the key.";
     UplinkAbandoned = "uplink.abandoned", Failure, ShownWith("uplink"),

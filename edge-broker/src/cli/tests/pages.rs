@@ -21,6 +21,7 @@ const FOREIGN: &[&str] = &[
     "--serial",
     "--workspace",
     "admin.sock",
+    "edge.check.seat",
     "edge.SITE.seat",
     "topic readwrite $kafka/#",
 ];
