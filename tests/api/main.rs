@@ -21,7 +21,15 @@ use rustdoc::Libraries;
 const RELEASED: [&str; 2] = ["03b1873", "73b519c"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &["edge_site::StorageSettings::allow_volatile"];
+const ADDITIONS: &[&str] = &[
+    "bridge::upstream::OutConfig::content_encoding",
+    "bridge::upstream::OutConfig::content_type",
+    "cloud_sync::CentralConfig::acks_timeout_s",
+    "cloud_sync::CentralConfig::backlog_age_s_max",
+    "cloud_sync::CentralConfig::message_bytes_max",
+    "cloud_sync::SaslConfig::token_parameters",
+    "edge_site::StorageSettings::allow_volatile",
+];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {
