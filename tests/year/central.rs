@@ -1,7 +1,7 @@
-//! The far end of both uplinks: one more gateway, which has the true time and never fails.
+//! The far end of both uplinks: one more gateway, which has the true time.
 //!
-//! It plays the Kafka cluster and the MQTT broker, each behind a link that can be cut. What it has
-//! got is read from its topics, past those links.
+//! It plays the Kafka cluster and the MQTT broker, each behind a link that can be cut or slowed.
+//! What it has got is read from its topics, past those links.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,7 +36,7 @@ const FORWARDED: [Stream; 5] = [
 ];
 
 pub struct Central {
-    _gateway: Gateway,
+    pub gateway: Gateway,
     pub clocks: Clocks,
     pub kafka_link: Relay,
     pub mqtt_link: Relay,
@@ -46,30 +46,60 @@ pub struct Central {
     places: Vec<(&'static str, i64)>,
 }
 
+fn start_server(data: &Path, advertised: SocketAddr, clocks: &Clocks) -> Gateway {
+    let config = format!(
+        "[topics]\n'retention.ms' = -1\n\
+             [[route]]\nfilter = 'north/#'\ntopic = '{BRIDGED}'\n\
+             [[kafka.listener]]\naddress = '127.0.0.1:0'\nadvertised = '{advertised}'\n"
+    );
+    let setup = Setup::on(data).config(&config);
+    let gateway = setup.clock(clocks).start();
+    gateway.ask(&["topic", "create", COMMANDS]);
+    gateway
+}
+
+/// A link that takes all bytes at once, as a proxy does.
+fn link(from: SocketAddr, to: SocketAddr) -> Relay {
+    Relay::start(from, to, Link::Far(Duration::ZERO))
+}
+
 impl Central {
     pub fn start(folder: &Path) -> Central {
         let clocks = Clocks::up_for(&folder.join("central.clocks"), 500 * DAY);
         let advertised = reserved_address();
-        let config = format!(
-            "[topics]\n'retention.ms' = -1\n\
-             [[route]]\nfilter = 'north/#'\ntopic = '{BRIDGED}'\n\
-             [[kafka.listener]]\naddress = '127.0.0.1:0'\nadvertised = '{advertised}'\n"
-        );
-        let setup = Setup::on(&folder.join("central")).config(&config);
-        let gateway = setup.clock(&clocks).start();
-        gateway.ask(&["topic", "create", COMMANDS]);
+        let gateway = start_server(&folder.join("central"), advertised, &clocks);
         let address = gateway.kafka_address();
-        let link = |from, to| Relay::start(from, to, Link::Far(Duration::ZERO));
         let topics = FORWARDED.map(Stream::topic).into_iter().chain([BRIDGED]);
         Central {
             kafka_link: link(advertised, address),
             mqtt_link: link(reserved_address(), gateway.mqtt()),
-            _gateway: gateway,
+            gateway,
             clocks,
             address,
             connection: Connection::to(address),
             places: topics.map(|topic| (topic, 0)).collect(),
         }
+    }
+
+    /// Cuts both links, and lets them go on with so many bytes a second, or without a limit.
+    pub fn set_rate(&mut self, bytes_per_s: Option<u32>) {
+        for (relay, server) in [
+            (&mut self.kafka_link, self.address),
+            (&mut self.mqtt_link, self.gateway.mqtt()),
+        ] {
+            let modem = |rate| Relay::start(reserved_address(), server, Link::Modem(rate)).address;
+            relay.stop();
+            *relay = link(relay.address, bytes_per_s.map_or(server, modem));
+        }
+    }
+
+    /// Puts an empty server behind the same addresses.
+    pub fn replace(&mut self, data: &Path) {
+        self.gateway = start_server(data, self.kafka_link.address, &self.clocks);
+        self.address = self.gateway.kafka_address();
+        self.connection = Connection::to(self.address);
+        self.places.iter_mut().for_each(|(_, next)| *next = 0);
+        self.set_rate(None);
     }
 
     /// Writes a command, which has the default expiry unless it names one.

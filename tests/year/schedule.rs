@@ -1,6 +1,7 @@
 //! The events of a year, drawn from a seed. Pure: the world carries them out.
 //!
-//! Every year has each incident twice: once while the uplinks work, and once in an outage.
+//! Every year has each incident twice: once while the uplinks work, and once in an outage. It
+//! also has each trouble of links and servers once.
 
 use fastrand::Rng;
 
@@ -14,6 +15,14 @@ pub enum Event {
     /// The links of these uplinks fail.
     Outage(Uplinks),
     LinksReturn,
+    /// A picture crosses slow links that have a large buffer.
+    SlowLinks,
+    /// Slow links are cut again and again before a picture has crossed them.
+    FlappingLinks,
+    /// The server of both uplinks takes bytes and answers nothing for some seconds.
+    BusyServer,
+    /// An empty server takes its place.
+    NewServer,
     /// A camera sends enough to span several slices.
     Burst,
     /// A camera sends more than the log can hold.
@@ -100,6 +109,9 @@ pub fn year(seed: u64) -> Vec<Event> {
         episodes.push(vec![weeks(rng)]);
     }
     rng.shuffle(&mut episodes);
+    for trouble in [SlowLinks, FlappingLinks, BusyServer, NewServer] {
+        episodes.insert(rng.usize(..=episodes.len()), vec![trouble]);
+    }
     episodes.concat()
 }
 

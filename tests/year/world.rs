@@ -8,6 +8,7 @@ use std::thread::{panicking, sleep};
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::clock::{DAY, HOUR};
 use test_support::raw_kafka::topics::{creating, new_topic};
@@ -38,6 +39,9 @@ const EXPIRIES_S: [u32; 3] = [6 * 3600, 3 * 86_400, 20 * 86_400];
 
 const BURST_BYTES: usize = 2_500_000;
 
+/// A picture takes two seconds at this rate.
+const SLOW_BYTES_PER_S: u32 = PICTURE_BYTES as u32 / 2;
+
 /// The laptop and the audit come in one of so many rounds.
 const ROUNDS_PER_VISIT: u8 = 7;
 
@@ -62,7 +66,7 @@ pub struct World {
     /// When the site last had a reason to drop messages.
     dropped: Instant,
     history: Vec<String>,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl World {
@@ -98,7 +102,7 @@ impl World {
             ledger: Vec::new(),
             dropped: Instant::now(),
             history: Vec::new(),
-            _folder: folder,
+            folder,
         };
         world.install_readers();
         world.round(true);
@@ -152,6 +156,10 @@ impl World {
                 self.set_outage(None);
                 self.skip(BACKOFF);
             }
+            Event::SlowLinks => self.send_slowly(World::settle),
+            Event::FlappingLinks => self.send_slowly(World::flap),
+            Event::BusyServer => self.stall_server(),
+            Event::NewServer => self.replace_server(),
             Event::Burst => self.send_pictures(BURST_BYTES),
             Event::Flood => self.send_pictures(LOG_BYTES_MAX),
             Event::PowerCut(whom) => {
@@ -264,6 +272,52 @@ impl World {
                 false => link.take_down(),
             }
         }
+    }
+
+    /// Sends a picture and a small message while the links are slow and something else happens.
+    fn send_slowly(&mut self, meanwhile: fn(&mut World)) {
+        self.drain();
+        self.central.set_rate(Some(SLOW_BYTES_PER_S));
+        self.send_pictures(PICTURE_BYTES);
+        self.publish(Stream::Telemetry, None);
+        meanwhile(self);
+        self.central.set_rate(None);
+        self.drain();
+    }
+
+    fn flap(&mut self) {
+        for _ in 0..5 {
+            sleep(Duration::from_secs(1));
+            self.set_outage(Some(Uplinks::Both));
+            self.set_outage(None);
+        }
+    }
+
+    fn stall_server(&mut self) {
+        self.drain();
+        self.central.gateway.signal(Signal::STOP);
+        self.send_pictures(PICTURE_BYTES);
+        sleep(Duration::from_secs(3));
+        self.central.gateway.signal(Signal::CONT);
+        self.drain();
+    }
+
+    fn replace_server(&mut self) {
+        self.drain();
+        self.central
+            .replace(&self.folder.path().join("new-central"));
+    }
+
+    /// Waits until the uplinks have the answers to all that they have sent.
+    fn drain(&mut self) {
+        self.settle();
+        self.until(|world, _| {
+            let status = world.site.machines[world.site.leader()?].status()?;
+            let uplinks = status["uplinks"].as_array().unwrap();
+            let behind = uplinks.iter().find(|it| it["waiting"] != 0);
+            behind.map_or(Ok(()), |it| Err(format!("an uplink is behind: {it}")))
+        });
+        self.audit();
     }
 
     fn is_linked(&self, uplink: Reader) -> bool {
