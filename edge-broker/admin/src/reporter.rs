@@ -35,7 +35,7 @@ pub trait Outlet: Send {
     fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written>;
 }
 
-/// What became of a record.
+/// The outcome for one record.
 pub enum Written {
     Sent,
     /// There is no connection, which the uplink reports itself.

@@ -66,7 +66,7 @@ fn line_of(alarm: &Alarm) -> (Line, bool) {
     (line.about(about), may_be_found)
 }
 
-/// An alarm without the field `uplink` has the name at the start of `about`, unless it is central's.
+/// Without the field `uplink`, the name is at the start of `about`, except for central.
 fn uplink_of(alarm: &Alarm) -> &str {
     match alarm.about.split_once('/') {
         _ if !alarm.uplink.is_empty() => &alarm.uplink,

@@ -10,9 +10,9 @@ pub struct Problem {
     pub cause: AlarmCode,
     /// The topic that it concerns. It is empty for a problem of the whole uplink.
     pub subject: String,
-    /// What is wrong, with its values.
+    /// The fault, with its values.
     pub message: String,
-    /// What to do about it.
+    /// The ways to remove it.
     pub remedies: Vec<String>,
 }
 

@@ -56,7 +56,7 @@ pub fn problem(label: &Label, uplink: &Uplink) -> Problem {
     )
 }
 
-/// What the messages of one of its topics wait for, if the uplink knows that.
+/// The reason why the messages of one of its topics wait, if the uplink knows it.
 pub fn cause(uplink: &Uplink) -> Option<String> {
     let mut waiting = uplink.topics.iter().filter(|topic| topic.waiting > 0);
     waiting.find_map(|topic| Some(format!("{}: {}", topic.name, topic.reason.as_ref()?)))

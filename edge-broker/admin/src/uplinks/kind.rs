@@ -1,4 +1,4 @@
-//! What a gateway needs of each kind of uplink.
+//! The traits through which a gateway uses each kind of uplink.
 //!
 //! A new kind implements these traits in a module beside this one. It is then named in four places:
 //! [`Target`](super::Target), [`uplink::Protocol`], [`edge_site::CursorKind`], and the program's
