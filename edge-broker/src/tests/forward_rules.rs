@@ -104,7 +104,7 @@ fn settings_that_are_taken_back_do_not_send_a_topic_to_central() {
 }
 
 #[test]
-fn central_gets_committed_records_only_and_then_nothing_waits() {
+fn central_gets_committed_records_only_and_an_open_transaction_waits() {
     smol::block_on(async {
         let folder = tempfile::tempdir().unwrap();
         let house = House::start(&folder, &["orders"]).await;
@@ -120,7 +120,8 @@ fn central_gets_committed_records_only_and_then_nothing_waits() {
         let is_at_the_open_one = || site.marks(tp).unwrap().forwarded == Some(8);
         until("progress passes the last marker", is_at_the_open_one).await;
         let topics = sync.status().topics;
-        assert!(topics.iter().all(|topic| topic.waiting_records == 0));
+        let waiting: u64 = topics.iter().map(|topic| topic.waiting_records).sum();
+        assert_eq!(waiting, 1, "the record of the open transaction");
         let mut values = Vec::new();
         for batch in central.batches("orders").await {
             assert!(!batch.header().is_transactional());
