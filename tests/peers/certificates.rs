@@ -199,6 +199,11 @@ fn an_uplink_takes_a_broker_with_only_a_common_name_by_a_key_or_a_pin() {
     assert_contains_all(&dial(trusting), &["X.509 version 1", hint]);
     let legacy = format!("{trusting}legacy_certificates = true\n");
     assert_contains(&dial(&legacy), "set uplink.hub.tls.cert_file");
+    let url = format!("mqtts://localhost:{}", broker.address.port());
+    let uplink = format!("[[uplink]]\nname = 'hub'\nmqtt = '{url}'\n[uplink.tls]\n{legacy}");
+    let gateway = Setup::fresh().config(&plant.fill(&uplink)).start();
+    let alarm = eventually("the alarm", SOON, || gateway.alarm("central.tls"));
+    assert_contains(&alarm["fix"].to_string(), "set uplink.hub.tls.cert_file");
     // The broker knows only the root, so the uplink has to send the issuer from ca_file.
     let own = "cert_file = \"HERE/site.crt\"\nkey_file = \"HERE/site.key\"\n";
     assert_contains(&dial(&format!("{legacy}{own}")), "ok      login");

@@ -5,7 +5,6 @@ mod websocket;
 use std::io;
 use std::sync::Arc;
 
-use door::pki::words::tls_error;
 use door::wall_ms;
 use uplink::{
     ConnectError, Dialed, Dialer, FileProblem, Label, Meter, Proxy, Stage, TlsOptions,
@@ -73,16 +72,13 @@ pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
     problems
 }
 
-/// The stage that an error of a connected socket belongs to. With TLS 1.3, a broker refuses the
-/// client's certificate only after the handshake.
-pub(super) fn stage_of(error: &io::Error) -> Stage {
-    match error.kind() {
-        _ if tls_error(error).is_some() => Stage::Tls,
-        io::ErrorKind::TimedOut
-        | io::ErrorKind::HostUnreachable
-        | io::ErrorKind::NetworkUnreachable => Stage::Request,
-        _ => Stage::Broken,
+/// The error of a connected socket. A route that is gone counts as silence, and not as a close.
+pub(super) fn socket_error(address: &str, error: &io::Error) -> ConnectError {
+    let mut found = ConnectError::of_io(address, error);
+    if let io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable = error.kind() {
+        found.stage = Stage::Request;
     }
+    found
 }
 
 impl Endpoint {

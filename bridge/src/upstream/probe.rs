@@ -8,9 +8,9 @@ use bytes::BytesMut;
 use door::within;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use uplink::timeout::ANSWER_TIMEOUT;
-use uplink::{ConnectError, Dialed, Stage, plain_words};
+use uplink::{ConnectError, Dialed, Stage};
 
-use super::dial::{Endpoint, stage_of};
+use super::dial::{Endpoint, socket_error};
 use super::mapping::Subscription;
 use super::settings::{Dialect, Login, Settings};
 use crate::codec::client::{
@@ -131,7 +131,7 @@ impl Probe {
     }
 
     fn of_io(&self, error: &io::Error) -> ConnectError {
-        self.error(stage_of(error), plain_words(error))
+        socket_error(&self.dialed.address, error)
     }
 
     async fn read(&mut self) -> io::Result<ServerPacket> {

@@ -5,9 +5,9 @@ use std::io;
 use door::{UpgradeError, open_websocket};
 use smol::future::FutureExt;
 use uplink::timeout::{ANSWER_TIMEOUT, stalled};
-use uplink::{ConnectError, Dialed, Stage, plain_words};
+use uplink::{ConnectError, Dialed, Stage};
 
-use super::stage_of;
+use super::socket_error;
 use crate::upstream::address::Address;
 use crate::upstream::config::{Profile, UpstreamConfig};
 use crate::upstream::settings::Settings;
@@ -51,33 +51,34 @@ pub(super) async fn open(
     };
     let opened = open_websocket(dialed.stream, &host, &path).or(late).await;
     dialed.stream = Box::new(opened.map_err(|error| {
-        let (stage, why) = explain(&error, &settings.label.address_key());
+        let error = explain(&error, &address.to_string(), &settings.label.address_key());
         let path = path.split('?').next().unwrap_or_default();
-        let reason = format!("no WebSocket at {path}: {why}");
-        ConnectError::new(stage, &address.to_string(), reason)
+        let reason = format!("no WebSocket at {path}: {}", error.reason);
+        ConnectError { reason, ..error }
     })?);
     Ok(dialed)
 }
 
-fn explain(error: &UpgradeError, key: &str) -> (Stage, String) {
+fn explain(error: &UpgradeError, address: &str, key: &str) -> ConnectError {
+    let failed = |stage, why: String| ConnectError::new(stage, address, why);
     let no_listener = |why: &str| {
         let remedy = format!("{key} must name a WebSocket listener, with wss:// if that has TLS");
-        (Stage::Protocol, format!("{why}; {remedy}"))
+        failed(Stage::Protocol, format!("{why}; {remedy}"))
     };
     match error {
         UpgradeError::Invalid(why) => no_listener(why),
-        UpgradeError::Io(error) => match stage_of(error) {
-            Stage::Broken => no_listener(&plain_words(error)),
-            stage => (stage, plain_words(error)),
+        UpgradeError::Io(error) => match socket_error(address, error) {
+            error if error.stage == Stage::Broken => no_listener(&error.reason),
+            error => error,
         },
         UpgradeError::Status(status) => {
             let why = format!("the server answers with HTTP status {status}");
             match status {
-                401 | 403 => (Stage::Sasl, why),
-                429 | 500.. => (Stage::Refused, why),
+                401 | 403 => failed(Stage::Sasl, why),
+                429 | 500.. => failed(Stage::Refused, why),
                 _ => {
                     let remedy = format!("check the path in {key}, which is /ws at RabbitMQ");
-                    (Stage::Refused, format!("{why}; {remedy}"))
+                    failed(Stage::Refused, format!("{why}; {remedy}"))
                 }
             }
         }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use door::within;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use uplink::{Dialed, Ms, plain_words};
+use uplink::{Dialed, Ms};
 
-use crate::upstream::dial::stage_of;
+use crate::upstream::dial::socket_error;
 use crate::upstream::session::Session;
 
 const READ_BYTES: usize = 32 << 10;
@@ -89,7 +89,7 @@ impl Socket {
             }
             Err(error) => error,
         };
-        session.handle_closed(stage_of(&error), plain_words(&error), now);
+        session.handle_closed(socket_error(&self.dialed.address, &error), now);
         Poll::Ready(())
     }
 

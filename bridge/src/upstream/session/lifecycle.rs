@@ -54,14 +54,14 @@ impl Session {
     }
 
     /// The socket has ended. A TLS alert comes as [`Stage::Tls`].
-    pub(in crate::upstream) fn handle_closed(&mut self, stage: Stage, reason: String, now: Ms) {
-        match (self.phase(), stage) {
+    pub(in crate::upstream) fn handle_closed(&mut self, error: ConnectError, now: Ms) {
+        match (self.phase(), error.stage) {
             (Some(Phase::Connecting), Stage::Tls) => {
                 self.close(false);
-                self.fail(self.error(stage, &reason), now);
+                self.fail(error, now);
             }
             (_, Stage::Request) => self.end(End::Silent, now),
-            _ => self.end(End::Closed(reason), now),
+            _ => self.end(End::Closed(error.reason), now),
         }
     }
 

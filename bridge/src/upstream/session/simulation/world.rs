@@ -235,7 +235,7 @@ impl World {
     pub(crate) fn cut(&mut self) {
         if self.link.take().is_some() {
             self.session
-                .handle_closed(Stage::Broken, "reset".into(), self.now);
+                .handle_closed(ConnectError::new(Stage::Broken, "", "reset"), self.now);
         }
     }
 
@@ -385,7 +385,7 @@ impl World {
             match bytes.is_empty() {
                 true => self
                     .session
-                    .handle_closed(Stage::Broken, "closed".into(), now),
+                    .handle_closed(ConnectError::new(Stage::Broken, "", "closed"), now),
                 false => self.session.handle_bytes(&bytes, now),
             }
         }
