@@ -117,19 +117,19 @@ impl Seat {
 
     /// The line as it is now. Waits for a change that the other gateway is about to write.
     pub async fn read(&self) -> Result<Line, SeatError> {
-        self.in_time(self.try_read()).await
+        self.in_time(Box::pin(self.try_read())).await
     }
 
     /// Asks for a change; the answer is the line after it, as [`Line::asked`] has it.
     pub async fn ask(&self, question: Question) -> Result<Line, SeatError> {
-        self.in_time(self.try_ask(question)).await
+        self.in_time(Box::pin(self.try_ask(question))).await
     }
 
     /// Tries everything that a question needs, without changing the line. Creates the topic.
     ///
     /// A question of the other gateway at the same time may fail by it, and is asked again.
     pub async fn probe(&self) -> Result<(), SeatError> {
-        self.in_time(self.try_probe()).await
+        self.in_time(Box::pin(self.try_probe())).await
     }
 
     async fn in_time<T>(
