@@ -11,7 +11,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use test_support::gateway::{Gateway, Setup, ask_on, command_on, import_mosquitto, program};
 use test_support::mosquitto::Mosquitto;
-use test_support::{assert_contains, assert_contains_all, reserved_address, scratch};
+use test_support::mqtt::SOON;
+use test_support::{assert_contains, assert_contains_all, eventually, reserved_address, scratch};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 const EC: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
