@@ -25,7 +25,7 @@ use super::{
 /// A log that is too short is asked again after this time, because its broker may only lag.
 const LAG_MS: Ms = 2_000;
 /// After so many checks without a stored batch, connections may be too short for both. Then only
-/// the ids are compared.
+/// the ids are compared, and the producer id is retired.
 const FRUITLESS_MAX: u32 = 8;
 /// Checks that are further apart do not count as a series.
 const SERIES_MS: Ms = 120_000;
@@ -140,7 +140,7 @@ impl Partition {
     pub fn note_ids_compared(&mut self) {
         let check = &mut self.continuity;
         match &check.history.receipt {
-            _ if check.fruitless >= FRUITLESS_MAX => check.step = Step::Done,
+            _ if check.fruitless >= FRUITLESS_MAX => self.end_check(None),
             Some(receipt) if receipt.producer.is_some() => check.step = Step::Producer,
             Some(_) => check.step = Step::EndAlone,
             None => self.end_check(None),
@@ -158,6 +158,11 @@ impl Partition {
         self.continuity.step = match (step, finding) {
             (_, Finding::Producer(Some(last))) if self.is_ours(&receipt, last) => {
                 return self.end_check(receipt.producer);
+            }
+            (_, Finding::Producer(Some(_))) if self.has_sent_nothing_after(&receipt) => {
+                // That points to a loss, so the check must not be given up.
+                self.continuity.fruitless = 0;
+                Step::End
             }
             (_, Finding::Producer(_)) => Step::End,
             (Step::Producer, _) => Step::EndAlone,
@@ -199,6 +204,14 @@ impl Partition {
             .is_some_and(|(_, epoch)| epoch == last.epoch)
             && (is_last(receipt.sequence, records, Some(receipt.stamp_ms))
                 || self.held.iter().any(is_sent))
+    }
+
+    /// Whether the receipt is certainly that of the last batch under its producer id.
+    fn has_sent_nothing_after(&self, receipt: &Receipt) -> bool {
+        receipt.is_stamp_certain
+            && !self.is_inherited
+            && self.identity.map(Identity::pair) == receipt.producer
+            && !self.held.iter().any(|held| held.perhaps_there)
     }
 
     /// Ends the check. `proven` is the producer of a batch of ours that central has shown.

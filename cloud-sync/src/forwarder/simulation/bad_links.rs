@@ -120,20 +120,34 @@ impl World {
     }
 }
 
+/// Returns whether central has lost records.
+fn run_seed(seed: u64) -> bool {
+    let mut world = outage::world(seed, 1_000);
+    world.read_bytes_max = usize::MAX;
+    world.is_buffered = world.chance.one_in(2);
+    world.central.is_shared = world.chance.one_in(2);
+    world.settings.is_exactly_once = !world.chance.one_in(8);
+    world.succeed();
+    world.run_on_bad_links()
+}
+
+/// With this seed, cuts end eight checks in a row after central has returned with an older disk.
+#[test]
+fn a_link_that_flaps_does_not_hide_an_older_disk() {
+    assert!(run_seed(824));
+}
+
 #[test]
 fn valid_records_arrive_over_bad_links_and_at_a_replaced_cluster() {
     let mut losses = 0;
+    let mut failed = Vec::new();
     for seed in seeds() {
-        let mut world = outage::world(seed, 1_000);
-        world.read_bytes_max = usize::MAX;
-        world.is_buffered = world.chance.one_in(2);
-        world.central.is_shared = world.chance.one_in(2);
-        world.settings.is_exactly_once = !world.chance.one_in(8);
-        world.succeed();
-        let run = std::panic::AssertUnwindSafe(|| world.run_on_bad_links());
-        let has_lost = std::panic::catch_unwind(run).unwrap_or_else(|_| panic!("seed {seed}"));
-        losses += u64::from(has_lost);
+        match std::panic::catch_unwind(|| run_seed(seed)) {
+            Ok(has_lost) => losses += u64::from(has_lost),
+            Err(_) => failed.push(seed),
+        }
     }
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     let count = seeds().count() as u64;
     assert!(losses >= count / 10);
     println!(
