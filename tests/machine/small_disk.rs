@@ -76,6 +76,11 @@ impl SmallDisk {
         }
         let (at, image) = (self.at.to_str().unwrap(), self.image.to_str().unwrap());
         tools::output_of("umount", &[at]);
+        // The mount namespace of another test may still hold the failed filesystem, and mounting
+        // the same file would bring that one back.
+        let copy = self.image.with_extension("copy");
+        fs::copy(image, &copy).unwrap();
+        fs::rename(&copy, image).unwrap();
         tools::output_of("mount", &["-o", "loop,errors=remount-ro", image, at]);
     }
 
