@@ -27,7 +27,7 @@ impl Aside {
     }
 
     pub(super) fn hold(&mut self, mut message: Outgoing, cause: Cause, now: Ms) {
-        message.suspicion = message.suspicion.renewed(Some(cause));
+        message.suspicion.hold(cause);
         self.held.push_back(message);
         let wait_ms = Backoff::new(WAIT_MS_MIN, WAIT_MS_MAX, now).wait(self.waits + 1);
         self.retry_at = Some(now + wait_ms);
@@ -36,14 +36,19 @@ impl Aside {
     /// Another message has passed. Returns the suspect that goes next.
     pub(super) fn handle_pass(&mut self) -> Option<Outgoing> {
         self.waits = 0;
-        self.held.pop_front()
+        let mut suspect = self.held.pop_front()?;
+        suspect.suspicion.handle_other_pass();
+        if suspect.chunk != 0 {
+            // A resend may have no second message, and it reports each one that it gives up.
+            suspect.suspicion.waive_passes();
+        }
+        Some(suspect)
     }
 
-    /// Returns all suspects if their wait is over. They then count as new.
+    /// Returns all suspects if their wait is over.
     pub(super) fn poll(&mut self, now: Ms) -> Option<VecDeque<Outgoing>> {
         self.retry_at.take_if(|at| *at <= now)?;
         self.waits += 1;
-        self.held.iter_mut().for_each(|it| it.suspicion.clear());
         Some(std::mem::take(&mut self.held))
     }
 }

@@ -5,8 +5,9 @@
 //! connection that has already lasted much longer than the last close took to come. A close is a
 //! *strike* if it then comes about as late as the last. A cut during the wait clears all strikes.
 //!
-//! Three strikes may still be a busy broker. They count only if another message passes afterwards
-//! (`search`), and the suspect then gets three more.
+//! Three strikes may still be a busy broker, and one that takes a single message may be busy again.
+//! So another message has to pass (`search`), the suspect has to fail, a second one has to pass,
+//! and the suspect has to complete three more strikes.
 
 use std::collections::VecDeque;
 
@@ -19,6 +20,8 @@ use crate::codec::packet::Reason;
 /// After so many closes in a row, a message waits for a connection that lasts.
 const CLOSES_MAX: u8 = 2;
 const STRIKES_MAX: u8 = 3;
+/// So many other messages have to pass, each between two failures of the suspect.
+const PASSES_MIN: u8 = 2;
 /// Fewer are needed if the delay of the closes doubles, since the link then has to last ever
 /// longer. Some brokers, like this one, do that to a client that repeats a fault.
 const LATE_STRIKES_MAX: u8 = 2;
@@ -31,6 +34,7 @@ const AGES_MS: [Ms; 4] = [750, 1500, 3000, 6000];
 /// A broker that closes because of a packet's header does so within this time.
 const PROMPT_MS: Ms = 2000;
 /// Error codes that name no cause equal three strikes after so many answers and so much time.
+/// Half of both is enough after each message that has passed.
 const CODES_MAX: u8 = 10;
 const CODES_MS: Ms = 60_000;
 /// The bounds of the wait that is added after a suspicion has turned out to be wrong.
@@ -58,8 +62,11 @@ pub(super) struct Suspicion {
     pub(super) is_alone: bool,
     /// It is sent ahead of its turn, only to see whether the broker takes any message.
     pub(super) is_probe: bool,
-    /// It has failed in this way before, and then another message has passed.
-    pub(super) failed_before: Option<Cause>,
+    /// The way in which it has kept failing, and the messages that have passed between its failures.
+    cause: Option<Cause>,
+    passes: u8,
+    /// No other message has passed since it was last held back.
+    awaits_pass: bool,
     closes: u8,
     strikes: u8,
     codes: u8,
@@ -77,21 +84,42 @@ impl Suspicion {
         };
     }
 
-    /// The evidence with which a suspect goes again. If another message has passed since it failed
-    /// for a cause, it needs all its strikes anew, and otherwise one more.
-    pub(super) fn renewed(self, failed_before: Option<Cause>) -> Suspicion {
-        Suspicion {
-            is_alone: true,
-            failed_before,
-            strikes: failed_before.map_or(self.strikes.saturating_sub(1), |_| 0),
-            codes: 0,
-            ..self
+    /// It is held back. Unless another message passes, one more strike holds it back again.
+    pub(super) fn hold(&mut self, cause: Cause) {
+        if self.cause.replace(cause) != Some(cause) {
+            self.passes = 0;
+        }
+        self.is_alone = true;
+        self.awaits_pass = true;
+        self.strikes = self.strikes.saturating_sub(1);
+        self.codes = 0;
+    }
+
+    /// Another message has passed while it was held back.
+    pub(super) fn handle_other_pass(&mut self) {
+        if std::mem::take(&mut self.awaits_pass) {
+            // The strike between the two passes still counts.
+            self.strikes = self.passes;
+            self.passes += 1;
         }
     }
 
+    /// Lets the messages that have passed so far be enough.
+    pub(super) fn waive_passes(&mut self) {
+        self.passes = PASSES_MIN;
+    }
+
+    fn is_between_passes(&self) -> bool {
+        (1..PASSES_MIN).contains(&self.passes)
+    }
+
+    fn have_others_passed(&self, cause: Cause) -> bool {
+        self.cause == Some(cause) && self.passes >= PASSES_MIN
+    }
+
     fn outcome(&self, cause: Cause, reason: String) -> Outcome {
-        match self.failed_before == Some(cause) {
-            true => Outcome::Unfit(format!("{reason}; another message passed in between")),
+        match self.have_others_passed(cause) {
+            true => Outcome::Unfit(format!("{reason}; other messages passed in between")),
             false => Outcome::Suspected(cause, reason),
         }
     }
@@ -100,7 +128,9 @@ impl Suspicion {
     pub(super) fn handle_ignored(&mut self, words: &str) -> Option<Outcome> {
         self.is_alone = true;
         self.strikes += 1;
-        (self.is_probe || self.strikes >= STRIKES_MAX)
+        // One strike right behind another message is too little, since a rate limit explains it.
+        let strikes_max = STRIKES_MAX - u8::from(self.is_between_passes());
+        (self.is_probe || self.strikes >= strikes_max)
             .then(|| self.outcome(Cause::Unknown, format!("again and again {words}")))
     }
 }
@@ -171,7 +201,7 @@ impl Evidence {
 
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
         let it = &message.suspicion;
-        if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.failed_before.is_some() {
+        if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.cause.is_some() {
             self.raise_caution(2 * self.caution_ms(now), now);
         }
         if !self.given_up.is_empty() {
@@ -219,8 +249,8 @@ impl Evidence {
             Outcome::Unfit(format!(
                 "{reason}; so did those of its topic and size before it"
             ))
-        } else if it.strikes >= self.strikes_max(has_doubled, now) {
-            if it.failed_before == Some(Cause::Unknown) {
+        } else if it.strikes >= self.strikes_max(it, has_doubled, now) {
+            if it.have_others_passed(Cause::Unknown) {
                 self.given_up.truncate(GIVEN_UP_MAX - 1);
                 self.given_up.push_front(kind);
                 self.given_up_close_ms = close.after_ms;
@@ -233,8 +263,9 @@ impl Evidence {
         (true, Some(outcome))
     }
 
-    fn strikes_max(&self, has_doubled: bool, now: Ms) -> u8 {
+    fn strikes_max(&self, it: &Suspicion, has_doubled: bool, now: Ms) -> u8 {
         match self.caution_ms(now) {
+            _ if it.is_between_passes() => 1,
             0 if has_doubled => LATE_STRIKES_MAX,
             0 => STRIKES_MAX,
             _ => CAUTIOUS_STRIKES_MAX,
@@ -263,8 +294,10 @@ impl Evidence {
             it.first_code_at = now;
         }
         it.codes = it.codes.saturating_add(1);
-        let is_long = now >= it.first_code_at + CODES_MS + 10 * self.caution_ms(now);
-        (it.is_probe || it.codes >= CODES_MAX && is_long).then(|| {
+        let halvings = it.passes.min(1);
+        let is_long =
+            now >= it.first_code_at + ((CODES_MS + 10 * self.caution_ms(now)) >> halvings);
+        (it.is_probe || it.codes >= CODES_MAX >> halvings && is_long).then(|| {
             let reason = format!(
                 "the broker answers it again and again with {}",
                 explain(code)

@@ -116,9 +116,9 @@ fn simulate(seed: u64) {
         disturb(&mut world);
         check_marks(&world);
     }
-    // A poison message at the end of its partition needs one that passes after it.
-    for _ in 0..8 {
-        world.run(500_000);
+    // A poison message at the end of its partition needs two that pass after it.
+    for _ in 0..16 {
+        world.run(250_000);
         for partition in 0..PARTITIONS {
             let payload = format!("good {partition} {:05}", world.log[partition].len());
             world.publish(partition, "up/x", payload);

@@ -237,7 +237,7 @@ fn a_hundred_refusals_in_a_row_park_the_topic_and_lose_nothing() {
 }
 
 #[test]
-fn a_message_that_keeps_ending_connections_is_a_dead_letter_only_if_the_next_one_passes() {
+fn a_message_that_keeps_ending_connections_is_a_dead_letter_only_if_the_next_two_pass() {
     let mut world = world();
     world.publish_all(&["a", "close"]);
     world.run(15_000);
@@ -249,8 +249,12 @@ fn a_message_that_keeps_ending_connections_is_a_dead_letter_only_if_the_next_one
     assert_eq!(world.alarms(), ["central.degraded"]);
     world.publish_all(&["b"]);
     world.run(20_000);
-    assert_eq!(world.letter_payloads(), ["close"]);
+    assert!(world.letters.is_empty());
     assert_eq!(world.broker.payloads(), ["a", "b"]);
+    world.publish_all(&["c"]);
+    world.run(20_000);
+    assert_eq!(world.letter_payloads(), ["close"]);
+    assert_eq!(world.broker.payloads(), ["a", "b", "c"]);
     assert!(world.is_drained() && world.alarms().is_empty());
 }
 
@@ -291,10 +295,10 @@ fn a_message_that_is_never_acknowledged_does_not_hold_its_partition_for_ever() {
     world.run(29_000);
     assert_eq!(world.dials.len(), 1);
     world.run(70_000);
-    world.publish_all(&["b"]);
+    world.publish_all(&["b", "c"]);
     world.run(300_000);
     assert_eq!(world.letter_payloads(), ["ignore"]);
-    assert_eq!(world.broker.payloads(), ["a", "b"]);
+    assert_eq!(world.broker.payloads(), ["a", "b", "c"]);
 }
 
 #[test]

@@ -161,7 +161,8 @@ impl Topic {
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
                 search.suspect = Some((number, offset));
-                self.suspect = Some(((number, offset), message.suspicion.renewed(None)));
+                let (_, suspicion) = self.suspect.insert(((number, offset), message.suspicion));
+                suspicion.hold(cause);
                 search.handle_failure(message);
                 self.refusal = Some(reason);
             }
@@ -183,7 +184,7 @@ impl Topic {
         let search = self.search.as_ref()?;
         self.is_retry_due = true;
         if let Some((_, suspicion)) = &mut self.suspect {
-            *suspicion = suspicion.renewed(Some(search.cause));
+            suspicion.handle_other_pass();
         }
         if search.cause == Cause::Denied {
             (self.searches, self.was_denied) = (0, false);

@@ -1,7 +1,7 @@
 //! A broker for one client. It reads with the door's strict codec, and the first word of a payload
 //! tells it how to treat the message.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use door::filter_matches;
@@ -27,9 +27,19 @@ pub(crate) struct Broker {
     pub(crate) busy: Option<Busy>,
     /// While it is busy, it still takes so many messages in each second.
     pub(crate) busy_per_s: usize,
+    /// While it is busy, it takes the next so many messages all the same.
+    pub(crate) exceptions: usize,
     /// The current second, and the messages of it.
     second: (Ms, usize),
     pub(crate) retained: BTreeMap<Bytes, Publish>,
+    /// The topics whose last change is a clearing that was not queued for the client.
+    pub(crate) cleared_unseen: BTreeSet<Bytes>,
+    /// The topics that have been published to since it took the place of another broker.
+    pub(crate) published_anew: Option<BTreeSet<Bytes>>,
+    /// A subscription brings no retained messages, as for a client that may not read them.
+    pub(crate) hides_retained: bool,
+    /// It sends only so many messages that are not acknowledged, instead of 200.
+    pub(crate) window: Option<usize>,
     /// It reports a quota if two retained messages of a topic come within this time.
     pub(crate) retained_pause_ms: Ms,
     retained_at: BTreeMap<Bytes, Ms>,
@@ -90,18 +100,21 @@ impl Broker {
         let publish = self.enqueue(topic, payload.to_owned());
         publish.retain = true;
         let publish = publish.clone();
-        if !(is_queued
-            && self
-                .filters
-                .keys()
-                .any(|it| filter_matches(it, &publish.topic)))
-        {
-            self.queue.pop_back();
-        }
         self.keep(&publish);
+        let mut filters = self.filters.keys();
+        if !(is_queued && filters.any(|it| filter_matches(it, &publish.topic))) {
+            self.queue.pop_back();
+            if payload.is_empty() {
+                self.cleared_unseen.insert(publish.topic);
+            }
+        }
     }
 
     fn keep(&mut self, publish: &Publish) {
+        self.cleared_unseen.remove(&publish.topic);
+        if let Some(topics) = &mut self.published_anew {
+            topics.insert(publish.topic.clone());
+        }
         match publish.payload.is_empty() {
             true => self.retained.remove(&publish.topic),
             false => self.retained.insert(publish.topic.clone(), publish.clone()),
@@ -113,6 +126,8 @@ impl Broker {
         self.has_session = false;
         self.filters.clear();
         self.retained.clear();
+        self.cleared_unseen.clear();
+        self.published_anew = Some(BTreeSet::new());
         self.queue.retain(|publish| !publish.retain);
     }
 
@@ -133,6 +148,10 @@ impl Broker {
         }
         if publish.payload.starts_with(b"full") {
             return Some(Busy::Answers(0x83));
+        }
+        if self.exceptions > 0 {
+            self.exceptions -= 1;
+            return None;
         }
         if self.second.0 != self.now / 1000 {
             self.second = (self.now / 1000, 0);
@@ -171,7 +190,12 @@ impl Broker {
         let Some(version) = self.version.filter(|_| !self.filters.is_empty()) else {
             return;
         };
-        for publish in self.queue.iter().take(200).skip(self.sent) {
+        for publish in self
+            .queue
+            .iter()
+            .take(self.window.unwrap_or(200))
+            .skip(self.sent)
+        {
             let (qos, pkid, retain) = (publish.qos, publish.pkid, publish.retain);
             encode_publish(
                 version,
@@ -262,7 +286,7 @@ impl Broker {
         let is_new = !self.filters.contains_key(&one.filter);
         if handling == RetainHandling::Always || handling == RetainHandling::IfNew && is_new {
             for (topic, publish) in self.retained.clone() {
-                if filter_matches(&one.filter, &topic) {
+                if filter_matches(&one.filter, &topic) && !self.hides_retained {
                     let replayed = self.enqueue(&text(&topic), publish.payload);
                     replayed.retain = true;
                     replayed.properties = publish.properties;

@@ -33,6 +33,34 @@ fn a_broker_that_is_busy_for_a_while_gets_every_message_in_order() {
 }
 
 #[test]
+fn a_broker_that_is_busy_twice_with_one_message_in_between_costs_no_message() {
+    let ways = [
+        Busy::Answers(0x83),
+        Busy::Answers(0x80),
+        Busy::Closes,
+        Busy::Ignores,
+    ];
+    for busy in ways {
+        for tries in 1..40 {
+            let mut world = world();
+            world.broker.busy = Some(busy);
+            world.publish_many(4);
+            while world.broker.history.len() < tries {
+                world.run(50);
+            }
+            world.broker.exceptions = 1;
+            world.run(400_000);
+            world.broker.busy = None;
+            world.run(400_000);
+            assert!(
+                world.is_drained() && world.letters.is_empty(),
+                "{busy:?} {tries}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_rate_limit_is_met_with_few_connections() {
     for (busy, connections_max) in [(Busy::Answers(0x83), 1), (Busy::Closes, 40)] {
         let mut world = world();
@@ -69,7 +97,7 @@ fn a_busy_code_counts_against_a_message_only_if_its_own_topic_passes() {
         world.run(100_000);
     }
     assert_eq!((world.letters.len(), world.broker.got.len()), (0, 10));
-    world.publish_all(&["a"]);
+    world.publish_all(&["a", "b"]);
     world.run(300_000);
     assert_eq!(world.letter_payloads(), ["full"]);
     assert!(world.is_drained());
@@ -111,10 +139,10 @@ fn a_large_message_that_ends_connections_is_found_out_on_a_slow_link_too() {
     let mut world = world();
     world.bytes_per_s = Some(8000);
     world.publish(0, "t", padded("close", 60_000));
-    world.publish_all(&["small"]);
+    world.publish_all(&["a", "b"]);
     world.run(300_000);
     assert_eq!(world.letter_payloads(), ["close"]);
-    assert_eq!(world.broker.payloads(), ["small"]);
+    assert_eq!(world.broker.payloads(), ["a", "b"]);
 }
 
 #[test]
@@ -149,11 +177,11 @@ fn a_broker_that_delays_its_closes_more_and_more_does_not_hold_a_partition_for_e
     for keep_alive_s in [5, 60] {
         let mut world = World::new(1, |config| config.keep_alive_s = keep_alive_s);
         world.close_delay_ms = 500;
-        world.publish_all(&["close 1", "a", "close 2", "b"]);
+        world.publish_all(&["close 1", "a", "b", "close 2", "c", "d"]);
         world.run(90_000);
         assert_eq!(world.letter_payloads(), ["close 1"]);
         world.run(2_000_000);
-        assert!(world.is_drained() && world.broker.payloads() == ["a", "b"]);
+        assert!(world.is_drained() && world.broker.payloads() == ["a", "b", "c", "d"]);
     }
 }
 
@@ -161,10 +189,10 @@ fn a_broker_that_delays_its_closes_more_and_more_does_not_hold_a_partition_for_e
 #[test]
 fn an_ignored_message_does_not_block_a_window_of_one() {
     let mut world = World::new(1, |config| config.in_flight_max = Some(1));
-    world.publish_all(&["ignore", "a"]);
+    world.publish_all(&["ignore", "a", "b"]);
     world.run(300_000);
     assert_eq!(world.letter_payloads(), ["ignore"]);
-    assert_eq!(world.broker.payloads(), ["a"]);
+    assert_eq!(world.broker.payloads(), ["a", "b"]);
 }
 
 #[test]

@@ -20,6 +20,8 @@ fn each_record_has_an_outcome_also_over_a_cut_and_a_quota() {
     world.publish(0, "stays", "x");
     world.publish_all(&["a", "deny", "close", "b"]);
     world.run(60_000);
+    world.publish(1, "t", "c");
+    world.run(60_000);
     world.letters.clear();
     begin(&mut world);
     world.run(5);
