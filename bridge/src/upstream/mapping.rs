@@ -268,6 +268,13 @@ impl Mapping {
         sites.any(|site| site == self.site)
     }
 
+    /// Whether an `in` line takes a topic of the broker.
+    pub(super) fn takes_in(&self, topic: &[u8]) -> bool {
+        self.ins
+            .iter()
+            .any(|line| filter_matches(&line.from.filter, topic))
+    }
+
     /// Gives a message from the broker its topic here. Returns its line, if it has one.
     pub(super) fn incoming(&self, publish: &mut Publish) -> Option<&Line> {
         let find = |topic: &[u8], wants: fn(&[u8]) -> bool| {

@@ -29,6 +29,7 @@ mod replay;
 mod report;
 mod resend;
 mod retained;
+mod sample;
 mod search;
 mod subscriptions;
 mod topic;
@@ -52,13 +53,14 @@ use self::inbox::Inbox;
 use self::newest::Newest;
 pub(super) use self::newest::{Retention, Standing, Value};
 use self::outbox::Outbox;
-use self::persistence::Persistence;
+use self::persistence::{Persistence, Unanswered};
 use self::rate::Rate;
 use self::reconnect::Reconnect;
 use self::replay::REPLAY_MS;
 pub(super) use self::replay::{Arrival, Incoming, Replayed};
 use self::resend::Resend;
 use self::retained::RetainedSet;
+use self::sample::Sample;
 use self::subscriptions::Subscriptions;
 pub(super) use self::types::{LocalTopic, Outgoing, Output, Read, ReadRequest, RetainedPage, hash};
 use self::window::Window;
@@ -98,6 +100,7 @@ pub(super) struct Session {
     subscriptions: Subscriptions,
     inbox: Inbox,
     persistence: Persistence,
+    sample: Option<Sample>,
     /// The session expiry in the last CONNACK.
     granted_expiry_s: Option<u32>,
     newest: Newest,
@@ -149,7 +152,9 @@ impl Session {
                 keeps: checkpoint.keeps,
                 had_session: checkpoint.had_session && checkpoint.served.has_broker(&settings),
                 is_checking: false,
+                unanswered: Unanswered::new(checkpoint.is_unanswered),
             },
+            sample: None,
             granted_expiry_s: None,
             newest: Newest::default(),
             served,
@@ -254,9 +259,10 @@ impl Session {
             ServerPacket::Unusable(head, flaw) => self.handle_unusable(&head, flaw, now),
             ServerPacket::PubRel(pkid) => self.reply(&Reply::PubComp(pkid, Reason::SUCCESS)),
             ServerPacket::SubAck(pkid, codes) => {
-                self.connection
-                    .iter_mut()
-                    .for_each(|it| it.replays_until = now + REPLAY_MS);
+                if let Some(connection) = &mut self.connection {
+                    connection.suback_at = Some(now);
+                    connection.replays_until = now + REPLAY_MS;
+                }
                 self.subscriptions.handle_answer(pkid, &codes, now)
             }
             ServerPacket::UnsubAck(pkid) => self.subscriptions.handle_answer(pkid, &[], now),
@@ -328,6 +334,7 @@ impl Session {
             is_retained_due: self.retained.is_some() && old_lines.is_none(),
             is_unconfirmed: self.subscriptions.is_unconfirmed,
             had_session: self.persistence.had_session,
+            is_unanswered: self.persistence.unanswered.has_any(),
             keeps: self.persistence.keeps,
             ..Checkpoint::default()
         };
@@ -358,11 +365,14 @@ impl Session {
                 self.subscriptions.retry_at,
                 self.retained
                     .as_ref()
-                    .and_then(|retained| retained.paused_until)
+                    .and_then(|it| {
+                        it.paused_until
+                            .or(it.has_waiting().then(|| connection.quiet_at()))
+                    })
                     .filter(|at| *at > now),
                 Some(self.rate.free_at().max(connection.waits_until)).filter(|at| *at > now),
             ],
-            Phase::Connecting | Phase::Subscribing => [None; 4],
+            Phase::Connecting | Phase::Subscribing => [self.sample_deadline(), None, None, None],
         };
         let always = [
             connection.ping_at(self.window.oldest_sent_at()),

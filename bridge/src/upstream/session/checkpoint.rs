@@ -20,6 +20,8 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) is_unconfirmed: bool,
     /// A broker has accepted a session that it was asked to keep.
     pub(super) had_session: bool,
+    /// A CONNECT has got no answer, so the next CONNACK may hide that the broker is new.
+    pub(super) is_unanswered: bool,
     pub(super) keeps: Keeps,
     pub(super) served: Served,
     /// The filters that the session may be subscribed to.
@@ -83,6 +85,7 @@ impl Checkpoint {
             | u8::from(self.is_unconfirmed) << 1
             | u8::from(self.had_session) << 2
             | (self.keeps as u8) << 3
+            | u8::from(self.is_unanswered) << 6
     }
 
     /// The stored form: a byte of flags, then each text with a NUL after it.
@@ -118,6 +121,7 @@ impl Checkpoint {
             is_retained_due: flags & 1 != 0,
             is_unconfirmed: flags & 2 != 0,
             had_session: flags & 4 != 0,
+            is_unanswered: flags & 64 != 0,
             keeps: keeps[usize::from((flags >> 3) & 3)],
             served: Served(served.unwrap_or_default().to_vec()),
             filters: texts.map(Bytes::copy_from_slice).collect(),

@@ -14,6 +14,10 @@ use crate::upstream::settings::{Dialect, Login, Settings};
 
 /// The answers that set a connection up may take this long at least, whatever the keep-alive is.
 const SETUP_MS_MIN: Ms = 10_000;
+/// A ping looks for the end of a replay when that has brought no new topic for so long.
+const QUIET_MS: Ms = 1000;
+/// Topics that come so long after the SUBSCRIBE do not put that ping off any more.
+const REPLAY_MS_MAX: Ms = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -64,6 +68,12 @@ pub(super) struct Connection {
     /// The last time at which retained messages were asked for, and when their replay is over.
     pub(super) subscribed_at: Ms,
     pub(super) replays_until: Ms,
+    pub(super) suback_at: Option<Ms>,
+    /// The replay as far as the retained set waits for it, and when it last brought a new topic.
+    pub(super) replay: Queue,
+    replayed_at: Ms,
+    /// Its setup goes on when the `sample` has come, or counts as missing.
+    pub(super) awaits_sample: bool,
     /// The next message waits until this time.
     pub(super) waits_until: Ms,
     /// The code of the broker's DISCONNECT.
@@ -100,6 +110,10 @@ impl Connection {
             queue: Queue::Empty,
             subscribed_at: now,
             replays_until: 0,
+            suback_at: None,
+            replay: Queue::Unknown,
+            replayed_at: now,
+            awaits_sample: false,
             waits_until: 0,
             disconnected_by: None,
         }
@@ -121,6 +135,19 @@ impl Connection {
     pub(super) fn ping(&mut self, now: Ms) {
         self.to_send.put_slice(PINGREQ);
         self.keep_alive.handle_ping(now);
+    }
+
+    /// A retained message has come for a topic that had none before.
+    pub(super) fn handle_replayed(&mut self, now: Ms) {
+        if self.replay != Queue::Empty && now < self.subscribed_at + REPLAY_MS_MAX {
+            self.replay = Queue::Unknown;
+            self.replayed_at = now;
+        }
+    }
+
+    /// The time from which a ping can show that the replay is complete.
+    pub(super) fn quiet_at(&self) -> Ms {
+        self.replayed_at.max(self.suback_at.unwrap_or(0)) + QUIET_MS
     }
 
     /// The time of the next ping. None may be sent before CONNACK.

@@ -20,6 +20,10 @@ impl Session {
         }
         let (mut publish, mapping) = (received.unpinned(), &self.settings.mapping);
         let Some(line) = mapping.incoming(&mut publish) else {
+            if self.handle_sample(received, now) {
+                self.inbox.add((received.qos, received.pkid), None, now);
+                return;
+            }
             let why = "no in line matches it";
             return self.discard(received, LossCause::Unsubscribed, why, now);
         };
@@ -92,8 +96,10 @@ impl Session {
         let Some(connection) = &mut self.connection else {
             return Arrival::Always;
         };
-        if let Some(retained) = &mut self.retained {
-            retained.leave_out(&received.topic);
+        if let Some(retained) = &mut self.retained
+            && retained.leave_out(&received.topic)
+        {
+            connection.handle_replayed(now);
         }
         let may_have_waited = connection.queue != Queue::Empty;
         let sent_at = may_echo.then(|| self.newest.handle_incoming(local, may_have_waited));
@@ -121,13 +127,12 @@ impl Session {
     /// The broker has got a message. If it is retained, it may have crossed one from there.
     pub(super) fn note_retained_there(&mut self, message: &Outgoing) {
         let mapping = &self.settings.mapping;
-        let Some(retention) = message
-            .retention
-            .as_ref()
-            .filter(|_| !mapping.ins.is_empty())
-        else {
+        let Some(retention) = &message.retention else {
             return;
         };
+        if !mapping.takes_in(&message.publish.topic) {
+            return self.note_sample(&message.publish, message.expires_at.is_some());
+        }
         let mut local = message.publish.clone();
         let echoes = mapping
             .incoming(&mut local)

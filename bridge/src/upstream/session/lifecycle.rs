@@ -6,7 +6,7 @@ use uplink::{ConnectError, Ms, Stage};
 use super::Session;
 use super::connection::{Connection, End, Phase};
 use super::keep_alive::KeepAlive;
-use super::persistence::{Finding, Keeps};
+use super::persistence::{Finding, Keeps, Unanswered};
 use super::reconnect::Loss;
 use super::replay::Queue;
 use super::retained::RetainedSet;
@@ -41,6 +41,9 @@ impl Session {
         match dialed {
             Ok(_) if self.is_stopping => self.close(false),
             Ok(login) => {
+                self.persistence
+                    .unanswered
+                    .handle_connect(self.reconnect.dialect());
                 self.connection = Some(Connection::new(
                     &self.settings,
                     (self.reconnect.dialect(), &login),
@@ -80,10 +83,9 @@ impl Session {
     }
 
     pub(super) fn handle_connack(&mut self, connack: &ServerConnAck, now: Ms) {
-        let (dialect, is_guess) = (
-            self.reconnect.dialect(),
-            connack.reason != Reason::UNSUPPORTED_VERSION,
-        );
+        self.persistence.unanswered.handle_connack();
+        let dialect = self.reconnect.dialect();
+        let is_guess = connack.reason != Reason::UNSUPPORTED_VERSION;
         if dialect.is_refused_by(connack) && self.reconnect.lower_dialect(is_guess, now) {
             return self.close(false);
         }
@@ -127,12 +129,17 @@ impl Session {
         if !may_retain || connack.properties.refuses_retain {
             self.retained = None;
         } else if finding != Finding::Unchanged {
-            self.retained_passes += 1;
-            self.retained = Some(RetainedSet::new(self.retained_passes, None));
+            self.begin_retained_pass();
         }
     }
 
-    /// Subscribes, and says that the uplink is connected.
+    pub(super) fn begin_retained_pass(&mut self) {
+        self.retained_passes += 1;
+        self.retained = Some(RetainedSet::new(self.retained_passes, None));
+        self.sample = None;
+    }
+
+    /// Takes the broker's limits, and writes the first requests.
     fn set_up(&mut self, connack: &ServerConnAck, now: Ms) {
         let Some(connection) = &mut self.connection else {
             return;
@@ -144,12 +151,28 @@ impl Session {
             connection.keep_alive =
                 KeepAlive::new(interval_s.min(self.settings.config.keep_alive_s), now);
         }
-        connection.subscribed_at = now;
         if connack.session_present && !self.subscriptions.all.is_empty() {
             connection.queue = Queue::Unknown;
         }
         self.subscriptions.are_shared_off = broker.refuses_shared;
         self.outbox.mark_backlog();
+        let may_be_new =
+            connack.session_present && self.persistence.unanswered.has(connection.dialect);
+        match may_be_new && connection.granted.retain && self.settings.broker_may_retain() {
+            true => self.ask_for_sample(now),
+            false => self.subscribe(now),
+        }
+    }
+
+    /// Subscribes, and says that the uplink is connected.
+    pub(super) fn subscribe(&mut self, now: Ms) {
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        self.persistence.unanswered = Unanswered::default();
+        connection.awaits_sample = false;
+        connection.subscribed_at = now;
+        connection.answered_at = now;
         self.subscriptions
             .begin(connection, &mut self.window, self.outbox.has_backlog());
         if let Some(state) = self.settings.remote_state(true) {
@@ -169,7 +192,7 @@ impl Session {
             return;
         };
         let is_set_up = self.subscriptions.is_settled() && connection.state_id.is_none();
-        if connection.phase != Phase::Subscribing || !is_set_up {
+        if connection.phase != Phase::Subscribing || !is_set_up || connection.awaits_sample {
             return;
         }
         connection.phase = Phase::Ready;
@@ -225,6 +248,9 @@ impl Session {
         } else if self.reconnect.next_at.take_if(|at| *at <= now).is_some() {
             self.outputs.push_back(Output::Dial(self.reconnect.address));
         }
+        if self.sample_deadline().is_some_and(|at| at <= now) {
+            self.end_sampling(false, now);
+        }
         let Some(connection) = &mut self.connection else {
             return;
         };
@@ -261,19 +287,21 @@ impl Session {
         self.close_socket(is_polite.then_some(&mut connection));
         let is_taken_over = matches!(end, End::Dismissed(Loss::TakenOver, _));
         if matches!(phase, Phase::Connecting | Phase::Subscribing) && !is_taken_over {
-            return self.fail_setup(phase, &end, now);
+            return self.fail_setup(&connection, &end, now);
         }
         self.inbox.state = self.settings.local_state(false);
         self.handle_loss(&connection, end, now);
     }
 
-    fn fail_setup(&mut self, phase: Phase, end: &End, now: Ms) {
+    fn fail_setup(&mut self, connection: &Connection, end: &End, now: Ms) {
+        let phase = connection.phase;
         self.window.clear_suspects();
         if phase == Phase::Connecting && !matches!(end, End::Silent) {
             self.announced_keep_alive_s = self.settings.config.keep_alive_s;
         }
         let awaited = match phase {
             Phase::Connecting => "CONNECT",
+            _ if connection.awaits_sample => "a request for one of the uplink's retained messages",
             _ if self.subscriptions.is_settled() => {
                 "the message for state_topic, which needs a right there"
             }

@@ -86,10 +86,11 @@ impl Session {
             .retained
             .as_mut()
             .filter(|_| !self.outbox.has_backlog());
+        let is_replayed = self.connection.as_ref()?.replay == Queue::Empty;
         let live = self
             .outbox
             .take()
-            .or_else(|| retained?.take(&self.settings.mapping));
+            .or_else(|| retained?.take(&self.settings.mapping, is_replayed));
         live.or_else(|| self.resend.take())
     }
 
@@ -251,6 +252,7 @@ impl Session {
             return;
         };
         connection.queue.handle_pong();
+        connection.replay.handle_pong();
         connection.is_proven = self.window.is_empty();
         if self.window.handle_pong(pinged_at, now) >= IGNORED_MS {
             self.end(End::Ignored, now);
@@ -270,13 +272,24 @@ impl Session {
         let has_backlog = self.outbox.has_backlog() || connection.queue != Queue::Empty;
         self.subscriptions
             .poll(connection, &mut self.window, has_backlog, now);
+        let is_asked_for = !has_backlog && self.subscriptions.is_settled();
+        let is_awaited =
+            is_asked_for && self.retained.as_ref().is_some_and(RetainedSet::has_waiting);
+        if is_awaited
+            && is_quiet
+            && connection.replay == Queue::Unknown
+            && now >= connection.quiet_at()
+        {
+            connection.replay = Queue::Pinged;
+            connection.ping(now);
+        }
         if !has_backlog || self.newest.must_restore() {
             self.restore_retained(now);
         }
         while let Some(request) = self.outbox.poll_read() {
             self.outputs.push_back(Output::Read(request));
         }
-        if has_backlog || !self.subscriptions.is_settled() {
+        if !is_asked_for {
             return;
         }
         self.retained.take_if(|retained| {

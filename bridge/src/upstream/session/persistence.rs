@@ -4,6 +4,8 @@
 //! without subscriptions, must not get them again with each connection. CONNACK is the same for
 //! both, so the uplink connects once more, and sees whether the new session is there.
 
+use crate::upstream::settings::Dialect;
+
 /// The broker's way with sessions, as far as it is known. The numbers are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Keeps {
@@ -30,6 +32,38 @@ pub(super) struct Persistence {
     pub(super) had_session: bool,
     /// The uplink has just ended a connection in order to see whether its session stays.
     pub(super) is_checking: bool,
+    pub(super) unanswered: Unanswered,
+}
+
+/// The CONNECTs that may have made a session without the uplink's knowledge, as one bit for each
+/// dialect. A broker that closes for a dialect which it does not speak has made none.
+#[derive(Default)]
+pub(super) struct Unanswered {
+    last: u8,
+    earlier: u8,
+}
+
+impl Unanswered {
+    pub(super) fn new(has_any: bool) -> Unanswered {
+        let earlier = if has_any { u8::MAX } else { 0 };
+        Unanswered { last: 0, earlier }
+    }
+
+    pub(super) fn handle_connect(&mut self, dialect: Dialect) {
+        self.earlier |= std::mem::replace(&mut self.last, 1 << dialect as u8);
+    }
+
+    pub(super) fn handle_connack(&mut self) {
+        self.last = 0;
+    }
+
+    pub(super) fn has(&self, dialect: Dialect) -> bool {
+        self.earlier & (1 << dialect as u8) != 0
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        (self.last | self.earlier) != 0
+    }
 }
 
 impl Persistence {

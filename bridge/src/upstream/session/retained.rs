@@ -3,6 +3,7 @@
 //!
 //! They follow the backlog. A topic is left out if a retained message of it has crossed the link in
 //! the new session, in either direction, so the broker gets none twice and no outdated one.
+//! For that, a topic that also comes in waits for the end of the broker's replay.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -43,12 +44,12 @@ impl RetainedSet {
         }
     }
 
-    /// A retained message of this topic has crossed the link.
-    pub(super) fn leave_out(&mut self, topic: &[u8]) {
+    /// A retained message of this topic has crossed the link. Returns whether it is the first.
+    pub(super) fn leave_out(&mut self, topic: &[u8]) -> bool {
         if self.crossed.len() >= CROSSED_MAX {
             self.crossed.clear();
         }
-        self.crossed.insert(hash(topic));
+        self.crossed.insert(hash(topic))
     }
 
     pub(super) fn poll_read(&mut self, now: Ms) -> Option<Output> {
@@ -78,15 +79,21 @@ impl RetainedSet {
         }
     }
 
-    pub(super) fn take(&mut self, mapping: &Mapping) -> Option<Outgoing> {
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn take(&mut self, mapping: &Mapping, is_replayed: bool) -> Option<Outgoing> {
         let is_served = |message: &Outgoing| {
             let line = mapping.out_line(&message.retention.as_ref()?.topic, b"")?;
             Some(self.except.as_ref()?.has_line(line))
         };
-        let mut all = std::iter::from_fn(|| self.waiting.pop_front());
-        all.find(|it| {
-            !self.crossed.contains(&hash(&it.publish.topic)) && is_served(it) != Some(true)
-        })
+        let is_needless = |it: &mut Outgoing| {
+            self.crossed.contains(&hash(&it.publish.topic)) || is_served(it) == Some(true)
+        };
+        while self.waiting.pop_front_if(is_needless).is_some() {}
+        self.waiting
+            .pop_front_if(|it| is_replayed || !mapping.takes_in(&it.publish.topic))
     }
 
     /// Whether every message has been taken.

@@ -17,7 +17,7 @@ use super::checkpoint::Checkpoint;
 use super::connection::Connection;
 use super::window::Window;
 use crate::codec::client::{encode_subscribe, encode_unsubscribe};
-use crate::codec::packet::{Reason, RetainHandling};
+use crate::codec::packet::{QoS, Reason, RetainHandling};
 use crate::upstream::mapping::Subscription;
 use crate::upstream::settings::Dialect;
 
@@ -81,6 +81,32 @@ impl Subscriptions {
         (0..self.all.len())
             .filter(|at| is_wanted(&self.all[*at]) && !self.is_unsupported(*at))
             .collect()
+    }
+
+    /// Subscribes to a topic for its retained message. `begin` unsubscribes from it again.
+    pub(super) fn ask_for(
+        &mut self,
+        topic: &[u8],
+        connection: &mut Connection,
+        window: &mut Window,
+    ) {
+        let one = Subscription {
+            line: 0,
+            filter: Bytes::copy_from_slice(topic),
+            qos: QoS::AtMostOnce,
+            echoes: false,
+        };
+        let mut request = one.request(RetainHandling::Always);
+        request.no_local = false;
+        encode_subscribe(
+            connection.version(),
+            window.next_id(),
+            &[request],
+            &mut connection.to_send,
+        );
+        if !self.known.contains(&one.filter) {
+            self.known.push(one.filter);
+        }
     }
 
     /// Writes the requests with which a connection begins.

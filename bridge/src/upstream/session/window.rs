@@ -12,7 +12,7 @@ use uplink::Ms;
 use uplink::pace::Pace;
 
 use super::types::Outgoing;
-use crate::codec::packet::Reason;
+use crate::codec::packet::{Publish, Reason};
 
 /// Timeouts halve the assumed rate of the link so often at most, which leaves 32 bytes a second.
 const SLOWDOWNS_MAX: u32 = 6;
@@ -138,6 +138,12 @@ impl Window {
 
     pub(super) fn retain_again(&mut self, stays: impl FnMut(&Outgoing) -> bool) {
         self.again.retain(stays);
+    }
+
+    /// Whether a message with this topic and payload is to be sent again.
+    pub(super) fn repeats(&self, publish: &Publish) -> bool {
+        let mut all = self.again.iter().map(|it| &it.publish);
+        all.any(|it| it.topic == publish.topic && it.payload == publish.payload)
     }
 
     /// Whether a message of the retained set is not settled.

@@ -1,0 +1,80 @@
+//! Finds out whether the broker is still the same after a CONNECT that got no answer.
+//!
+//! That CONNECT may have made a session at a new broker, which the next CONNACK calls present. So
+//! before it publishes, the uplink subscribes to one retained message that it has sent, the
+//! *sample*. Unless that comes back, all retained messages are sent again.
+
+use bytes::Bytes;
+use uplink::Ms;
+
+use super::Session;
+use crate::codec::packet::Publish;
+
+/// The sample has to come within this time of its SUBACK.
+const WAIT_MS: Ms = 5000;
+/// It is asked for on so many connections, since a broker may close for a SUBSCRIBE that it denies.
+const TRIES_MAX: u8 = 2;
+const PAYLOAD_BYTES_MAX: usize = 4 << 10;
+
+/// The last retained message that the broker has got on a topic that no `in` line takes.
+pub(super) struct Sample {
+    topic: Bytes,
+    payload: Bytes,
+    tries: u8,
+}
+
+impl Session {
+    /// Takes a retained message that the broker has got.
+    pub(super) fn note_sample(&mut self, publish: &Publish, expires: bool) {
+        let fits = (1..=PAYLOAD_BYTES_MAX).contains(&publish.payload.len());
+        if fits && !expires && !publish.topic.starts_with(b"$") {
+            self.sample = Some(Sample {
+                topic: publish.topic.clone(),
+                payload: publish.payload.clone(),
+                tries: 0,
+            });
+        } else {
+            self.sample.take_if(|it| it.topic == publish.topic);
+        }
+    }
+
+    pub(super) fn ask_for_sample(&mut self, now: Ms) {
+        match (&mut self.connection, &mut self.sample) {
+            (Some(connection), Some(sample)) if sample.tries < TRIES_MAX => {
+                sample.tries += 1;
+                connection.awaits_sample = true;
+                self.subscriptions
+                    .ask_for(&sample.topic, connection, &mut self.window);
+            }
+            _ => self.end_sampling(false, now),
+        }
+    }
+
+    /// The time at which the sample counts as missing.
+    pub(super) fn sample_deadline(&self) -> Option<Ms> {
+        let connection = self.connection.as_ref().filter(|it| it.awaits_sample)?;
+        Some(connection.suback_at? + WAIT_MS)
+    }
+
+    /// Takes a message that no `in` line matches. Returns whether it has the topic of the sample.
+    pub(super) fn handle_sample(&mut self, received: &Publish, now: Ms) -> bool {
+        let Some(sample) = self.sample.as_mut().filter(|it| it.topic == received.topic) else {
+            return false;
+        };
+        if received.retain && self.connection.as_ref().is_some_and(|it| it.awaits_sample) {
+            sample.tries = 0;
+            // The broker may have got a newer value, whose PUBACK was lost.
+            let is_kept = sample.payload == received.payload || self.window.repeats(received);
+            self.end_sampling(is_kept, now);
+        }
+        true
+    }
+
+    pub(super) fn end_sampling(&mut self, is_kept: bool, now: Ms) {
+        if !is_kept {
+            self.begin_retained_pass();
+        }
+        self.subscribe(now);
+        self.become_ready(now);
+    }
+}
