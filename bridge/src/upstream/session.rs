@@ -11,6 +11,7 @@
 
 mod aside;
 mod checkpoint;
+mod clearings;
 mod connection;
 mod evidence;
 mod failures;
@@ -104,6 +105,8 @@ pub(super) struct Session {
     /// The session expiry in the last CONNACK.
     granted_expiry_s: Option<u32>,
     newest: Newest,
+    /// Clearings wait until this time at most for the broker's queue, over all connections.
+    queue_awaited_until: Option<Ms>,
     /// All that is served once no retained messages are due.
     served: Served,
     /// The checkpoint that the shell has been given.
@@ -156,7 +159,8 @@ impl Session {
             },
             sample: None,
             granted_expiry_s: None,
-            newest: Newest::default(),
+            newest: Newest::new(&checkpoint.clearings),
+            queue_awaited_until: None,
             served,
             checkpoint,
             outputs: VecDeque::new(),
@@ -327,7 +331,8 @@ impl Session {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Hands out the checkpoint if it has changed.
+    /// Hands out the checkpoint if it has changed. It comes before the messages to store and the
+    /// progress, because it says how to go on from those after a crash.
     fn poll_checkpoint(&mut self) {
         let old_lines = self.retained.as_ref().and_then(|it| it.except.as_ref());
         let mut checkpoint = Checkpoint {
@@ -340,11 +345,14 @@ impl Session {
         };
         let served = old_lines.unwrap_or(&self.served);
         let (kept, filters) = (&self.checkpoint, &self.subscriptions.known);
-        if (checkpoint.flags(), served, filters) != (kept.flags(), &kept.served, &kept.filters) {
+        if (checkpoint.flags(), served, filters) != (kept.flags(), &kept.served, &kept.filters)
+            || self.newest.clearings.all != kept.clearings
+        {
+            checkpoint.clearings.clone_from(&self.newest.clearings.all);
             checkpoint.served.clone_from(served);
             checkpoint.filters.clone_from(filters);
             self.checkpoint = checkpoint.clone();
-            self.outputs.push_back(Output::Checkpoint(checkpoint));
+            self.outputs.push_front(Output::Checkpoint(checkpoint));
         }
     }
 

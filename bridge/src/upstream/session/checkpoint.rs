@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::clearings::Clearing;
 use super::persistence::Keeps;
 use crate::upstream::mapping::Line;
 use crate::upstream::settings::Settings;
@@ -26,6 +27,7 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) served: Served,
     /// The filters that the session may be subscribed to.
     pub(super) filters: Vec<Bytes>,
+    pub(super) clearings: Vec<Clearing>,
 }
 
 /// Digests of the broker's addresses, and of the `out` lines whose retained messages it has got.
@@ -93,15 +95,15 @@ impl Checkpoint {
         let mut bytes = BytesMut::new();
         let served = Some(&self.served.0[..]).filter(|text| !text.is_empty());
         bytes.put_u8(self.flags() | served.map_or(0, |_| HAS_SERVED));
-        for text in served
-            .into_iter()
-            .chain(self.filters.iter().map(|it| &it[..]))
-        {
+        let mut put = |text: &[u8]| {
             if bytes.len() + text.len() < BYTES_MAX {
                 bytes.put_slice(text);
                 bytes.put_u8(0);
             }
-        }
+        };
+        served.into_iter().for_each(&mut put);
+        self.filters.iter().for_each(|it| put(it));
+        self.clearings.iter().for_each(|it| put(&it.encode()));
         bytes.freeze()
     }
 
@@ -124,7 +126,11 @@ impl Checkpoint {
             is_unanswered: flags & 64 != 0,
             keeps: keeps[usize::from((flags >> 3) & 3)],
             served: Served(served.unwrap_or_default().to_vec()),
-            filters: texts.map(Bytes::copy_from_slice).collect(),
+            clearings: texts.clone().filter_map(Clearing::decode).collect(),
+            filters: texts
+                .filter(|it| Clearing::decode(it).is_none())
+                .map(Bytes::copy_from_slice)
+                .collect(),
         }
     }
 }

@@ -5,6 +5,7 @@ use edge_site::LossCause;
 use uplink::Ms;
 
 use super::Session;
+use super::clearings::identity;
 use super::replay::{Arrival, Incoming, Queue, REPLAY_MS};
 use super::types::{Outgoing, Output};
 use crate::codec::client::Flaw;
@@ -102,7 +103,10 @@ impl Session {
             connection.handle_replayed(now);
         }
         let may_have_waited = connection.queue != Queue::Empty;
-        let sent_at = may_echo.then(|| self.newest.handle_incoming(local, may_have_waited));
+        let sent_at = may_echo.then(|| {
+            self.newest
+                .handle_incoming(local, identity(received), self.outbox.has_backlog())
+        });
         if connection.dialect == Dialect::V311 {
             // In plain MQTT 3.1.1 only a replayed message has the flag.
             return Arrival::IfChanged;

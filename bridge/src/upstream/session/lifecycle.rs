@@ -346,6 +346,7 @@ impl Session {
     /// Has the socket closed. A polite end cancels the will, so it sends that message itself.
     fn close_socket(&mut self, politely: Option<&mut Connection>) {
         self.inbox.handle_end();
+        self.newest.clearings.pinged = 0;
         let mut last = Bytes::new();
         if let Some(connection) = politely {
             let (state, retain) = (self.settings.remote_state(false), connection.granted.retain);

@@ -11,9 +11,10 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use uplink::Ms;
 
+use super::clearings::{Clearing, Clearings};
 use super::replay::{Arrival, Incoming};
 use super::types::{Outgoing, hash};
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, QoS};
 use crate::message::ENTRY_BYTES;
 
 /// At least so many of the topics that were used last are remembered, and at most twice as many.
@@ -74,6 +75,8 @@ struct Entry {
     sent_at: Option<Ms>,
     /// The broker has sent a retained message for the topic.
     came_in: bool,
+    /// The identity of the last such message.
+    last_in: u32,
     /// If the topic has no value here, the uplink itself may have cleared it.
     may_be_cleared: bool,
     /// The place of its value among those that may have to be restored.
@@ -95,9 +98,26 @@ pub(super) struct Newest {
     older: HashMap<u64, Entry>,
     restores: Vec<Publish>,
     pub(super) restores_bytes: usize,
+    pub(super) clearings: Clearings,
 }
 
 impl Newest {
+    /// Goes on with the clearings of a checkpoint.
+    pub(super) fn new(clearings: &[Clearing]) -> Newest {
+        let mut newest = Newest::default();
+        for clearing in clearings {
+            let entry = newest.entry(&clearing.topic);
+            entry.came_in = true;
+            entry.last_in = clearing.crossed;
+            entry.may_be_cleared = true;
+            if clearing.is_due {
+                newest.restore_clearing(&clearing.topic);
+            }
+        }
+        newest.clearings.all = clearings.to_vec();
+        newest
+    }
+
     fn entry(&mut self, topic: &[u8]) -> &mut Entry {
         let key = hash(topic);
         if self.recent.len() >= TOPICS_MAX {
@@ -164,31 +184,59 @@ impl Newest {
 
     /// The broker has acknowledged a message on a topic that it also sends, here as `local`.
     pub(super) fn handle_pass(&mut self, frame: u64, offset: i64, local: Publish) {
-        let place = self.restores.len() as u32;
         let entry = self.entry(&local.topic);
-        if (entry.came_in || local.payload.is_empty()) && (frame, offset) >= entry.read {
-            entry.restore = Some(place);
-            self.restores_bytes += ENTRY_BYTES + local.bytes();
-            self.restores.push(local);
+        let may_have_crossed = entry.came_in && (frame, offset) >= entry.read;
+        let crossed = entry.last_in;
+        let was_cleared = self.clearings.take(&local.topic).is_some();
+        if may_have_crossed && local.payload.is_empty() {
+            self.clearings.add(&local.topic, crossed, true);
+        } else if was_cleared {
+            self.clearings.add(&local.topic, 0, false);
+        }
+        if may_have_crossed {
+            self.restore(local);
         }
     }
 
-    /// Takes a retained message from the broker, which is newer than what that has acknowledged
-    /// unless it `may_have_waited` there. Returns when the topic was last sent.
+    fn restore(&mut self, local: Publish) {
+        self.entry(&local.topic).restore = Some(self.restores.len() as u32);
+        self.restores_bytes += ENTRY_BYTES + local.bytes();
+        self.restores.push(local);
+    }
+
+    fn restore_clearing(&mut self, topic: &Bytes) {
+        self.restore(Publish {
+            topic: topic.clone(),
+            qos: QoS::AtLeastOnce,
+            retain: true,
+            ..Publish::default()
+        });
+    }
+
+    /// Takes a retained message from the broker. It counts as newer than all that the broker has
+    /// acknowledged, unless it has come before. Returns when the topic was last sent.
     pub(super) fn handle_incoming(
         &mut self,
         publish: &Publish,
-        may_have_waited: bool,
+        identity: u32,
+        has_backlog: bool,
     ) -> Option<Ms> {
-        // If that is judged wrongly, the next replay corrects it, but it cannot bring a clearing.
-        let restore = self.entry(&publish.topic).restore;
-        let clears = |place: &u32| self.restores[*place as usize].payload.is_empty();
-        let restore = restore.filter(|place| may_have_waited && clears(place));
         let entry = self.entry(&publish.topic);
-        entry.restore = restore;
+        entry.restore = None;
         entry.came_in = true;
+        entry.last_in = identity;
         entry.may_be_cleared |= publish.payload.is_empty();
-        entry.sent_at
+        let sent_at = entry.sent_at;
+        if let Some(Clearing { topic, crossed, .. }) = self.clearings.take(&publish.topic) {
+            let is_older = crossed != 0 && crossed == identity;
+            self.clearings.add(&topic, crossed, is_older);
+            if is_older {
+                self.restore_clearing(&topic);
+            }
+        } else if has_backlog && publish.payload.is_empty() {
+            self.clearings.add(&publish.topic, 0, false);
+        }
+        sent_at
     }
 
     pub(super) fn must_restore(&self) -> bool {
@@ -201,7 +249,7 @@ impl Newest {
         self.restores_bytes = 0;
         for (place, publish) in (0..).zip(std::mem::take(&mut self.restores)) {
             let entry = self.entry(&publish.topic);
-            if entry.restore.take_if(|it| *it == place).is_some() && entry.came_in {
+            if entry.restore.take_if(|it| *it == place).is_some() {
                 let if_cleared =
                     std::mem::replace(&mut entry.may_be_cleared, publish.payload.is_empty());
                 let arrival = Arrival::Own { if_cleared };

@@ -6,7 +6,7 @@ use super::Session;
 use super::connection::{End, Phase};
 use super::evidence::refusal;
 use super::newest::Flag;
-use super::replay::Queue;
+use super::replay::{QUEUE_MS_MAX, Queue};
 use super::retained::RetainedSet;
 use super::types::{Outcome, Outgoing, Output};
 use crate::codec::client::explain;
@@ -49,10 +49,29 @@ impl Session {
             let Some(message) = self.next_message() else {
                 return;
             };
+            if self.awaits_queue(&message, now) {
+                return self.window.put_back(message);
+            }
             if let Some(message) = self.send(message, now) {
                 return self.window.put_back(message);
             }
         }
+    }
+
+    /// Whether a message is a clearing that waits for the broker's queue. An older value from there
+    /// must come before the PUBACK, or it would count as newer.
+    fn awaits_queue(&mut self, message: &Outgoing, now: Ms) -> bool {
+        let publish = &message.publish;
+        if let Some(connection) = &mut self.connection
+            && connection.queue != Queue::Empty
+            && publish.retain
+            && publish.payload.is_empty()
+            && self.settings.mapping.takes_in(&publish.topic)
+        {
+            connection.waits_until = *self.queue_awaited_until.get_or_insert(now + QUEUE_MS_MAX);
+            return now < connection.waits_until;
+        }
+        false
     }
 
     fn may_send(&self, now: Ms) -> bool {
@@ -253,6 +272,7 @@ impl Session {
         };
         connection.queue.handle_pong();
         connection.replay.handle_pong();
+        self.newest.clearings.handle_pong();
         connection.is_proven = self.window.is_empty();
         if self.window.handle_pong(pinged_at, now) >= IGNORED_MS {
             self.end(End::Ignored, now);
@@ -269,6 +289,8 @@ impl Session {
             connection.queue = Queue::Pinged;
             connection.ping(now);
         }
+        self.queue_awaited_until
+            .take_if(|_| connection.queue == Queue::Empty);
         let has_backlog = self.outbox.has_backlog() || connection.queue != Queue::Empty;
         self.subscriptions
             .poll(connection, &mut self.window, has_backlog, now);
@@ -281,6 +303,12 @@ impl Session {
             && now >= connection.quiet_at()
         {
             connection.replay = Queue::Pinged;
+            connection.ping(now);
+        }
+        let is_restored = !has_backlog && self.inbox.is_empty() && self.newest.restores_bytes == 0;
+        let clearings = &mut self.newest.clearings;
+        if is_restored && !clearings.all.is_empty() && !connection.keep_alive.awaits_pong() {
+            clearings.pinged = clearings.all.len();
             connection.ping(now);
         }
         if !has_backlog || self.newest.must_restore() {

@@ -16,7 +16,7 @@ use crate::upstream::mapping::VIA;
 /// A replay is over when no retained message has come for so long.
 pub(super) const REPLAY_MS: Ms = 10_000;
 /// The broker's queue counts as empty after this time, even if messages keep coming.
-const QUEUE_MS_MAX: Ms = 10_000;
+pub(super) const QUEUE_MS_MAX: Ms = 10_000;
 /// So many topics are remembered. Unchanged values of others count as replayed.
 const SEEN_MAX: usize = 100_000;
 /// Two messages that expire within this time of each other are the same.

@@ -1,0 +1,94 @@
+//! Remembers, also over a crash, the clearings that may have crossed a value from the other side.
+//!
+//! The next replay mends any other conflict, but a cleared topic leaves no trace on either side. A
+//! clearing is forgotten when the backlog is sent, all is stored here, and a ping has shown that
+//! the broker has the acknowledgements, so that it repeats none of its messages.
+
+use bytes::Bytes;
+
+use crate::codec::packet::Publish;
+
+/// The stored size of all clearings. The oldest ones make room for new ones.
+const BYTES_MAX: usize = 16 << 10;
+/// A stored clearing has this, a digit for `is_due`, eight for `crossed`, and then its topic. An
+/// older version takes that for a filter and unsubscribes from it, which does no harm.
+const PREFIX: &str = "edge-cleared/";
+const DIGITS: usize = 9;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Clearing {
+    /// Its topic here.
+    pub(super) topic: Bytes,
+    /// The [`identity`] of the last message from the broker that is older than it, or else 0.
+    pub(super) crossed: u32,
+    /// It is from here, and the topic may still have an older value from the broker.
+    pub(super) is_due: bool,
+}
+
+/// A number that a message from the broker has again only if it is delivered again.
+pub(super) fn identity(received: &Publish) -> u32 {
+    let digest = || kafka_wire::murmur2(&received.payload) as u32;
+    match received.pkid {
+        0 => 0,
+        pkid => (digest() << 16) | u32::from(pkid),
+    }
+}
+
+impl Clearing {
+    fn bytes(&self) -> usize {
+        PREFIX.len() + DIGITS + self.topic.len()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let head = format!("{PREFIX}{}{:08x}", u8::from(self.is_due), self.crossed);
+        [head.as_bytes(), &self.topic].concat()
+    }
+
+    pub(super) fn decode(text: &[u8]) -> Option<Clearing> {
+        let (digits, topic) = text
+            .strip_prefix(PREFIX.as_bytes())?
+            .split_at_checked(DIGITS)?;
+        let number = u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+        Some(Clearing {
+            topic: Bytes::copy_from_slice(topic),
+            crossed: number as u32,
+            is_due: number >> 32 != 0,
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Clearings {
+    /// They are in the order of their last changes.
+    pub(super) all: Vec<Clearing>,
+    /// So many of them are forgotten when the ping under way is answered.
+    pub(super) pinged: usize,
+}
+
+impl Clearings {
+    pub(super) fn take(&mut self, topic: &[u8]) -> Option<Clearing> {
+        let at = self.all.iter().position(|it| it.topic == topic)?;
+        Some(self.remove(at))
+    }
+
+    fn remove(&mut self, at: usize) -> Clearing {
+        self.pinged -= usize::from(at < self.pinged);
+        self.all.remove(at)
+    }
+
+    pub(super) fn add(&mut self, topic: &[u8], crossed: u32, is_due: bool) {
+        let topic = Bytes::copy_from_slice(topic);
+        self.all.push(Clearing {
+            topic,
+            crossed,
+            is_due,
+        });
+        while self.all.iter().map(Clearing::bytes).sum::<usize>() > BYTES_MAX {
+            self.remove(0);
+        }
+    }
+
+    pub(super) fn handle_pong(&mut self) {
+        self.all.drain(..std::mem::take(&mut self.pinged));
+    }
+}
