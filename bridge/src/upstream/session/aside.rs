@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use uplink::{Backoff, Ms};
 
-use super::evidence::Cause;
+use super::evidence::{Cause, Suspicion};
 use super::types::Outgoing;
 
 /// While it holds so many, only the messages that were in flight with them can join them.
@@ -34,10 +34,10 @@ impl Aside {
     }
 
     /// Another message has passed. Returns the suspect that goes next.
-    pub(super) fn handle_pass(&mut self) -> Option<Outgoing> {
+    pub(super) fn handle_pass(&mut self, other: &Suspicion) -> Option<Outgoing> {
         self.waits = 0;
         let mut suspect = self.held.pop_front()?;
-        suspect.suspicion.handle_other_pass();
+        suspect.suspicion.handle_other_pass(other);
         if suspect.chunk != 0 {
             // A resend may have no second message, and it reports each one that it gives up.
             suspect.suspicion.waive_passes();

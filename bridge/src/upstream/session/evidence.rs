@@ -62,7 +62,8 @@ pub(super) struct Suspicion {
     pub(super) is_alone: bool,
     /// It is sent ahead of its turn, only to see whether the broker takes any message.
     pub(super) is_probe: bool,
-    /// The way in which it has kept failing, and the messages that have passed between its failures.
+    pub(super) has_failed_as_probe: bool,
+    /// The way in which it has kept failing, and the messages that have passed in between.
     cause: Option<Cause>,
     passes: u8,
     /// No other message has passed since it was last held back.
@@ -95,9 +96,14 @@ impl Suspicion {
         self.codes = 0;
     }
 
-    /// Another message has passed while it was held back.
-    pub(super) fn handle_other_pass(&mut self) {
-        if std::mem::take(&mut self.awaits_pass) {
+    /// Another message has passed while it was held back. If that one had failed before, the broker
+    /// does fail good messages, and the count begins again.
+    pub(super) fn handle_other_pass(&mut self, other: &Suspicion) {
+        let failures = other.closes.max(other.strikes).max(other.codes);
+        if failures > 0 || other.cause.is_some() || other.has_failed_as_probe {
+            self.clear();
+            self.is_alone = true;
+        } else if std::mem::take(&mut self.awaits_pass) {
             // The strike between the two passes still counts.
             self.strikes = self.passes;
             self.passes += 1;
@@ -106,7 +112,9 @@ impl Suspicion {
 
     /// Lets the messages that have passed so far be enough.
     pub(super) fn waive_passes(&mut self) {
-        self.passes = PASSES_MIN;
+        if self.is_between_passes() {
+            self.passes = PASSES_MIN;
+        }
     }
 
     fn is_between_passes(&self) -> bool {

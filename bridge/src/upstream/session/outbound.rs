@@ -257,7 +257,7 @@ impl Session {
         self.rate.handle_pass(now);
         self.evidence.handle_pass(&message, now);
         self.outbox.handle_pass(&message, now);
-        if let Some(suspect) = self.aside.handle_pass() {
+        if let Some(suspect) = self.aside.handle_pass(&message.suspicion) {
             self.window.put_back(suspect);
         }
         self.settle(message, Outcome::Acknowledged, now);

@@ -317,11 +317,19 @@ impl Outbox {
         else {
             return;
         };
-        if let Some(partition) = self.topics.get_mut(&topic).and_then(Topic::end_search) {
-            let tp = *self.first.insert(TopicPartition { topic, partition });
-            self.timers.insert((now + SUSPECT_MS, tp));
+        if let Some(partition) = self
+            .topics
+            .get_mut(&topic)
+            .and_then(|it| it.end_search(&message.suspicion))
+        {
+            self.put_first(TopicPartition { topic, partition }, now);
         }
         self.touch_topic(topic);
+    }
+
+    fn put_first(&mut self, tp: TopicPartition, now: Ms) {
+        self.first = Some(tp);
+        self.timers.insert((now + SUSPECT_MS, tp));
     }
 
     /// Acts on all that has changed.
@@ -383,6 +391,11 @@ impl Outbox {
                 true => self.suspecting.insert(tp.topic),
                 false => self.suspecting.remove(&tp.topic),
             };
+            // A message that went before the suspect of a retry would not count against it.
+            let is_retried = retry_at.is_some() && topic.retry_at.is_none();
+            if let Some(partition) = topic.partition_of_suspect().filter(|_| is_retried) {
+                self.put_first(TopicPartition { partition, ..tp }, now);
+            }
             self.touch_topic(tp.topic);
         }
     }

@@ -17,6 +17,8 @@ use super::types::{Outcome, Outgoing};
 const DENIALS_MAX: u32 = 100;
 /// So many probes that fail behind a suspect park a topic.
 const FAILED_PROBES_MAX: u32 = 2;
+/// So many probes that have failed are remembered.
+const REMEMBERED_MAX: usize = 128;
 /// With its jitter, the first wait is 30 s on average.
 const PARK_MS_MIN: Ms = 40_000;
 const PARK_MS_MAX: Ms = 900_000;
@@ -45,6 +47,8 @@ pub(super) struct Topic {
     search: Option<Search>,
     /// The suspect of the last search, and what is known against it.
     suspect: Option<((u32, i64), Suspicion)>,
+    /// The places of the probes that have failed since a message last passed in its turn.
+    failed_probes: Vec<(u32, i64)>,
     is_retry_due: bool,
     /// Since when it is parked.
     pub(super) parked_at: Option<Ms>,
@@ -110,6 +114,8 @@ impl Topic {
                     continue;
                 }
                 message.suspicion.is_probe = true;
+                message.suspicion.has_failed_as_probe =
+                    self.failed_probes.contains(&(number, message.offset));
             }
             let is_it = |it: &mut (_, _)| it.0 == (number, message.offset);
             if let Some((_, suspicion)) = self.suspect.take_if(is_it) {
@@ -135,12 +141,18 @@ impl Topic {
                 self.forwarded += 1;
                 if outcome == Outcome::Acknowledged && self.search.is_none() {
                     (self.denials, self.searches, self.was_denied) = (0, 0, false);
+                    self.failed_probes.clear();
                     self.make_letters();
                 }
             }
             (outcome, Some(search)) => {
                 if outcome != Outcome::Expired {
                     search.handle_failure(message);
+                }
+                if !message.suspicion.has_failed_as_probe
+                    && self.failed_probes.len() < REMEMBERED_MAX
+                {
+                    self.failed_probes.push((number, offset));
                 }
                 partition.pass_over(offset);
                 return false;
@@ -179,12 +191,16 @@ impl Topic {
         self.is_retry_due |= partition.is_some_and(|it| it.can_repeat_behind(offset));
     }
 
+    pub(super) fn partition_of_suspect(&self) -> Option<u32> {
+        self.suspect.map(|((partition, _), _)| partition)
+    }
+
     /// A message has passed during the search. Returns the partition of the suspect.
-    pub(super) fn end_search(&mut self) -> Option<u32> {
+    pub(super) fn end_search(&mut self, passed: &Suspicion) -> Option<u32> {
         let search = self.search.as_ref()?;
         self.is_retry_due = true;
         if let Some((_, suspicion)) = &mut self.suspect {
-            suspicion.handle_other_pass();
+            suspicion.handle_other_pass(passed);
         }
         if search.cause == Cause::Denied {
             (self.searches, self.was_denied) = (0, false);

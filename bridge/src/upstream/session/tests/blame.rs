@@ -226,3 +226,15 @@ fn cuts_at_random_times_do_not_add_up_to_evidence() {
         assert!(world.letters.is_empty());
     });
 }
+
+#[test]
+fn rare_messages_of_another_partition_count_against_a_suspect() {
+    let mut world = world();
+    world.publish_all(&["close"]);
+    for payload in ["a", "b"] {
+        world.run(60_000);
+        world.publish(1, "t", payload);
+    }
+    world.run(60_000);
+    assert_eq!(world.letter_payloads(), ["close"]);
+}
