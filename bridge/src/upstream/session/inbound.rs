@@ -50,7 +50,9 @@ impl Session {
         }
         publish.qos = publish.qos.min(QoS::AtLeastOnce);
         let dialect = self.reconnect.dialect();
-        publish.retain &= !(may_echo && self.subscriptions.distrusts_retained(dialect));
+        // A replay has no clearings, so those are never out of date.
+        let may_be_old = may_echo && !publish.payload.is_empty();
+        publish.retain &= !(may_be_old && self.subscriptions.distrusts_retained(dialect));
         let mut arrival = Arrival::Always;
         if publish.retain {
             arrival = self.handle_retained_publish(received, &publish, may_echo, now);
