@@ -43,9 +43,10 @@ fn publish_some(world: &mut World) {
             0..3 => ("up", payload),
             3 => ("up", String::new()),
             4..7 => ("both", payload),
+            7 => ("both", String::new()),
             kind => {
                 let mut bytes = payload.into_bytes();
-                if kind == 7 {
+                if kind == 8 {
                     bytes.extend_from_slice(&vec![0; world.random.usize(..150_000)]);
                 }
                 world.publish(partition, "up/x", bytes);
@@ -61,9 +62,11 @@ fn publish_some(world: &mut World) {
 fn retain_there(world: &mut World, is_queued: bool) {
     let first_level = if world.random.bool() { "down" } else { "both" };
     let topic = retained_topic(world, first_level);
-    world
-        .broker
-        .retain(&topic, &format!("there {}", world.now), is_queued);
+    let payload = match world.random.u8(..4) {
+        0 => String::new(),
+        _ => format!("there {}", world.now),
+    };
+    world.broker.retain(&topic, &payload, is_queued);
 }
 
 /// Lets up to so much time pass. Neither the cursor nor the report may be ahead of the broker.
@@ -116,30 +119,38 @@ fn be_busy(world: &mut World) {
         .choice([&ways[..], &[Busy::Closes, Busy::Ignores]].concat());
     world.broker.busy_per_s = [0, 0, 1, 3][world.random.usize(..4)];
     let step_ms = if world.random.bool() { 2000 } else { 100_000 };
-    for _ in 0..3 {
+    for step in 0..3 {
+        // It may be busy twice, and take exactly one message in between.
+        world.broker.exceptions = usize::from(step == 1 && world.random.bool());
         publish_some(world);
         run_and_check(world, 0..step_ms);
     }
     world.broker.busy = None;
-    // A broker that is busy twice, with only one message passing in between, cannot be told from a
-    // bad message.
-    world.run(200_000);
 }
 
-/// The clients of the broker publish their retained messages at the new one, too.
+/// The clients of the broker publish some of their retained messages at the new one, too.
 fn replace_broker(world: &mut World) {
     world.during_outage(|world| {
         world.broker.replace();
         for message in world.retained.clone() {
-            if !message.client_id.is_empty() {
-                world
-                    .broker
-                    .retain(&text(&message.publish.topic), "anew", false);
+            if !message.client_id.is_empty() && world.random.bool() {
+                let topic = text(&message.publish.topic);
+                world.broker.retain(&topic, "anew", false);
             }
         }
     });
-    // Only its first CONNACK shows that a broker is new, so that must not get lost.
-    world.run(40_000);
+    interrupt_next_connection(world);
+}
+
+/// Perhaps ends the next connection within its first round trips, by a cut or a crash.
+fn interrupt_next_connection(world: &mut World) {
+    let ends = [World::cut, World::cut_silently, World::restart];
+    if let Some(end) = ends.get(world.random.usize(..4)) {
+        world.run_until_connect();
+        let ms = world.random.u64(..10 * world.delay_ms);
+        world.run(ms);
+        end(world);
+    }
 }
 
 fn disturb(world: &mut World) {
@@ -168,7 +179,22 @@ fn drain(world: &mut World) {
     }
     run_and_check(world, 300_000..300_001);
     assert!(world.is_drained(), "{:?}", world.report());
-    let [here, there] = world.retained_on_both_sides();
+    check_retained(world);
+}
+
+/// Both sides retain the same, except that a value stays here if MQTT cannot tell why the broker
+/// lacks it. `tests/peers/bridge/unseen.rs` shows the two cases with Mosquitto.
+fn check_retained(world: &World) {
+    let [mut here, there] = world.retained_on_both_sides();
+    for message in &world.retained {
+        let topic = &message.publish.topic;
+        let anew = world.broker.published_anew.as_ref();
+        let is_of_old_broker =
+            !message.client_id.is_empty() && anew.is_some_and(|it| !it.contains(topic));
+        if is_of_old_broker || world.broker.cleared_unseen.contains(topic) {
+            here.retain(|it| !it.starts_with(&format!("{} ", text(topic))));
+        }
+    }
     assert_eq!(here, there);
 }
 
@@ -190,6 +216,7 @@ fn check_that_a_waiting_value_wins(world: &mut World) {
         world.retain(0, "both/0", own);
         world.broker.retain("both/0", other, is_queued);
     });
+    interrupt_next_connection(world);
     drain(world);
     let kept = world.broker.retained.get(&b"both/0"[..]);
     assert_eq!(kept.map(|it| text(&it.payload)).unwrap_or_default(), own);

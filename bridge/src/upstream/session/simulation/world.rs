@@ -293,6 +293,14 @@ impl World {
         }
     }
 
+    /// Lets time pass until the broker has got another CONNECT.
+    pub(crate) fn run_until_connect(&mut self) {
+        let count = self.broker.connects.len();
+        while self.broker.connects.len() == count {
+            self.run(self.delay_ms);
+        }
+    }
+
     fn is_blocked(&self, output: &Output) -> bool {
         self.is_disk_stuck && matches!(output, Output::Store(_))
     }
@@ -310,6 +318,16 @@ impl World {
         for output in self.session.poll_outputs(self.now) {
             match output {
                 Output::Close(last) => self.close(&last),
+                Output::Store(_) => {
+                    // The checkpoints before it are committed with its frame.
+                    let at = self.now + self.random.u64(..4);
+                    for (due, earlier) in &mut self.work {
+                        if matches!(earlier, Output::Checkpoint(_)) {
+                            *due = at.min(*due);
+                        }
+                    }
+                    self.work.push_back((at, output));
+                }
                 // These keep their order.
                 Output::Progress(_) | Output::Checkpoint(_) => {
                     self.work.push_back((self.now + 20, output))

@@ -158,3 +158,127 @@ fn a_checkpoint_of_an_older_version_keeps_its_filters_and_sends_nothing_again() 
     assert_eq!(world.broker.payloads(), ["once"]);
     assert!(world.broker.filters.is_empty());
 }
+
+/// A cut and a crash at each moment of a connection's first round trips.
+fn interruptions() -> impl Iterator<Item = impl Fn(&mut World)> {
+    (0..700).step_by(7).flat_map(|ms| {
+        [World::cut, World::restart].map(|end| {
+            move |world: &mut World| {
+                world.delay_ms = 50;
+                world.run_until_connect();
+                world.run(ms);
+                end(world);
+            }
+        })
+    })
+}
+
+#[test]
+fn a_waiting_change_wins_over_a_cut_or_a_crash_also_if_one_side_clears() {
+    for interrupt in interruptions() {
+        for version in [MqttVersion::V5, MqttVersion::V311] {
+            let mut world = World::new(1, both_ways);
+            world.config.version = Some(version);
+            world.restart();
+            world.run(1000);
+            world.broker.window = Some(2);
+            world.during_outage(|world| {
+                world.retain(0, "set", "own");
+                world.broker.retain("set", "", true);
+                world.retain(0, "cleared", "");
+                for other in ["1", "2", "3"] {
+                    world.broker.retain("cleared", other, true);
+                }
+            });
+            interrupt(&mut world);
+            world.run(20_000);
+            assert_eq!(world.retained_on_both_sides(), [["set own"]; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_value_that_follows_a_clearing_stays_also_without_a_replay() {
+    for interrupt in interruptions() {
+        let mut world = World::new(1, both_ways);
+        world.broker.hides_retained = true;
+        world.run(1000);
+        world.during_outage(|world| {
+            world.retain(0, "light", "");
+            world.broker.retain("light", "ON", true);
+        });
+        interrupt(&mut world);
+        if world.is_drained() {
+            world.broker.retain("light", "ON", true);
+            world.run(20_000);
+            assert_eq!(world.retained_on_both_sides(), [["light ON"]; 2]);
+        }
+    }
+}
+
+/// A connected world whose broker has got two retained messages, and is known to keep sessions.
+fn with_two_values(change: fn(&mut UpstreamConfig)) -> World {
+    let mut world = World::new(1, change);
+    world.retain(0, "a", "1");
+    world.retain(0, "b", "2");
+    world.run(1000);
+    world.cut();
+    world.run(1000);
+    world
+}
+
+#[test]
+fn a_replaced_broker_gets_the_retained_messages_also_if_its_first_connack_is_lost() {
+    for interrupt in interruptions() {
+        for mut world in [with_two_values(|_| {}), with_two_values(both_ways)] {
+            world.during_outage(|world| world.broker.replace());
+            interrupt(&mut world);
+            world.run(20_000);
+            assert_eq!(world.retained_on_both_sides(), [["a 1", "b 2"]; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_lost_connack_repeats_the_retained_messages_only_if_the_broker_does_not_show_them() {
+    for (hides_retained, count) in [(false, 2), (true, 4)] {
+        for mut world in [with_two_values(|_| {}), with_two_values(both_ways)] {
+            world.broker.hides_retained = hides_retained;
+            world.cut();
+            world.run_until_connect();
+            world.cut();
+            world.run(20_000);
+            assert_eq!(world.broker.got.len(), count);
+            assert_eq!(world.broker.filters.len(), world.config.r#in.len());
+            assert!(world.stored.is_empty() && world.dropped.is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_lost_session_puts_no_old_value_over_a_newer_one_that_is_replayed_late() {
+    let mut world = with_two_values(both_ways);
+    world.broker.window = Some(1);
+    world.during_outage(|world| {
+        world.broker.has_session = false;
+        (0..100).for_each(|n| world.broker.retain(&format!("a/{n}"), "x", false));
+        world.broker.retain("b", "newer", false);
+    });
+    world.run(20_000);
+    for side in world.retained_on_both_sides() {
+        assert_eq!(side.last().unwrap(), "b newer");
+    }
+}
+
+#[test]
+fn a_clearing_comes_in_while_the_first_backlog_drains_in_mqtt_3() {
+    let mut world = World::new(1, both_ways);
+    world.config.version = Some(MqttVersion::V311);
+    world.restart();
+    world.retain(0, "light", "ON");
+    world.publish_many(2000);
+    world.run(200);
+    world.broker.retain("light", "", true);
+    world.run(20_000);
+    assert_eq!(world.retained_on_both_sides(), [[""; 0]; 2]);
+}
