@@ -6,13 +6,14 @@ pub mod cases;
 
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::gateway::{Gateway, Setup, Stored};
 use crate::mqtt::{Client, Hello, Packet};
 use crate::process::PATIENCE;
 use crate::relay::{Link, Relay};
-use crate::{eventually, reserved_address};
+use crate::{eventually, reserved_address, scratch_root};
 
 /// Sends `plant/#` to `north/plant/#`.
 pub const OUT: &str = "[[uplink.out]]\nfilter = \"plant/#\"\nremote_prefix = \"north/\"\n";
@@ -180,6 +181,7 @@ pub struct Bridged {
     /// There is one if the uplink takes messages in.
     here: Option<Subscriber>,
     setup: Setup,
+    config: PathBuf,
     markers: u32,
 }
 
@@ -195,7 +197,9 @@ impl Bridged {
     /// [`OUT`], and perhaps [`IN`] and other sections.
     pub fn start(upstream: Upstream, rest: &str) -> Bridged {
         let (relay, uplink) = upstream.relay();
-        let setup = Setup::fresh().config(&(uplink + rest));
+        let config = scratch_root().join(format!("bridged-{:x}.toml", fastrand::u64(..)));
+        std::fs::write(&config, uplink + rest).unwrap();
+        let setup = Setup::fresh().args(&["--config", config.to_str().unwrap()]);
         let gateway = setup.start();
         let here = || Subscriber::new(gateway.mqtt(), &["plant/#"]);
         let mut bridged = Bridged {
@@ -205,6 +209,7 @@ impl Bridged {
             gateway,
             relay,
             setup,
+            config,
             markers: 0,
         };
         assert_eq!(bridged.settle(), Seen::default());
@@ -246,10 +251,21 @@ impl Bridged {
         self.relay.take_down();
     }
 
+    fn add_lines(&self, lines: &str) {
+        let before = std::fs::read_to_string(&self.config).unwrap();
+        std::fs::write(&self.config, format!("{before}\n{lines}\n")).unwrap();
+    }
+
+    /// Has the running gateway reload its configuration with more lines in it.
+    pub fn reload_with(&self, lines: &str) {
+        self.add_lines(lines);
+        self.gateway.command("reload");
+    }
+
     /// Stops the gateway, and starts it again with more lines in its configuration.
     pub fn restart_with(mut self, lines: &str) -> Bridged {
+        self.add_lines(lines);
         self.gateway.stop();
-        self.setup = self.setup.config(lines);
         self.gateway = self.setup.start();
         self.subscribe_again()
     }

@@ -121,8 +121,9 @@ pub fn newer_retained_message_stays_after_a_new_route(upstream: Upstream) {
     bridged.begin_outage();
     publish_numbers(bridged.gateway.mqtt(), "plant/count", 0..300, 0);
     publisher(bridged.gateway.mqtt()).retain_acked("plant/light", b"off");
-    bridged = bridged.restart_with("[[route]]\nfilter = 'plant/light'\ntopic = 'lights'");
+    bridged.reload_with("[[route]]\nfilter = 'plant/light'\ntopic = 'lights'");
     publisher(bridged.gateway.mqtt()).retain_acked("plant/light", b"ON");
+    assert_eq!(bridged.gateway.values("lights"), ["ON"]);
     bridged.relay.bring_up();
     bridged.there.until("north/plant/light ON (retained)");
     bridged.settle();
