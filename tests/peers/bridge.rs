@@ -1,6 +1,8 @@
 //! The MQTT bridge with a real Mosquitto upstream, in MQTT 3.1.1 and 5. The cases mostly wait, so
 //! they run side by side, each with a Mosquitto of its own.
 
+mod unseen;
+
 use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
