@@ -227,6 +227,10 @@ impl doctor::Configuration for Configured {
         }
     }
 
+    fn file_of_uplink(&self, uplink: &str, key: &str) -> Option<&str> {
+        self.config.file_of_uplink(uplink, key)
+    }
+
     fn store(&self, bytes: u64) -> StoreConfig {
         let medium = Medium::Unknown;
         site_config(&self.config, &Disk { bytes, medium }).store

@@ -24,10 +24,14 @@ use super::socket;
 /// An answer that is read at once may not be larger.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
+const SERVE: &str = "edge-broker serve";
+
 /// The gateway of one data folder.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     data: PathBuf,
+    /// The command that starts it.
+    serve: String,
 }
 
 impl Gateway {
@@ -35,7 +39,16 @@ impl Gateway {
     pub fn at(data: PathBuf) -> Gateway {
         // Paths of sockets follow from the absolute one; a missing folder stays as it is named.
         let data = data.canonicalize().unwrap_or(data);
-        Gateway { data }
+        Gateway {
+            data,
+            serve: SERVE.to_owned(),
+        }
+    }
+
+    /// The same gateway, whose remedies name this command to start it.
+    #[must_use]
+    pub fn started_by(self, serve: String) -> Gateway {
+        Gateway { serve, ..self }
     }
 
     /// Asks and waits for the whole answer.
@@ -91,7 +104,7 @@ impl Gateway {
     ) -> Result<Response<Incoming>, Failure> {
         let stream = socket::connect(&self.data)
             .await
-            .map_err(|error| no_gateway(&self.data, &error, has_service()))?;
+            .map_err(|error| no_gateway(&self.data, &self.serve, &error, has_service()))?;
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(FuturesIo::new(stream))
             .await
             .map_err(broken)?;
@@ -211,7 +224,7 @@ fn has_service() -> bool {
 }
 
 /// On the folder of the service, `serve` would make files as root that the service cannot use.
-fn no_gateway(data: &Path, error: &Error, has_service: bool) -> Failure {
+fn no_gateway(data: &Path, serve: &str, error: &Error, has_service: bool) -> Failure {
     const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
     let text = format!("no gateway answers in {}", data.display());
     let failure = Failure::new(Exit::NO_GATEWAY, text);
@@ -219,7 +232,7 @@ fn no_gateway(data: &Path, error: &Error, has_service: bool) -> Failure {
         return failure
             .fix("its socket belongs to another user: run this as that user, or as root");
     } else if !has_service {
-        failure.fix("start it: edge-broker serve")
+        failure.fix(format!("start it: {serve}"))
     } else if SERVICE_FOLDERS.iter().any(|one| data == Path::new(one)) {
         failure
             .fix("start it: sudo systemctl start edge-broker")
@@ -228,7 +241,7 @@ fn no_gateway(data: &Path, error: &Error, has_service: bool) -> Failure {
         failure
             .fix("for the service of this machine, run this command with sudo")
             .fix("if that does not answer either: sudo systemctl start edge-broker")
-            .fix("or start a gateway of your own: edge-broker serve")
+            .fix(format!("or start a gateway of your own: {serve}"))
     };
     failure.fix("or name the folder of a running one: --data DIR")
 }
@@ -252,7 +265,7 @@ mod tests {
     fn a_gateway_of_the_package_is_started_by_systemd() {
         let advice = |data: &str, has_service| {
             let error = NotFound.into();
-            no_gateway(Path::new(data), &error, has_service).to_string()
+            no_gateway(Path::new(data), SERVE, &error, has_service).to_string()
         };
         let names = |text: String| (text.contains("systemctl start"), text.contains("serve"));
         for data in ["/var/lib/edge-broker", "/var/lib/private/edge-broker"] {

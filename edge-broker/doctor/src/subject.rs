@@ -64,6 +64,8 @@ pub struct Settings {
 pub trait Configuration: Send + Sync {
     /// Loads the files that the keys name, as `check-config` does.
     fn load_files(&self) -> FileFindings;
+    /// The path of the file that a key of an uplink names.
+    fn file_of_uplink(&self, uplink: &str, key: &str) -> Option<&str>;
 
     /// The limits of the log on a filesystem of this size.
     fn store(&self, filesystem_bytes: u64) -> StoreConfig;
@@ -80,8 +82,8 @@ pub trait Configuration: Send + Sync {
 pub struct FileFindings {
     /// Each key whose file cannot be used, with the reason.
     pub problems: Vec<(String, String)>,
-    /// Matters that are not certain.
-    pub warnings: Vec<String>,
+    /// Matters that are not certain, each after the path of its file, which may be empty.
+    pub warnings: Vec<(String, String)>,
 }
 
 /// One TCP address of a door.

@@ -20,7 +20,8 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
         Ok(config) if args.effective => print(&config.effective()),
         Ok(config) => {
             let found = config.check_files();
-            report(args, &source, found.problems, &found.warnings)
+            let warnings = Vec::from_iter(found.warnings.into_iter().map(|(_, text)| text));
+            report(args, &source, found.problems, &warnings)
         }
         Err(refused) => report(args, &source, refused.problems, &[]),
     }

@@ -25,33 +25,39 @@ const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
 pub struct Findings {
     /// Files that the gateway cannot use.
     pub problems: Vec<Problem>,
-    /// Matters that are not certain, or no mistake of the configuration.
-    pub warnings: Vec<String>,
+    /// Matters that are not certain, or no mistake of the configuration. Each comes after the path
+    /// of the file that cannot be used, which is empty for other matters.
+    pub warnings: Vec<(String, String)>,
 }
 
 impl Config {
     /// Loads every file that a key names. Blocks.
     pub fn check_files(&self) -> Findings {
+        let without_path = |text: &String| (String::new(), text.clone());
         let mut findings = Findings {
-            warnings: self.ignored.clone(),
+            warnings: self.ignored.iter().map(without_path).collect(),
             ..Findings::default()
         };
         let mut faults = self.listener_faults(&mut findings.warnings);
         faults.extend(self.uplink_faults());
         faults.extend(users::check_files(&self.bridge.mqtt));
-        findings.warnings.extend(users::doubts(&self.bridge.mqtt));
+        let doubts = users::doubts(&self.bridge.mqtt);
+        findings.warnings.extend(doubts.iter().map(without_path));
         let named = self.named_files();
         for (key, message) in faults {
             let path = named.iter().find(|(named, _)| *named == key);
-            match path.and_then(|(_, path)| doubt(path)) {
-                Some(doubt) => findings.warnings.push(format!("{message}; {doubt}")),
-                None if key == CENTRAL_PASSWORD => findings.warnings.push(message),
+            let path = path.map_or("", |(_, path)| path).to_owned();
+            match doubt(&path) {
+                Some(doubt) => findings
+                    .warnings
+                    .push((path, format!("{message}; {doubt}"))),
+                None if key == CENTRAL_PASSWORD => findings.warnings.push((path, message)),
                 None => findings.problems.push(self.problem(&key, message)),
             }
         }
-        let closed = named
-            .iter()
-            .filter_map(|(key, path)| self.closed_to_gateway(key, path));
+        let closed = named.iter().filter_map(|(key, path)| {
+            Some(((*path).to_owned(), self.closed_to_gateway(key, path)?))
+        });
         findings.warnings.extend(closed);
         findings.problems.sort_by_key(|problem| problem.line);
         findings
@@ -107,7 +113,7 @@ impl Config {
     }
 
     /// Each key of a listener whose file cannot be used, with its message.
-    fn listener_faults(&self, warnings: &mut Vec<String>) -> Vec<(String, String)> {
+    fn listener_faults(&self, warnings: &mut Vec<(String, String)>) -> Vec<(String, String)> {
         let mqtt = self.bridge.mqtt.listener.iter().enumerate();
         let kafka = self.kafka.listener.iter().enumerate();
         let kafka = kafka.filter(|(_, one)| !one.address.is_empty());
@@ -126,20 +132,29 @@ impl Config {
 
     /// The same for `[central]` and the `[[uplink]]` sections.
     fn uplink_faults(&self) -> Vec<(String, String)> {
-        let tables = self.values.get(schema::UPLINK).and_then(Value::as_array);
-        let names = || (tables.into_iter().flatten()).map(|it| it.get("name")?.as_str());
         let mut faults = Vec::new();
         for uplink in &self.uplinks {
-            let section = match names().position(|name| name == Some(uplink.name())) {
-                Some(position) => format!("uplink[{position}]"),
-                None => "central".to_owned(),
-            };
-            faults.extend(uplink.check_files().into_iter().map(|file| {
-                let key = file.key.trim_start_matches("central.");
-                (format!("{section}.{key}"), file.message)
-            }));
+            for file in uplink.check_files() {
+                faults.push((self.key_of_uplink(uplink.name(), file.key), file.message));
+            }
         }
         faults
+    }
+
+    /// The path of the file that a key of an uplink names.
+    pub fn file_of_uplink(&self, uplink: &str, key: &str) -> Option<&str> {
+        self.file_of(&self.key_of_uplink(uplink, key)).1
+    }
+
+    /// The full name of an uplink's key, with the position of its section.
+    fn key_of_uplink(&self, uplink: &str, key: &str) -> String {
+        let tables = self.values.get(schema::UPLINK).and_then(Value::as_array);
+        let mut names = (tables.into_iter().flatten()).map(|it| it.get("name")?.as_str());
+        let key = key.trim_start_matches("central.");
+        match names.position(|name| name == Some(uplink)) {
+            Some(position) => format!("uplink[{position}].{key}"),
+            None => format!("central.{key}"),
+        }
     }
 
     /// A warning about a file that root may read, and the owner of the data folder may not.
@@ -160,10 +175,11 @@ impl Config {
     }
 }
 
-fn expired(files: &TlsFiles, not_after_s: u64) -> Option<String> {
+fn expired(files: &TlsFiles, not_after_s: u64) -> Option<(String, String)> {
     let end_ms = i64::try_from(not_after_s).ok()?.checked_mul(1000)?;
     let (section, day, path) = (&files.section, show_day(end_ms), &files.cert_file);
-    (end_ms < wall_ms()).then(|| format!("{section}.cert_file has expired on {day}: {path}"))
+    let text = format!("{section}.cert_file has expired on {day}: {path}");
+    (end_ms < wall_ms()).then(|| (path.clone(), text))
 }
 
 /// The reason why the gateway may be able to read a file that this command cannot.

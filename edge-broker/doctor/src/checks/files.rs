@@ -78,8 +78,8 @@ fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<
     let of_uplinks = files.iter().filter(|(key, _)| is_of_uplink(key));
     let of_uplinks = of_uplinks.map(|(_, path)| path.as_str());
     let told: Vec<&str> = of_uplinks.chain(told.iter().copied()).collect();
-    let is_new = |text: &String| !told.iter().any(|it| !it.is_empty() && text.contains(it));
-    let warning = |text: String| match text.contains(CREDENTIALS) {
+    let is_new = |(path, _): &(String, String)| path.is_empty() || !told.contains(&path.as_str());
+    let warning = |(path, text): (String, String)| match path.starts_with(CREDENTIALS) {
         true => Line::skipped(CHECK, text),
         false => Line::warn(CHECK, text, "correct the file, unless it is meant so"),
     };

@@ -24,7 +24,7 @@ pub fn check(
     until: Instant,
 ) -> Line {
     let name = uplink.name();
-    let line = without_a_call(uplink, subject).unwrap_or_else(|| {
+    let line = without_a_call(uplink, subject, settings).unwrap_or_else(|| {
         let site = settings.configuration.topics();
         let left = until.saturating_duration_since(Instant::now());
         let checking = Box::pin(check::check(uplink, &site));
@@ -37,15 +37,16 @@ pub fn check(
 }
 
 /// The line for an uplink that is not to be called.
-fn without_a_call(uplink: &UplinkConfig, subject: &Subject) -> Option<Line> {
+fn without_a_call(uplink: &UplinkConfig, subject: &Subject, settings: &Settings) -> Option<Line> {
     let name = uplink.name();
     let skipped = |why: &str| Line::skipped(CHECK, format!("{name}: {why}"));
     if matches!(subject.state, State::Hidden) {
         return Some(skipped("the gateway runs as another user"));
     }
     if let Some(file) = uplink.check_files().first() {
+        let path = settings.configuration.file_of_uplink(name, file.key);
         return Some(
-            match subject.report().is_none() && file.message.contains(CREDENTIALS) {
+            match subject.report().is_none() && path.is_some_and(|it| it.starts_with(CREDENTIALS)) {
                 true => skipped("systemd hands its files over only while the service runs"),
                 false => Line::fail(CHECK, format!("{name}: {}", file.message), file.hint()),
             },

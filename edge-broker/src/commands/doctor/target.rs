@@ -107,7 +107,8 @@ fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
 
 /// `command` makes a command for this gateway.
 fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (State, Line) {
-    match Gateway::at(data.to_owned()).get::<Report>(path::STATUS) {
+    let gateway = Gateway::at(data.to_owned()).started_by(command("serve"));
+    match gateway.get::<Report>(path::STATUS) {
         Ok(report) if report.node.is_empty() => {
             let fix = "wait, and run this again; a damaged log takes minutes to open";
             (State::Silent, Line::warn(CHECK, report.verdict.text, fix))
@@ -122,13 +123,12 @@ fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (St
             (State::Hidden, line.fix(fix))
         }
         Err(_) if is_locked(data) => silent("its folder is locked, and its socket is gone", data),
-        Err(failure) => (State::Stopped, stopped(&failure, data, &command("serve"))),
+        Err(failure) => (State::Stopped, stopped(&failure, data)),
     }
 }
 
-fn stopped(failure: &Failure, data: &Path, serve: &str) -> Line {
+fn stopped(failure: &Failure, data: &Path) -> Line {
     let fix = failure.fixes.first().map_or("start it", String::as_str);
-    let fix = fix.replace("edge-broker serve", serve);
     Line::warn(CHECK, format!("none runs in {}", data.display()), fix)
 }
 

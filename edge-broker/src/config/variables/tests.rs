@@ -281,7 +281,10 @@ fn the_variables_of_kubernetes_and_docker_links_are_no_settings() {
     );
     assert_eq!(config.values, read("", &[]).values);
     let warning = "EDGE_BROKER_LOG_LEVEL is ignored; did you mean EDGE_BROKER_LOG__LEVEL?";
-    assert_eq!(config.check_files().warnings, [warning]);
+    assert_eq!(
+        config.check_files().warnings,
+        [(String::new(), warning.into())]
+    );
 }
 
 #[test]
