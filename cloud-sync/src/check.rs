@@ -306,9 +306,9 @@ impl Checker<'_> {
     fn push_broken(&mut self, error: &ConnectError) {
         let mut step = Step::of_error("metadata", error, &self.label);
         if error.stage == Stage::Broken && self.config.sasl.user.is_empty() {
-            let keys = "if this listener needs a login, set central.sasl.mechanism, user and \
-                        password_file";
-            step.fixes.insert(0, self.label.with_own_keys(keys));
+            let key = self.label.key("sasl.mechanism");
+            let fix = format!("if this listener needs a login, set {key}, user and password_file");
+            step.fixes.insert(0, fix);
         }
         self.check.push(step);
     }

@@ -205,13 +205,19 @@ impl CentralConfig {
 
     /// All of it at once, so that nobody mends one line after the other.
     pub fn problems(&self) -> Vec<ConfigError> {
+        self.problems_with_prefix("central.")
+    }
+
+    /// The same, with reasons that put this prefix before the keys that they name.
+    #[doc(hidden)]
+    pub fn problems_with_prefix(&self, own: &str) -> Vec<ConfigError> {
         let addresses = self.bootstrap.iter();
         let addresses = addresses.map(|address| split_host_port(address).map(drop));
         let others = [
             TopicTemplate::parse(&self.topic).map(drop),
-            self.validate_retries(),
-            self.validate_tls(),
-            self.validate_login(),
+            self.validate_retries(own),
+            self.validate_tls(own),
+            self.validate_login(own),
             self.proxy().map(drop),
             self.commands.validate(),
             self.validate_status_topic(),
@@ -223,14 +229,11 @@ impl CentralConfig {
         all.chain(outside).collect()
     }
 
-    fn validate_retries(&self) -> Result<(), ConfigError> {
+    fn validate_retries(&self, own: &str) -> Result<(), ConfigError> {
         if self.retry_ms_max >= self.retry_ms_min {
             return Ok(());
         }
-        let reason = format!(
-            "must not be below central.retry_ms_min: {}",
-            self.retry_ms_max
-        );
+        let reason = format!("must not be below {own}retry_ms_min: {}", self.retry_ms_max);
         Err(ConfigError::new("central.retry_ms_max", reason))
     }
 
@@ -244,7 +247,7 @@ impl CentralConfig {
         Err(ConfigError::new("central.status_topic", reason))
     }
 
-    fn validate_tls(&self) -> Result<(), ConfigError> {
+    fn validate_tls(&self, own: &str) -> Result<(), ConfigError> {
         let tls = &self.tls;
         if tls.cert_file.is_empty() != tls.key_file.is_empty() {
             return Err(ConfigError::new(
@@ -255,7 +258,7 @@ impl CentralConfig {
         if !tls.enabled && *tls != TlsConfig::default() {
             return Err(ConfigError::new(
                 "central.tls.enabled",
-                "is false, but other keys of [central.tls] are set: set it to true",
+                format!("is false, but other keys of [{own}tls] are set: set it to true"),
             ));
         }
         match tls.options().and_then(|tls| tls.contradiction()) {

@@ -163,10 +163,10 @@ impl Dialer {
     /// Refuses a login where everybody on the way could read its secret. The configuration is
     /// checked for that too, but brokers advertise whatever addresses they have.
     fn protect_secret(&self, dialed: &Dialed) -> Result<(), ConnectError> {
-        let Some(why) = self.login.exposure().filter(|_| !dialed.is_private) else {
+        let exposure = self.login.exposure(&self.label().key(""));
+        let Some(reason) = exposure.filter(|_| !dialed.is_private) else {
             return Ok(());
         };
-        let reason = self.label().with_own_keys(why);
         Err(ConnectError::new(Stage::Sasl, &dialed.address, reason))
     }
 }

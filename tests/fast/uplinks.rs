@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod resend;
+mod texts;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -69,16 +69,17 @@ settings::names!(Mechanism {
 
 impl Mechanism {
     /// Why it must not be used on a connection that others can read.
-    pub(crate) fn exposure(self) -> Option<&'static str> {
+    /// `own` is the prefix of the uplink's keys.
+    pub(crate) fn exposure(self, own: &str) -> Option<String> {
         match self {
-            Mechanism::Plain => Some(
+            Mechanism::Plain => Some(format!(
                 "PLAIN would send the password readable over the network: set \
-                 central.tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
-            ),
-            Mechanism::OAuthBearer => Some(
+                 {own}tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
+            )),
+            Mechanism::OAuthBearer => Some(format!(
                 "OAUTHBEARER would send the token readable over the network: set \
-                 central.tls.enabled = true",
-            ),
+                 {own}tls.enabled = true",
+            )),
             _ => None,
         }
     }
@@ -133,11 +134,11 @@ impl SaslConfig {
         set.map(|(key, source, _)| (key, source)).collect()
     }
 
-    fn validate_password(&self) -> Result<(), ConfigError> {
+    fn validate_password(&self, own: &str) -> Result<(), ConfigError> {
         if let Some((key, _)) = self.token_keys().first() {
             return wrong(
                 key,
-                "is for tokens: set central.sasl.mechanism = \"OAUTHBEARER\"",
+                format!("is for tokens: set {own}sasl.mechanism = \"OAUTHBEARER\""),
             );
         }
         match (
@@ -238,12 +239,12 @@ fn is_extension(text: &str) -> bool {
 }
 
 impl CentralConfig {
-    pub(super) fn validate_login(&self) -> Result<(), ConfigError> {
+    pub(super) fn validate_login(&self, own: &str) -> Result<(), ConfigError> {
         match self.sasl.mechanism {
             Mechanism::OAuthBearer => self.token_source().map(drop)?,
-            _ => self.sasl.validate_password()?,
+            _ => self.sasl.validate_password(own)?,
         }
-        match self.sasl.mechanism.exposure() {
+        match self.sasl.mechanism.exposure(own) {
             Some(why) if !self.tls.enabled && !self.is_on_this_machine() => wrong("mechanism", why),
             _ => Ok(()),
         }
@@ -272,7 +273,7 @@ impl CentralConfig {
         let region = Some(&*self.sasl.aws_region).filter(|it| !it.is_empty());
         let Some(region) = region.or(named) else {
             let why =
-                "is empty, and central.bootstrap names no region: set it, as in \"eu-west-1\"";
+                "is empty, and no broker's address names a region: set it, as in \"eu-west-1\"";
             return wrong("aws_region", why);
         };
         Ok(msk::Signer {

@@ -39,8 +39,8 @@ impl Login {
     }
 
     /// Why it must not be used on a connection that others can read.
-    pub fn exposure(&self) -> Option<&'static str> {
-        self.config.mechanism.exposure()
+    pub fn exposure(&self, own: &str) -> Option<String> {
+        self.config.mechanism.exposure(own)
     }
 
     /// Logs in as configured; without a mechanism there is nothing to do.

@@ -61,7 +61,7 @@ type Opened = (Metered, Arc<Traffic>, SocketAddr);
 impl Dialer {
     /// A dialer whose connections all count on `meter`.
     pub fn new(label: Label, tls: Option<TlsOptions>, meter: Arc<Meter>) -> Self {
-        let tls = tls.map(|options| tls::Tls::new(label.clone(), options));
+        let tls = tls.map(|options| tls::Tls::new(label.clone(), tls::CA_FILE, options));
         Self {
             label,
             proxy: None,
@@ -76,9 +76,14 @@ impl Dialer {
         Self { proxy, ..self }
     }
 
-    /// A dialer for another server on the same link.
-    pub(crate) fn with_tls(&self, tls: Option<TlsOptions>) -> Self {
-        Self::new(self.label.clone(), tls, self.meter.clone()).through(self.proxy.clone())
+    /// A dialer for another server on the same link, whose authorities `ca_key` names.
+    pub(crate) fn with_tls(&self, ca_key: &'static str, tls: Option<TlsOptions>) -> Self {
+        Self {
+            label: self.label.clone(),
+            proxy: self.proxy.clone(),
+            tls: tls.map(|options| tls::Tls::new(self.label.clone(), ca_key, options)),
+            meter: self.meter.clone(),
+        }
     }
 
     /// The uplink that it belongs to.

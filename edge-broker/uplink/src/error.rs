@@ -15,6 +15,9 @@ use crate::{Label, Problem, Protocol};
 
 const QUOTE_BYTES_MAX: usize = 400;
 
+/// The remedy for any file of an uplink that cannot be used.
+pub(crate) const REPAIR_FILE: &str = "repair the named file; it is read again at the next try";
+
 /// How far a connection came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
@@ -63,78 +66,86 @@ pub struct ConnectError {
 }
 
 impl Stage {
-    /// The remedy for an error there, with the keys of `[central]`.
-    pub(crate) fn hint(self) -> &'static str {
+    /// The remedy for an error there, with the keys of this uplink.
+    fn hint(self, label: &Label) -> String {
+        let own = label.key("");
+        let address = label.address_key();
         match self {
-            Stage::Dns => "check the host name in central.bootstrap and this gateway's DNS",
-            Stage::Tcp => "check the uplink, the port and firewalls",
-            Stage::Tls => {
-                "set central.tls.ca_file to the authority that signed the broker's certificate; \
-                 a plain listener needs central.tls.enabled = false"
-            }
-            Stage::TlsName => {
-                "connect by a name that stands in the certificate, or set central.tls.server_name"
-            }
+            Stage::Dns => format!("check the host name in {address} and this gateway's DNS"),
+            Stage::Tcp => "check the uplink, the port and firewalls".into(),
+            Stage::Tls => format!(
+                "set {own}tls.ca_file to the authority that signed the broker's certificate; a \
+                 plain listener needs {own}tls.enabled = false"
+            ),
+            Stage::TlsName => format!(
+                "connect by a name that stands in the certificate, or set {own}tls.server_name"
+            ),
             Stage::TlsDate => {
                 "check this gateway's clock first (status shows it), then the certificate's dates"
+                    .into()
             }
-            Stage::LocalFile | Stage::PasswordFile => {
-                "repair the named file; it is read again at the next try"
-            }
+            Stage::LocalFile | Stage::PasswordFile => REPAIR_FILE.into(),
             Stage::Sasl => {
-                "check central.sasl.mechanism, user and password_file against the cluster"
+                format!("check {own}sasl.mechanism, user and password_file against the cluster")
             }
-            Stage::Refused => "look at the brokers and their logs",
+            Stage::Refused => "look at the brokers and their logs".into(),
             Stage::Protocol => {
                 "check that the port is a Kafka listener of version 1.0 or newer, and whether it \
                  expects TLS or SASL"
+                    .into()
             }
-            Stage::Broken | Stage::Request => "check the uplink and this broker",
+            Stage::Broken | Stage::Request => "check the uplink and this broker".into(),
             Stage::Program => {
-                "start the gateway again: what waits is stored; the log says where it ended"
+                "start the gateway again: what waits is stored; the log says where it ended".into()
             }
         }
     }
 
     /// The same for an address that a broker gave out as its own: no key of ours decides it.
-    fn hint_advertised(self) -> Option<&'static str> {
+    fn hint_advertised(self, label: &Label) -> Option<String> {
+        let own = label.key("");
+        let address = label.address_key();
         Some(match self {
             Stage::Dns => {
                 "the broker gives this name out as its address (advertised.listeners): let it be \
                  resolved here (DNS, /etc/hosts), or advertise one that is"
+                    .into()
             }
             Stage::Tcp => {
                 "start this broker; if it runs, it gives out an address that cannot be reached \
                  from here: change its advertised.listeners, or open the way to it"
+                    .into()
             }
-            Stage::Tls | Stage::Protocol => {
+            Stage::Tls | Stage::Protocol => format!(
                 "the broker gives this address out (advertised.listeners): it must be a listener \
-                 of the same kind as the one in central.bootstrap"
-            }
-            Stage::TlsName => {
-                "the broker gives this name out (advertised.listeners): its certificate must have \
-                 it, or set central.tls.server_name"
-            }
+                 of the same kind as the one in {address}"
+            ),
+            Stage::TlsName => format!(
+                "the broker gives this name out (advertised.listeners): its certificate must \
+                 have it, or set {own}tls.server_name"
+            ),
             _ => return None,
         })
     }
 
-    /// The remedy where it differs for an MQTT broker. [`Label::with_own_keys`] names the keys.
-    fn hint_mqtt(self) -> Option<&'static str> {
+    /// The remedy where it differs for an MQTT broker.
+    fn hint_mqtt(self, label: &Label) -> Option<String> {
+        let own = label.key("");
+        let address = label.address_key();
         Some(match self {
-            Stage::Tls => {
-                "set central.tls.ca_file to the authority that signed the broker's certificate; \
-                 a plain listener needs mqtt:// or ws:// in central.bootstrap"
-            }
-            Stage::Sasl => {
-                "check central.user, its password or key, the client certificate and \
-                 central.client_id against the broker"
-            }
-            Stage::Refused => "look at the broker and its log",
-            Stage::Protocol => {
-                "check that central.bootstrap names an MQTT listener, and whether it expects TLS \
+            Stage::Tls => format!(
+                "set {own}tls.ca_file to the authority that signed the broker's certificate; a \
+                 plain listener needs mqtt:// or ws:// in {address}"
+            ),
+            Stage::Sasl => format!(
+                "check {own}user, its password or key, the client certificate and {own}client_id \
+                 against the broker"
+            ),
+            Stage::Refused => "look at the broker and its log".into(),
+            Stage::Protocol => format!(
+                "check that {address} names an MQTT listener, and whether it expects TLS \
                  (mqtts://), a WebSocket (ws:// or wss://) or a client certificate"
-            }
+            ),
             _ => return None,
         })
     }
@@ -179,18 +190,19 @@ impl ConnectError {
     }
 
     /// The remedy for the uplink `central`.
-    pub fn hint(&self) -> &'static str {
-        let advertised = self.stage.hint_advertised().filter(|_| self.advertised);
-        let special = self.cause.map(Cause::hint).or(advertised);
-        special.unwrap_or_else(|| self.stage.hint())
+    pub fn hint(&self) -> String {
+        self.hint_for(&Label::central())
     }
 
     /// The remedy, with the keys of this uplink and for its kind of server.
     pub fn hint_for(&self, label: &Label) -> String {
-        let for_mqtt = self.stage.hint_mqtt();
-        let for_mqtt = for_mqtt.filter(|_| label.protocol() == Protocol::Mqtt);
-        let special = self.cause.map(Cause::hint).or(for_mqtt);
-        label.with_own_keys(special.unwrap_or_else(|| self.hint()))
+        let special = match self.cause {
+            Some(cause) => Some(cause.hint(label)),
+            None if label.protocol() == Protocol::Mqtt => self.stage.hint_mqtt(label),
+            None if self.advertised => self.stage.hint_advertised(label),
+            None => None,
+        };
+        special.unwrap_or_else(|| self.stage.hint(label))
     }
 
     /// The error as a problem of this uplink.
@@ -287,6 +299,37 @@ pub fn plain_words(error: &io::Error) -> String {
         _ => {
             let text = error.to_string();
             text.split(" (os error").next().unwrap_or_default().into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_names_the_keys_of_its_uplink() {
+        let keys = [
+            (
+                Label::central(),
+                " central.bootstrap",
+                " central.tls.ca_file",
+            ),
+            (
+                Label::kafka("eu-central"),
+                " uplink.eu-central.kafka",
+                " uplink.eu-central.tls.ca_file",
+            ),
+            (
+                Label::mqtt("central"),
+                " uplink.central.mqtt",
+                " uplink.central.tls.ca_file",
+            ),
+        ];
+        for (label, address, ca_file) in keys {
+            let hint = |stage| ConnectError::new(stage, "", "").hint_for(&label);
+            assert!(hint(Stage::Dns).contains(address));
+            assert!(hint(Stage::Tls).contains(ca_file));
         }
     }
 }

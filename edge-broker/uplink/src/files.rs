@@ -30,7 +30,7 @@ pub struct FileProblem {
 impl FileProblem {
     /// The remedy, which is that of the same problem at a connection.
     pub fn hint(&self) -> &'static str {
-        Stage::LocalFile.hint()
+        crate::error::REPAIR_FILE
     }
 }
 

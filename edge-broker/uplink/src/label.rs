@@ -84,33 +84,4 @@ impl Label {
             false => self.protocol.cursor_kind().as_str(),
         })
     }
-
-    /// Rewrites a text that names keys of `[central]`, so that it names this uplink's keys.
-    ///
-    /// Only constant texts are taken, because a host or a topic may be named like a key.
-    pub fn with_own_keys(&self, text: &'static str) -> String {
-        let (addresses, prefix) = (self.address_key(), self.key(""));
-        let pieces = text.split("central.bootstrap");
-        let pieces: Vec<_> = pieces.map(|it| it.replace("central.", &prefix)).collect();
-        pieces.join(&addresses)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Label;
-
-    #[test]
-    fn a_text_names_the_keys_of_its_uplink() {
-        let text = "see central.bootstrap and central.tls.ca_file";
-        assert_eq!(Label::central().with_own_keys(text), text);
-        assert_eq!(
-            Label::kafka("eu-central").with_own_keys(text),
-            "see uplink.eu-central.kafka and uplink.eu-central.tls.ca_file"
-        );
-        assert_eq!(
-            Label::mqtt("central").with_own_keys(text),
-            "see uplink.central.mqtt and uplink.central.tls.ca_file"
-        );
-    }
 }

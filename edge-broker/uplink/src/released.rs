@@ -2,7 +2,7 @@
 //!
 //! All its fields are public, so it cannot get the cause that [`crate::ConnectError`] has.
 
-use std::{fmt, io};
+use std::{fmt, io, sync::OnceLock};
 
 use crate::{Label, Stage};
 
@@ -56,7 +56,11 @@ impl ConnectError {
 
     /// The remedy for the uplink `central`.
     pub fn hint(&self) -> &'static str {
-        self.internal().hint()
+        // The text has to outlive the error, so each one is made once and kept.
+        const COUNT: usize = 2 * (Stage::Program as usize + 1);
+        static HINTS: [OnceLock<String>; COUNT] = [const { OnceLock::new() }; COUNT];
+        let slot = &HINTS[2 * self.stage as usize + usize::from(self.advertised)];
+        slot.get_or_init(|| self.internal().hint())
     }
 
     /// The remedy, with the keys of this uplink and for its kind of server.

@@ -39,12 +39,12 @@ impl Kind for CentralConfig {
             let reason = r#"is empty: name a server, as in "kafka-1.example.com:9092""#;
             return vec![("kafka".into(), reason.into())];
         }
-        let own = |text: &str| {
-            text.replace("central.bootstrap", "kafka")
-                .replace("central.", "")
+        let own = |key: &str| match key.trim_start_matches("central.") {
+            "bootstrap" => "kafka".to_owned(),
+            key => key.to_owned(),
         };
-        let problems = self.problems().into_iter();
-        problems.map(|it| (own(&it.key), own(&it.reason))).collect()
+        let problems = self.problems_with_prefix("").into_iter();
+        problems.map(|it| (own(&it.key), it.reason)).collect()
     }
 
     fn linger_ms(&self) -> u64 {

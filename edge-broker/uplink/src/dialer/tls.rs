@@ -17,6 +17,9 @@ use rustls_pki_types::{CertificateDer, ServerName};
 
 use crate::{ConnectError, Label, Stage, meter::Metered, plain_words};
 
+/// The key that names the authorities of an uplink's own server.
+pub(super) const CA_FILE: &str = "tls.ca_file";
+
 /// The TLS settings of an uplink. An empty text is a key that is not set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
@@ -59,17 +62,19 @@ impl TlsOptions {
     /// The problems of the files that it names, as a connection would find them.
     pub(crate) fn faults(&self, label: &Label) -> Faults {
         let names_one = !self.ca_file.is_empty() || !self.pinned_cert_file.is_empty();
-        let servers = names_one.then(|| self.servers(label).err()).flatten();
+        let servers = names_one
+            .then(|| self.servers(label, CA_FILE).err())
+            .flatten();
         let own = self.identity(label).err().unwrap_or_default();
         servers.into_iter().chain(own).collect()
     }
 
-    fn servers(&self, label: &Label) -> Result<Servers, (&'static str, String)> {
+    fn servers(&self, label: &Label, ca_key: &str) -> Result<Servers, (&'static str, String)> {
         if !self.pinned_cert_file.is_empty() {
             let pinned = pki::pinned(&self.pinned_cert_file, &label.key("tls.pinned_cert_file"));
             return Ok((pinned.map_err(|why| ("pinned_cert_file", why))?, Vec::new()));
         }
-        let key = label.key("tls.ca_file");
+        let key = label.key(ca_key);
         let trust = match self.ca_file.as_str() {
             "" => {
                 Trust::of_system(rustls_native_certs::load_native_certs().certs).ok_or_else(|| {
@@ -94,6 +99,8 @@ impl TlsOptions {
 #[derive(Debug)]
 pub(super) struct Tls {
     label: Label,
+    /// The key that `config.ca_file` comes from.
+    ca_key: &'static str,
     config: TlsOptions,
     /// The newest settings and the stamps of the files they were made from. Kept, because it also
     /// holds session tickets: a resumed handshake costs a fraction of the bytes.
@@ -103,9 +110,10 @@ pub(super) struct Tls {
 type Cached = Mutex<Option<(Vec<Option<Stamp>>, Arc<ClientConfig>)>>;
 
 impl Tls {
-    pub fn new(label: Label, config: TlsOptions) -> Self {
+    pub fn new(label: Label, ca_key: &'static str, config: TlsOptions) -> Self {
         Self {
             label,
+            ca_key,
             config,
             cached: Arc::default(),
         }
@@ -120,7 +128,9 @@ impl Tls {
     ) -> Result<TlsStream<Metered>, ConnectError> {
         let (config, cached) = (self.config.clone(), self.cached.clone());
         let label = self.label.clone();
-        let client = background::unblock(move || client_config(&label, &config, &cached)).await;
+        let ca_key = self.ca_key;
+        let client =
+            background::unblock(move || client_config(&label, ca_key, &config, &cached)).await;
         let client = client.map_err(|why| ConnectError::new(Stage::LocalFile, address, why))?;
         let name = match self.config.server_name.as_str() {
             "" => host,
@@ -179,6 +189,7 @@ fn certificate_stage(reason: &CertificateError) -> Stage {
 
 fn client_config(
     label: &Label,
+    ca_key: &str,
     config: &TlsOptions,
     cached: &Cached,
 ) -> Result<Arc<ClientConfig>, String> {
@@ -190,7 +201,7 @@ fn client_config(
     {
         return Ok(client.clone());
     }
-    let mut client = build(label, config)?;
+    let mut client = build(label, ca_key, config)?;
     client.alpn_protocols = protocols(label, &config.alpn)?;
     let client = Arc::new(client);
     *cached = Some((stamps, client.clone()));
@@ -208,8 +219,8 @@ fn protocols(label: &Label, names: &[String]) -> Result<Vec<Vec<u8>>, String> {
     names.iter().map(checked).collect()
 }
 
-fn build(label: &Label, config: &TlsOptions) -> Result<ClientConfig, String> {
-    let (servers, known) = config.servers(label).map_err(|(_, why)| why)?;
+fn build(label: &Label, ca_key: &str, config: &TlsOptions) -> Result<ClientConfig, String> {
+    let (servers, known) = config.servers(label, ca_key).map_err(|(_, why)| why)?;
     let first = |faults: Faults| faults.into_iter().next().unwrap_or_default().1;
     let identity = config.identity(label).map_err(first)?;
     let builder = ClientConfig::builder_with_provider(door::ciphers::provider())

@@ -5,6 +5,9 @@
 
 use door::pki::words::Fault;
 
+use super::REPAIR_FILE;
+use crate::Label;
+
 /// A cause that the remedy of its stage does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
@@ -43,57 +46,60 @@ impl Cause {
         )
     }
 
-    /// The remedy, with the keys of `[central]`.
-    pub(super) fn hint(self) -> &'static str {
+    /// The remedy, with the keys of this uplink.
+    pub(super) fn hint(self, label: &Label) -> String {
+        let own = label.key("");
         match self {
             Self::MulticastDns => {
                 "a name in .local needs multicast DNS, which a container lacks: install \
                  libnss-mdns and avahi-daemon, enter the name in /etc/hosts, or use the server's \
                  IP address"
+                    .into()
             }
             Self::ProxyUnreachable => {
-                "check the address and the scheme of central.proxy, and that the proxy runs"
+                format!("check the address and the scheme of {own}proxy, and that the proxy runs")
             }
-            Self::ProxyLogin => {
-                "check the user in central.proxy, as in http://USER@HOST:PORT, and \
-                 central.proxy_password_file"
-            }
+            Self::ProxyLogin => format!(
+                "check the user in {own}proxy, as in http://USER@HOST:PORT, and \
+                 {own}proxy_password_file"
+            ),
             Self::ProxyDenies => {
                 "allow this host and port at the proxy (Squid: SSL_ports; tinyproxy: \
                  ConnectPort), and check that the server runs"
+                    .into()
             }
-            Self::TokenServer => {
-                "check central.sasl.token_url, client_id, secret_file and scope against the token \
+            Self::TokenServer => format!(
+                "check {own}sasl.token_url, client_id, secret_file and scope against the token \
                  server"
-            }
-            Self::TokenCommand => {
-                "run central.sasl.token_command as the gateway's user: it must print a token and \
+            ),
+            Self::TokenCommand => format!(
+                "run {own}sasl.token_command as the gateway's user: it must print a token and \
                  end"
-            }
-            Self::TokenFile => "repair the named file; it is read again at the next try",
-            Self::TokenRefused => {
-                "check the token's issuer, audience and scope, and central.sasl.extensions, \
-                 against the cluster, whose log says more; for Amazon MSK, check the keys and \
-                 their IAM policy"
-            }
-            Self::Tls(Fault::Version1 | Fault::NoName) => {
-                "set central.tls.legacy_certificates = true, with its authority in \
-                 central.tls.ca_file; or name a copy of it as central.tls.pinned_cert_file in the \
-                 place of ca_file"
-            }
-            Self::Tls(Fault::RefusesOurs | Fault::MissesOurs) => {
-                "set central.tls.cert_file and central.tls.key_file to a client certificate that \
-                 the broker trusts"
-            }
+            ),
+            Self::TokenFile => REPAIR_FILE.into(),
+            Self::TokenRefused => format!(
+                "check the token's issuer, audience and scope, and {own}sasl.extensions, against \
+                 the cluster, whose log says more; for Amazon MSK, check the keys and their IAM \
+                 policy"
+            ),
+            Self::Tls(Fault::Version1 | Fault::NoName) => format!(
+                "set {own}tls.legacy_certificates = true, with its authority in \
+                 {own}tls.ca_file; or name a copy of it as {own}tls.pinned_cert_file in the place \
+                 of ca_file"
+            ),
+            Self::Tls(Fault::RefusesOurs | Fault::MissesOurs) => format!(
+                "set {own}tls.cert_file and {own}tls.key_file to a client certificate that the \
+                 broker trusts"
+            ),
             Self::Tls(Fault::OwnAuthority) => {
-                "name a copy of that certificate as central.tls.ca_file"
+                format!("name a copy of that certificate as {own}tls.ca_file")
             }
-            Self::Tls(Fault::NotPinned) => {
-                "if the broker has a new key, add its certificate to central.tls.pinned_cert_file"
-            }
-            Self::Tls(Fault::NoVersion) => {
-                "the broker needs TLS 1.2 or 1.3, and no older one than central.tls.version_min"
-            }
+            Self::Tls(Fault::NotPinned) => format!(
+                "if the broker has a new key, add its certificate to {own}tls.pinned_cert_file"
+            ),
+            Self::Tls(Fault::NoVersion) => format!(
+                "the broker needs TLS 1.2 or 1.3, and no older one than {own}tls.version_min"
+            ),
         }
     }
 }

@@ -60,10 +60,11 @@ impl ClientCredentials {
         let secret = super::read(&self.secret_file).await;
         let secret =
             secret.map_err(|why| from(format!("{}: {why}", uplink.label().key(SECRET_FILE))))?;
-        let dialer = uplink.with_tls((scheme == "https").then(|| TlsOptions {
+        let tls = (scheme == "https").then(|| TlsOptions {
             ca_file: self.ca_file.clone(),
             ..TlsOptions::default()
-        }));
+        });
+        let dialer = uplink.with_tls("sasl.token_ca_file", tls);
         self.exchange(&dialer, secret.trim()).await.map_err(from)
     }
 
@@ -127,8 +128,7 @@ impl ClientCredentials {
         let dialed = dialer
             .dial(&self.url.server.host, self.url.server.port)
             .await;
-        let own_key = |why: String| why.replace("tls.ca_file", "sasl.token_ca_file");
-        let stream = FuturesIo::new(dialed.map_err(|error| own_key(error.reason))?.stream);
+        let stream = FuturesIo::new(dialed.map_err(|error| error.reason)?.stream);
         let handshake = hyper::client::conn::http1::handshake(stream).await;
         let (mut sender, connection) = handshake.map_err(words)?;
         // Its end shows in the response, and dropping the task closes the socket.
