@@ -119,6 +119,12 @@ fn result(done: &Resent) -> String {
     for (count, words) in lines.into_iter().filter(|(count, _)| *count > 0) {
         text += &format!("  {} {words}\n", show_count(count));
     }
+    if let Some(topic) = &done.may_lack_earlier {
+        text += &format!(
+            "  the server may also lack earlier messages, which have left the log, as in {}\n",
+            escape(topic)
+        );
+    }
     if done.mode == ResendMode::DeadLetters && done.sent > 0 && !done.dry_run {
         text += "to clear the alarm: edge-broker central letters --seen\n";
     }

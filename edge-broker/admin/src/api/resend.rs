@@ -78,4 +78,6 @@ pub struct Resent {
     pub refusal: Option<String>,
     /// The reason why it waits, or why a dry run has ended early.
     pub problem: Option<String>,
+    /// The last topic of which the server may also lack records from before the start of the log.
+    pub may_lack_earlier: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! A job as the log stores it: the offsets that are left, and the counts so far. Pure.
 
 use edge_site::resend::{ResendChange, ResendState, Span, StoredJob, TrialPhase};
+use edge_site::state::INCARNATION_JUMP;
 use edge_site::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -93,7 +94,7 @@ impl Job {
 
     pub fn offsets_left(&self) -> u64 {
         let spans = self.parts.iter().flat_map(|part| &part.spans);
-        spans.map(|span| span.to.abs_diff(span.from)).sum()
+        spans.map(|span| offsets_between(span.from, span.to)).sum()
     }
 
     /// The partition and the span that are next, unless the first part is finished.
@@ -149,6 +150,11 @@ impl Part {
         };
         self.settles.iter().map(change).collect()
     }
+}
+
+/// The number of the offsets `from..to`, without those that a restore has jumped over.
+pub fn offsets_between(from: i64, to: i64) -> u64 {
+    ((to - from).max(0) % INCARNATION_JUMP).unsigned_abs()
 }
 
 /// Offsets of `_dead_letter`, as ascending ranges `from..to`.

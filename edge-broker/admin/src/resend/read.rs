@@ -7,6 +7,8 @@ use edge_site::{Mend, ReadError, RecordBatch, Site, Topic, TopicPartition, mende
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use uplink::resend::{Resender, Stored};
 
+use super::job::offsets_between;
+
 /// The stored bytes of one read.
 const READ_BYTES_MAX: usize = 64 << 10;
 /// A page ends after so many records, or after so many of their bytes.
@@ -27,7 +29,7 @@ pub struct Page {
 pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Result<Page, String> {
     let gone_below = |next: i64| Page {
         records: Vec::new(),
-        gone: next.abs_diff(offsets.start),
+        gone: offsets_between(offsets.start, next),
         next,
     };
     let (batches, next) = match site.read_unbroken(tp, offsets.start, READ_BYTES_MAX).await {

@@ -3,13 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use edge_site::resend::Span;
 use edge_site::{LossCause, Site, Topic, TopicPartition};
 use uplink::resend::{Resender, Stored};
 
-use super::job::Job;
+use super::job::{Job, offsets_between};
 use super::letters::{Letter, Originals};
 use super::read::{self, Page};
-use crate::api::ResendMode;
+use crate::api::{ResendMode, Resent};
 
 /// The reads of originals for one page of letters. Each keeps a batch in memory.
 const ORIGINAL_READS_MAX: usize = 4;
@@ -68,8 +69,8 @@ impl Source {
         let mode = job.report.mode;
         if mode == ResendMode::Missing {
             if self.missing.as_ref().is_none_or(|(of, _)| *of != tp) {
-                let compared = resender.missing(tp, job.report.since_ms.unwrap_or(0));
-                self.missing = Some((tp, compared.ok_or("the server cannot be read back")?.await?));
+                self.compare(site, resender, topic, span, &mut job.report)
+                    .await?;
             }
             span.from = self.next_missing(span.from).unwrap_or(span.to);
         }
@@ -79,7 +80,15 @@ impl Source {
         }
         let mut page = read::page(site, tp, span.from..span.to).await?;
         self.read_to = page.next;
-        job.report.gone += page.gone;
+        job.report.gone += match &self.missing {
+            Some((_, missing)) if page.gone > 0 => {
+                let within = |it: &Range<i64>| {
+                    offsets_between(it.start.max(span.from), it.end.min(page.next))
+                };
+                page.gone.min(missing.iter().map(within).sum())
+            }
+            _ => page.gone,
+        };
         match mode {
             ResendMode::DeadLetters => {
                 self.items = self.open_letters(site, page, job).await?;
@@ -111,6 +120,35 @@ impl Source {
                 partition: tp.partition,
                 stored,
             }));
+        Ok(())
+    }
+
+    /// Finds the offsets of a span that the server lacks. If the oldest record of the log is among
+    /// them, the server probably lacks earlier ones as well.
+    async fn compare(
+        &mut self,
+        site: &Site,
+        resender: &mut dyn Resender,
+        topic: &Topic,
+        span: Span,
+        report: &mut Resent,
+    ) -> Result<(), String> {
+        let tp = topic.partition(span.partition);
+        let start = || site.marks(tp).map_or(0, |marks| marks.start);
+        let mut missing = Vec::new();
+        // A comparison that a full log keeps overtaking would be repeated for ever.
+        if start() < span.to {
+            let compared = resender.missing(tp, report.since_ms.unwrap_or(0));
+            missing = compared.ok_or("the server cannot be read back")?.await?;
+        }
+        let uplink = report.uplink.clone();
+        let origin = site.ask(move |state| state.cursor_origin(&uplink, tp));
+        let origin = origin.await.map_err(|error| error.to_string())?;
+        let first = missing.first().map_or(span.to, |range| range.start);
+        if offsets_between(origin, start()) > 0 && offsets_between(start(), first) == 0 {
+            report.may_lack_earlier = Some(topic.name.to_string());
+        }
+        self.missing = Some((tp, missing));
         Ok(())
     }
 
