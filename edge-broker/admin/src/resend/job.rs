@@ -31,6 +31,8 @@ pub struct Job {
     pub has_run: bool,
     /// It passes from job to job.
     pub settled_letters: Offsets,
+    /// The topics of the finished parts that were whole.
+    pub whole_topics: Vec<String>,
 }
 
 /// The work in one topic.

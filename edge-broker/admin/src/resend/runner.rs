@@ -139,6 +139,11 @@ impl Runner {
     async fn step(&mut self) -> Result<(), String> {
         smol::future::yield_now().await;
         let Some(part) = self.job.parts.first() else {
+            // That ends the alarm about lost records. The topics go together, because one that is
+            // idle has not noticed the loss, and is cleared only along with one that has.
+            for topic in std::mem::take(&mut self.job.whole_topics) {
+                self.uplink.retry(&topic).await;
+            }
             self.job.report.done = true;
             self.job.report.percent = 100;
             return Ok(());
@@ -161,13 +166,13 @@ impl Runner {
                 }
                 self.job.advance_to(self.source.position());
             }
-            topic => self.end_part(topic.as_deref()).await,
+            topic => self.end_part(topic.as_deref()),
         }
         Ok(())
     }
 
     /// Removes the first part. There is no topic if the uplink no longer takes it.
-    async fn end_part(&mut self, topic: Option<&Topic>) {
+    fn end_part(&mut self, topic: Option<&Topic>) {
         let left = self.job.offsets_left();
         let part = self.job.parts.remove(0);
         self.job.report.skipped += left - self.job.offsets_left();
@@ -178,10 +183,8 @@ impl Runner {
         };
         self.changes
             .extend(part.settlement(self.job.filters.as_deref()));
-        let report = &self.job.report;
-        if part.is_whole && !report.dry_run && report.refused == 0 {
-            // That ends the alarm about the records that the server has lost.
-            self.uplink.retry(&topic.name).await;
+        if part.is_whole && !self.job.report.dry_run {
+            self.job.whole_topics.push(topic.name.to_string());
         }
     }
 
@@ -301,6 +304,7 @@ impl Runner {
             Outcome::Superseded => report.superseded += 1,
             Outcome::Skipped => report.skipped += 1,
             Outcome::Refused(reason) => {
+                self.job.parts[0].is_whole = false;
                 report.refused += 1;
                 report.refusal = Some(format!(
                     "{}/{}/{}: {reason}",
