@@ -13,16 +13,20 @@ use std::{
 
 use door::background;
 use edge_site::{Record, RecordBatch, Site, Topic, TopicPartition};
-use kafka_wire::BatchBuilder;
-use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
+use kafka_wire::{
+    BatchBuilder,
+    protocol::{ApiKey, ErrorCode},
+};
+use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender, Stored};
 
 use self::batching::Batching;
 use crate::{
     call::CallError,
     client::Client,
     config::CentralConfig,
-    describe::describe,
+    describe::{Grants, Operation, describe},
     driver::Shared,
+    fetch,
     forwarder::{
         outcome::{MESSAGE_TOO_LARGE, refusal},
         types::{Accepts, NewTopic, PartAnswer},
@@ -32,6 +36,9 @@ use crate::{
     producer,
     verify::{self, Problem, Selection},
 };
+
+/// The bytes of one Fetch.
+const FETCH_BYTES_MAX: usize = 64 << 10;
 
 /// The Kafka side of `uplink resend`.
 pub(crate) struct KafkaResender {
@@ -153,8 +160,73 @@ impl KafkaResender {
         match error {
             CallError::Connect(error) => error.describe(label),
             CallError::NotCreated(why) => why,
+            CallError::Refused(request @ (ApiKey::Fetch | ApiKey::ListOffsets), code) => format!(
+                "{topic} cannot be searched for newer values, which --force would skip: the answer \
+                 to {request:?} is {code}"
+            ),
             CallError::Refused(_, code) => refusal(code.0, None, topic, label),
         }
+    }
+
+    async fn ask_compaction(
+        &mut self,
+        name: &str,
+        is_on_here: bool,
+    ) -> Result<Compaction, CallError> {
+        let any = self.client.any().await?;
+        let cluster = describe(any, &[name.to_owned()]).await?;
+        let there = cluster.topics.get(name).cloned().unwrap_or_default();
+        let is_on_there = match there.error() {
+            ErrorCode::NONE => there.has_policy("compact"),
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Some(false),
+            code => return Err(CallError::Refused(ApiKey::Metadata, code)),
+        };
+        let is_on = is_on_here || is_on_there == Some(true);
+        let (fault, right) = if is_on && there.allows(Operation::Read) == Some(false) {
+            ("the user may not read", Operation::Read)
+        } else if !is_on && is_on_there.is_none() {
+            (
+                "the server does not tell whether it compacts",
+                Operation::DescribeConfigs,
+            )
+        } else {
+            return Ok(Compaction { is_on, doubt: None });
+        };
+        let grant = Grants::learn(any, &self.config)
+            .await?
+            .on_topic(name, &[right]);
+        let doubt = Some(format!("{fault} {name}; allow it there: {grant}"));
+        Ok(Compaction { is_on, doubt })
+    }
+
+    async fn ask_offsets(
+        &mut self,
+        name: &str,
+        partition: u32,
+        since_ms: i64,
+    ) -> Result<Range<i64>, CallError> {
+        let mut leader = match self.client.leader(name, partition, None).await {
+            Err(error) if error.code() == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => return Ok(0..0),
+            leader => leader?,
+        };
+        let end = fetch::offset(&mut leader.connection, &leader.partition, fetch::END).await?;
+        let from =
+            fetch::offset(&mut leader.connection, &leader.partition, since_ms.max(0)).await?;
+        self.client.keep(leader);
+        Ok(if from < 0 { end } else { from }..end)
+    }
+
+    async fn ask_batches(
+        &mut self,
+        name: &str,
+        partition: u32,
+        from: i64,
+    ) -> Result<Vec<RecordBatch>, CallError> {
+        let mut leader = self.client.leader(name, partition, None).await?;
+        let connection = &mut leader.connection;
+        let fetched = fetch::fetch(connection, &leader.partition, from, FETCH_BYTES_MAX).await?;
+        self.client.keep(leader);
+        Ok(fetched.batches)
     }
 
     async fn find_missing(
@@ -216,13 +288,38 @@ impl Resender for KafkaResender {
         Box::pin(self.send_first(chunk))
     }
 
-    fn is_compacted<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, bool> {
+    fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
         Box::pin(async move {
-            let names = [self.central_name(topic)?];
-            let cluster = async { describe(self.client.any().await?, &names).await }.await;
-            let cluster = cluster.map_err(|error| self.explain(&names[0], error.into()))?;
-            let there = cluster.topics.get(&names[0]);
-            Ok(there.and_then(|it| it.has_policy("compact")) == Some(true))
+            let name = self.central_name(topic)?;
+            let is_on_here = topic.config.cleanup_policy.compacts();
+            let answer = self.ask_compaction(&name, is_on_here).await;
+            answer.map_err(|error| self.explain(&name, error))
+        })
+    }
+
+    fn offsets_there<'a>(
+        &'a mut self,
+        topic: &'a Topic,
+        partition: u32,
+        since_ms: i64,
+    ) -> Answer<'a, Range<i64>> {
+        Box::pin(async move {
+            let name = self.central_name(topic)?;
+            let answer = self.ask_offsets(&name, partition, since_ms).await;
+            answer.map_err(|error| self.explain(&name, error))
+        })
+    }
+
+    fn fetch<'a>(
+        &'a mut self,
+        topic: &'a Topic,
+        partition: u32,
+        from: i64,
+    ) -> Answer<'a, Vec<RecordBatch>> {
+        Box::pin(async move {
+            let name = self.central_name(topic)?;
+            let answer = self.ask_batches(&name, partition, from).await;
+            answer.map_err(|error| self.explain(&name, error))
         })
     }
 

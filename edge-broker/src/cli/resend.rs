@@ -8,14 +8,15 @@ use super::Common;
 pub const HELP: &str = "\
 The gateway sends the messages beside live traffic, so they arrive after newer ones. It goes on if
 you stop this command, and after a restart. An older value never replaces a newer one in a compacted
-topic or a retained message. The exit code is 1 if messages were refused or are no longer stored.
+topic or a retained message. The exit code is 1 if messages were refused, are no longer stored, or
+were left out because the server may have newer values and cannot be asked.
 
 Examples:
   edge-broker uplink resend central --missing           # those that verify finds missing
   edge-broker uplink resend central --dead-letters      # after you have removed the cause
   edge-broker uplink resend aws --since 2h --topic mqtt --dry-run";
 
-const SELECTING: [&str; 3] = ["since", "topic", "dry_run"];
+const SELECTING: [&str; 4] = ["since", "topic", "dry_run", "force"];
 
 /// Flags of `uplink resend`.
 #[derive(Debug, Clone, Args)]
@@ -44,6 +45,9 @@ pub struct ResendArgs {
     /// Count the messages, and send none
     #[arg(long)]
     pub dry_run: bool,
+    /// Do not check whether the server has newer values than the gateway knows
+    #[arg(long)]
+    pub force: bool,
     /// Follow the resend that is running, or show the result of the last one
     #[arg(long, groups = ["one", "any"], conflicts_with_all = SELECTING)]
     pub wait: bool,

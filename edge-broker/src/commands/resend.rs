@@ -30,6 +30,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         since_ms: args.since.as_deref().map(time).transpose()?,
         dry_run: args.dry_run,
         cancel: args.cancel,
+        force: args.force,
     };
     let display = Progress::new();
     let done = smol::block_on(follow(args, &ask, &display));
@@ -44,7 +45,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::new(Exit::UNAVAILABLE, text).fix(fix));
     }
     args.common.answer(&done, result)?;
-    let is_whole = done.refused + done.gone == 0 && !done.cancelled;
+    let is_whole = done.refused + done.gone + done.unchecked == 0 && !done.cancelled;
     Ok(match is_whole || args.cancel {
         true => ExitCode::SUCCESS,
         false => ExitCode::from(Exit::DEGRADED),
@@ -109,12 +110,18 @@ fn result(done: &Resent) -> String {
     );
     let refusal = escape(done.refusal.as_deref().unwrap_or_default());
     let refused = format!("refused by the server, the last one at {refusal}");
+    let unchecked = format!(
+        "left out, since they might replace a newer value: {}\n  \
+         to send them all the same, run the command again with --force",
+        escape(done.doubt.as_deref().unwrap_or_default())
+    );
     let lines = [
         (done.may_repeat, "may repeat what the server already had"),
         (done.superseded, "left out, so that a newer value stays"),
         (done.skipped, "left out: expired, or no longer forwarded"),
         (done.gone, "no longer in the log"),
         (done.refused, &refused),
+        (done.unchecked, &unchecked),
     ];
     for (count, words) in lines.into_iter().filter(|(count, _)| *count > 0) {
         text += &format!("  {} {words}\n", show_count(count));

@@ -49,15 +49,53 @@ pub enum Outcome {
     Refused(String),
 }
 
+/// Whether a record that is sent again can replace another one at the server.
+#[derive(Debug, Clone, Default)]
+pub struct Compaction {
+    /// The topic is known to be compacted, here or there.
+    pub is_on: bool,
+    /// The reason why a newer value at the server cannot be ruled out, with the remedy.
+    pub doubt: Option<String>,
+}
+
 /// Sends records again through one uplink. It is cheap to make, and connects when it has to.
 pub trait Resender: Send + Sync {
     /// Sends the records as live forwarding would, and returns the outcomes of the first ones, at
     /// least one. The others come again. It moves no cursor, and writes no dead letter.
     fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>>;
 
-    /// Whether the server keeps only the last value of each key of a topic.
-    fn is_compacted<'a>(&'a mut self, _topic: &'a Topic) -> Answer<'a, bool> {
-        Box::pin(std::future::ready(Ok(false)))
+    /// Whether only the last value of each key of a topic counts.
+    fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
+        Box::pin(std::future::ready(Ok(Compaction {
+            is_on: topic.config.cleanup_policy.compacts(),
+            doubt: None,
+        })))
+    }
+
+    /// The server's offsets of a partition, from its first record that is not older than `since_ms`
+    /// to its end. There are none at a server that has no log.
+    fn offsets_there<'a>(
+        &'a mut self,
+        _topic: &'a Topic,
+        _partition: u32,
+        _since_ms: i64,
+    ) -> Answer<'a, Range<i64>> {
+        Box::pin(std::future::ready(Ok(0..0)))
+    }
+
+    /// The server's next batches from one of those offsets on.
+    fn fetch<'a>(
+        &'a mut self,
+        _topic: &'a Topic,
+        _partition: u32,
+        _from: i64,
+    ) -> Answer<'a, Vec<RecordBatch>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// Whether the server would keep a record as the retained message of its topic.
+    fn is_retained(&self, _topic: &Topic, _stored: &Stored) -> bool {
+        false
     }
 
     /// The ascending local offsets that count as delivered and that the server lacks, from the

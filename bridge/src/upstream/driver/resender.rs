@@ -89,6 +89,15 @@ impl Resender for SessionResender {
         Box::pin(send(&self.0, chunk))
     }
 
+    fn is_retained(&self, topic: &Topic, stored: &Stored) -> bool {
+        let mut is_retained = false;
+        view(&self.0, topic, stored, &mut |record, topics| {
+            let message = reader::mqtt_record(record, topics).and_then(|it| it.message());
+            is_retained = message.is_some_and(|it| it.publish.retain);
+        });
+        is_retained && self.0.settings.broker_may_retain()
+    }
+
     fn gate(&self) -> Gate {
         self.0.gate.clone()
     }

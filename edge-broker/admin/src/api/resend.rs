@@ -37,6 +37,8 @@ pub struct AskResend {
     pub dry_run: bool,
     /// The job that runs is ended.
     pub cancel: bool,
+    /// Records are sent even if the server may have newer values.
+    pub force: bool,
 }
 
 /// The progress of a job, and at last its result. The log stores the fields by their position.
@@ -80,4 +82,10 @@ pub struct Resent {
     pub problem: Option<String>,
     /// The last topic of which the server may also lack records from before the start of the log.
     pub may_lack_earlier: Option<String>,
+    /// It does not ask whether the server has newer values.
+    pub force: bool,
+    /// Records that were left out because nothing tells whether the server has a newer value.
+    pub unchecked: u64,
+    /// The reason for the last of those.
+    pub doubt: Option<String>,
 }

@@ -119,7 +119,10 @@ async fn submit(app: &App, ask: &AskResend) -> Result<Resent, Refused> {
 /// Whether a job does what is asked for. The same `--since 1h` means a later time when it is
 /// typed again.
 fn includes(job: &Resent, ask: &AskResend) -> bool {
-    Some(job.mode) == ask.mode && job.topic == ask.topic && job.since_ms <= ask.since_ms
+    Some(job.mode) == ask.mode
+        && job.topic == ask.topic
+        && job.force == ask.force
+        && job.since_ms <= ask.since_ms
 }
 
 /// Makes sure that the log takes a job, and that it has the marks of the last second.

@@ -48,6 +48,8 @@ pub struct Part {
     pub settles: Vec<u64>,
     /// Afterwards the server has all of the topic that the log has behind the cursor.
     pub is_whole: bool,
+    /// Some records were left out for a doubt, so none of the abandoned ones count as sent.
+    pub has_unchecked: bool,
 }
 
 impl Job {
@@ -123,6 +125,16 @@ impl Job {
         self.report.percent = passed * 100 / self.offsets.max(1);
     }
 
+    /// Counts a record of the first part that is left out for this reason.
+    pub fn note_unchecked(&mut self, doubt: &str) {
+        self.report.unchecked += 1;
+        self.report.doubt = Some(doubt.to_owned());
+        if let Some(part) = self.parts.first_mut() {
+            part.is_whole = false;
+            part.has_unchecked = true;
+        }
+    }
+
     /// The uplink has these filters from now on.
     pub fn narrow(&mut self, present: Option<Vec<String>>) {
         match (&mut self.filters, present) {
@@ -146,6 +158,11 @@ impl Part {
     /// The changes once its records are sent as far as they match these filters. The others count
     /// as abandoned from then on.
     pub fn settlement(&self, filters: Option<&[String]>) -> Vec<ResendChange> {
+        let filters = if self.has_unchecked {
+            Some(&[][..])
+        } else {
+            filters
+        };
         let change = |&number: &u64| match filters {
             Some(filters) => ResendChange::SentMatching(number, filters.to_vec()),
             None => ResendChange::Counted(number, 0),

@@ -1,28 +1,66 @@
-//! Finds the records of a compacted partition whose key has a newer value.
+//! Finds the records of a compacted partition whose key has a newer value, here or at the server.
 //!
 //! It follows the keys of a window of offsets to the end of the log. So its memory is bounded, and
 //! a partition with more keys is read once for each window.
+//!
+//! The server may have values that the log lacks: those of other sites, and those that were sent
+//! after the backup from which this gateway was restored. They are compared by their timestamps.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::ops::Range;
+use std::sync::Arc;
 
-use edge_site::{Site, TopicPartition};
-use uplink::resend::Stored;
+use edge_site::{RecordBatch, Site, Topic, TopicPartition};
+use uplink::dead_letter::SOURCE_HEADER;
+use uplink::resend::{Resender, Stored};
 
 use super::read;
 
-/// The keys of one window. They take about 2 MB.
+/// The keys of one window. They take about 4 MB.
 const KEYS_MAX: usize = 100_000;
 
-/// The newest offsets of the keys of one partition.
+/// The newest record of a key in the log.
+#[derive(Debug)]
+struct Value {
+    offset: i64,
+    timestamp_ms: i64,
+    hash: u32,
+    /// The server's last record with this key is a later one with another value.
+    is_replaced: bool,
+}
+
+/// The windows of the partitions that were used last. Dead letters change between partitions, and
+/// the server would be read anew at each change.
+#[derive(Debug, Default)]
+pub struct Windows(Vec<Newest>);
+
+impl Windows {
+    /// The window of a partition. Before a new one, the others go if they have many keys.
+    pub fn of(&mut self, tp: TopicPartition) -> &mut Newest {
+        if let Some(at) = self.0.iter().position(|it| it.tp == Some(tp)) {
+            return &mut self.0[at];
+        }
+        if self.0.iter().map(|it| it.by_hash.len() + 1).sum::<usize>() > KEYS_MAX / 2 {
+            self.0.clear();
+        }
+        self.0.insert(0, Newest::default());
+        &mut self.0[0]
+    }
+}
+
+/// The newest records of the keys of one partition.
 #[derive(Debug, Default)]
 pub struct Newest {
     tp: Option<TopicPartition>,
     /// All keys of these offsets are followed.
     window: Range<i64>,
     read_to: i64,
-    by_hash: HashMap<u64, i64>,
+    by_hash: HashMap<u64, Value>,
+    /// The oldest timestamp of the window's values, once the server has been asked.
+    oldest_ms: Option<i64>,
+    /// The offset up to which the server's partition has been read.
+    fetched_to: i64,
 }
 
 impl Newest {
@@ -38,6 +76,8 @@ impl Newest {
             self.tp = Some(tp);
             self.window = offset..i64::MAX;
             self.read_to = offset;
+            self.oldest_ms = None;
+            self.fetched_to = 0;
         }
         let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
         while self.read_to < end {
@@ -46,6 +86,71 @@ impl Newest {
             self.read_to = page.next;
         }
         Ok(())
+    }
+
+    /// Reads on to the end of the server's partition.
+    pub async fn read_back(
+        &mut self,
+        site: &Site,
+        resender: &mut dyn Resender,
+        topic: &Topic,
+        partition: u32,
+    ) -> Result<(), String> {
+        let oldest_ms = || self.by_hash.values().map(|it| it.timestamp_ms).min();
+        self.oldest_ms = self.oldest_ms.or_else(oldest_ms);
+        let Some(since_ms) = self.oldest_ms else {
+            return Ok(());
+        };
+        let there = resender.offsets_there(topic, partition, since_ms).await?;
+        if !(there.start..=there.end).contains(&self.fetched_to) {
+            self.fetched_to = there.start;
+        }
+        let source = format!("{}/{}/{partition}/", site.name(), topic.name);
+        while self.fetched_to < there.end {
+            let batches = resender.fetch(topic, partition, self.fetched_to).await?;
+            let next = batches.last().map_or(0, RecordBatch::next_offset);
+            if next <= self.fetched_to {
+                return Err(format!(
+                    "the server returns no records of {} now",
+                    topic.name
+                ));
+            }
+            while self.fetched_to < next {
+                let page =
+                    read::decode(batches.clone(), self.fetched_to..next, Arc::default()).await;
+                for stored in &page.records {
+                    self.note_there(stored, &source);
+                }
+                self.fetched_to = page.next;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a record of the server. One that `edge-src` shows to be an earlier one of this
+    /// partition is older, whatever its timestamp says.
+    fn note_there(&mut self, there: &Stored, source: &str) {
+        let hash = self.value_hash(there);
+        let Some(own) = self.hash(there).and_then(|key| self.by_hash.get_mut(&key)) else {
+            return;
+        };
+        let header = there
+            .record
+            .headers
+            .last()
+            .filter(|it| it.key == SOURCE_HEADER);
+        let offset = header.and_then(|it| {
+            let place = str::from_utf8(it.value.as_ref()?).ok()?;
+            place.strip_prefix(source)?.parse::<i64>().ok()
+        });
+        own.is_replaced = hash != own.hash
+            && there.record.timestamp_ms > own.timestamp_ms
+            && offset.is_none_or(|it| it > own.offset);
+    }
+
+    fn value_hash(&self, stored: &Stored) -> u32 {
+        let value = stored.record.value.as_ref();
+        value.map_or(0, |it| self.by_hash.hasher().hash_one(it) as u32)
     }
 
     fn hash(&self, stored: &Stored) -> Option<u64> {
@@ -57,7 +162,13 @@ impl Newest {
             return;
         };
         if self.by_hash.len() < KEYS_MAX || self.by_hash.contains_key(&hash) {
-            self.by_hash.insert(hash, stored.offset);
+            let value = Value {
+                offset: stored.offset,
+                timestamp_ms: stored.record.timestamp_ms,
+                hash: self.value_hash(stored),
+                is_replaced: false,
+            };
+            self.by_hash.insert(hash, value);
         } else {
             self.window.end = self.window.end.min(stored.offset);
         }
@@ -71,7 +182,10 @@ impl Newest {
     /// because the newer value may have left it, too.
     pub fn is_superseded(&self, stored: &Stored) -> bool {
         debug_assert!(self.covers(stored.offset));
-        let is_newest = |hash| self.by_hash.get(&hash) == Some(&stored.offset);
+        let is_newest = |hash| {
+            let value = self.by_hash.get(&hash);
+            value.is_some_and(|it| it.offset == stored.offset && !it.is_replaced)
+        };
         self.hash(stored)
             .is_some_and(|hash| stored.batch.is_none() || !is_newest(hash))
     }
@@ -103,6 +217,9 @@ mod tests {
         newest.note(&newer);
         assert_eq!(newest.window, 0..KEYS_MAX as i64);
         assert_eq!(newest.by_hash.len(), KEYS_MAX);
-        assert_eq!(newest.by_hash[&newest.hash(&newer).unwrap()], newer.offset);
+        assert_eq!(
+            newest.by_hash[&newest.hash(&newer).unwrap()].offset,
+            newer.offset
+        );
     }
 }

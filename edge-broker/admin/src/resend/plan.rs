@@ -37,7 +37,7 @@ pub async fn job(site: &Site, state: &ResendState, ask: &AskResend) -> Result<Jo
                             only: one.only,
                             except: one.except,
                             settles: vec![one.number],
-                            is_whole: false,
+                            ..Part::default()
                         });
                     }
                 }
@@ -57,6 +57,7 @@ pub async fn job(site: &Site, state: &ResendState, ask: &AskResend) -> Result<Jo
             topic: ask.topic.clone(),
             since_ms: ask.since_ms,
             dry_run: ask.dry_run,
+            force: ask.force,
             ..Resent::default()
         },
         previous: last.report,

@@ -1,6 +1,7 @@
 //! Reads committed records as an uplink would send them, and chooses among them by MQTT filters.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use door::background;
 use edge_site::{Mend, ReadError, RecordBatch, Site, Topic, TopicPartition, mended_ms};
@@ -45,7 +46,12 @@ pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Resul
     };
     let mends = site.mends(tp);
     let offsets = offsets.start..next.min(offsets.end);
-    Ok(background::unblock(move || unpack(&batches, &offsets, &mends)).await)
+    Ok(decode(batches, offsets, mends).await)
+}
+
+/// The first page of these offsets of some batches.
+pub async fn decode(batches: Vec<RecordBatch>, offsets: Range<i64>, mends: Arc<[Mend]>) -> Page {
+    background::unblock(move || unpack(&batches, &offsets, &mends)).await
 }
 
 fn unpack(batches: &[RecordBatch], offsets: &Range<i64>, mends: &[Mend]) -> Page {

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use edge_site::resend::ResendChange;
+use edge_site::state::INCARNATION_JUMP;
 use edge_site::{Site, Topic, TopicId, TopicPartition};
 use host::table::counted;
 use smol::Timer;
-use uplink::resend::{Chunk, ClosedGate, Outcome, Resender};
+use uplink::resend::{Chunk, ClosedGate, Compaction, Outcome, Resender};
 use uplink::{Backoff, dead_letter};
 
 use super::job::Job;
-use super::newest::Newest;
+use super::newest::Windows;
 use super::source::{Item, Source};
 use super::store;
 use crate::api::{REPEATED_MAX, ResendMode, Resent};
@@ -30,6 +31,8 @@ const RETRY_MS_MAX: u64 = 15_000;
 /// A chunk without an answer may still arrive, so the gate stays closed for so many failures.
 const GATED_FAILURES_MAX: u32 = 6;
 
+const RESTORED: &str = "they are retained messages from before a restore or a repair of the log";
+
 /// The work on one job with one started uplink.
 pub struct Runner {
     site: Site,
@@ -38,9 +41,9 @@ pub struct Runner {
     resender: Box<dyn Resender>,
     job: Job,
     source: Source,
-    newest: Newest,
+    windows: Windows,
     /// The last topic, and whether it is compacted here or at the server.
-    compaction: Option<(TopicId, bool)>,
+    compaction: Option<(TopicId, Compaction)>,
     gate: Option<ClosedGate>,
     chunk_bytes: usize,
     /// So many of the next records may have been sent without a trace in the job.
@@ -58,7 +61,7 @@ impl Runner {
             uplink: uplink.clone(),
             resender: uplink.resender(),
             source: Source::new(uplink.config.filters()),
-            newest: Newest::default(),
+            windows: Windows::default(),
             compaction: None,
             gate: None,
             chunk_bytes: CHUNK_BYTES_MIN,
@@ -97,6 +100,8 @@ impl Runner {
             }
             self.gate.take_if(|_| failures > GATED_FAILURES_MAX);
             if failures > 0 {
+                // Somebody may create the topic meanwhile, or grant a right.
+                self.compaction = None;
                 Timer::after(Duration::from_millis(backoff.wait(failures))).await;
             }
         }
@@ -192,11 +197,16 @@ impl Runner {
         let topic = self.source.items[0].topic.clone();
         let tp = self.source.items[0].tp();
         let mut count = self.source.items.len();
-        if self.is_compacted(&topic).await? {
-            count = self.leave_out_superseded(tp).await?;
+        let compaction = self.compaction(&topic).await?;
+        let doubt = compaction.doubt.filter(|_| !self.job.report.force);
+        if compaction.is_on && doubt.is_none() {
+            count = self.leave_out_superseded(&topic, tp).await?;
+        }
+        count = chunk_length(&self.source.items[..count], self.chunk_bytes);
+        if !self.job.report.force {
+            count = self.leave_out_unchecked(tp, count, doubt.as_deref());
         }
         let items = &self.source.items[..count];
-        let items = &items[..chunk_length(items, self.chunk_bytes)];
         let chunk = Chunk {
             records: items.iter().map(|item| item.stored.clone()).collect(),
             partition: tp.partition,
@@ -218,31 +228,67 @@ impl Runner {
         Ok(())
     }
 
-    async fn is_compacted(&mut self, topic: &Topic) -> Result<bool, String> {
-        let is_compacted = match self.compaction {
+    async fn compaction(&mut self, topic: &Topic) -> Result<Compaction, String> {
+        let compaction = match self.compaction.take() {
             Some((id, known)) if id == topic.id => known,
-            _ if topic.config.cleanup_policy.compacts() => true,
-            _ => self.resender.is_compacted(topic).await?,
+            _ => self.resender.compaction(topic).await?,
         };
-        self.compaction = Some((topic.id, is_compacted));
-        Ok(is_compacted)
+        self.compaction = Some((topic.id, compaction.clone()));
+        Ok(compaction)
+    }
+
+    /// Removes those of the first items that could replace a value of which the log knows nothing,
+    /// and returns the number of the others. `doubt` applies to all that have a key.
+    fn leave_out_unchecked(
+        &mut self,
+        tp: TopicPartition,
+        count: usize,
+        doubt: Option<&str>,
+    ) -> usize {
+        // The offsets jump wherever the log may have lost its end.
+        let restored_below = self.site.marks(tp).map_or(0, |it| it.end) - INCARNATION_JUMP;
+        let mut rest = self.source.items.split_off(count);
+        for item in std::mem::take(&mut self.source.items) {
+            let stored = &item.stored;
+            let may_be_outdated =
+                stored.offset < restored_below && self.resender.is_retained(&item.topic, stored);
+            let doubt = doubt.filter(|_| stored.record.key.is_some());
+            match doubt.or(may_be_outdated.then_some(RESTORED)) {
+                Some(doubt) => self.job.note_unchecked(doubt),
+                None => self.source.items.push(item),
+            }
+        }
+        let count = self.source.items.len();
+        self.source.items.append(&mut rest);
+        count
     }
 
     /// Closes the gate, and removes those of the first items that have a newer value. Returns the
     /// number of items at the front that have none.
-    async fn leave_out_superseded(&mut self, tp: TopicPartition) -> Result<usize, String> {
+    async fn leave_out_superseded(
+        &mut self,
+        topic: &Topic,
+        tp: TopicPartition,
+    ) -> Result<usize, String> {
         let first = self.source.items[0].stored.offset;
-        // The long read comes first, so that live records wait only for the short one.
-        self.newest.catch_up(&self.site, tp, first).await?;
+        // The long reads come first, so that live records wait only for the short one.
+        let newest = self.windows.of(tp);
+        newest.catch_up(&self.site, tp, first).await?;
+        if !self.job.report.force {
+            let resender = &mut *self.resender;
+            newest
+                .read_back(&self.site, resender, topic, tp.partition)
+                .await?;
+        }
         if self.gate.is_none() && !self.job.report.dry_run {
             self.gate = Some(self.resender.gate().close(tp));
-            self.newest.catch_up(&self.site, tp, first).await?;
+            newest.catch_up(&self.site, tp, first).await?;
         }
-        let is_covered = |it: &&Item| it.tp() == tp && self.newest.covers(it.stored.offset);
+        let is_covered = |it: &&Item| it.tp() == tp && newest.covers(it.stored.offset);
         let covered = self.source.items.iter().take_while(is_covered).count();
         let mut rest = self.source.items.split_off(covered);
         for item in std::mem::take(&mut self.source.items) {
-            match self.newest.is_superseded(&item.stored) {
+            match self.windows.of(tp).is_superseded(&item.stored) {
                 true => self.note(&item, Outcome::Superseded),
                 false => self.source.items.push(item),
             }
