@@ -49,6 +49,8 @@ pub(crate) struct KafkaResender {
     batching: Batching,
     /// When the last batch began to leave, and the bytes that the uplink had sent until then.
     last_sent: Option<(Instant, u64)>,
+    /// The last batch has left, and its answer has not come.
+    is_unanswered: bool,
 }
 
 impl KafkaResender {
@@ -60,6 +62,7 @@ impl KafkaResender {
             shared,
             batching: Batching::new(config),
             last_sent: None,
+            is_unanswered: false,
         }
     }
 
@@ -69,6 +72,7 @@ impl KafkaResender {
     }
 
     async fn send_first(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+        self.is_unanswered = false;
         let name = self.central_name(&chunk.topic)?;
         let config = &chunk.topic.config;
         let topic = NewTopic {
@@ -130,12 +134,17 @@ impl KafkaResender {
         self.keep_rate().await;
         let new = self.config.create_topics.then_some(topic);
         let mut leader = self.client.leader(&topic.name, partition, new).await?;
+        // An expired connection is replaced here, so that the option is set on the right socket.
+        leader.connection.expect_wait(Duration::ZERO).await?;
+        leader.connection.traffic.set_discard_at_close(true);
         let began = Instant::now();
         let answer = producer::offer(&mut leader.connection, &topic.name, partition, batch).await;
         let way_ms = began.elapsed().as_millis() as u64;
         self.batching
             .handle_way(bytes, answer.is_ok().then_some(way_ms));
+        self.is_unanswered = answer.is_err();
         let answer = answer?;
+        leader.connection.traffic.set_discard_at_close(false);
         self.client.keep(leader);
         Ok(answer)
     }
@@ -286,6 +295,10 @@ fn as_sent(stored: Stored, source: Option<&str>, tp: TopicPartition) -> Record {
 impl Resender for KafkaResender {
     fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
         Box::pin(self.send_first(chunk))
+    }
+
+    fn may_arrive_late(&self) -> bool {
+        self.is_unanswered
     }
 
     fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {

@@ -145,6 +145,13 @@ impl Traffic {
         *door::lock(&self.silent_until)
     }
 
+    /// Sets whether bytes that have not left are discarded when the socket is closed, also by a
+    /// kill. Otherwise the kernel goes on sending them, possibly for minutes.
+    pub fn set_discard_at_close(&self, discards: bool) {
+        let linger = discards.then_some(Duration::ZERO);
+        let _ = rustix::net::sockopt::set_socket_linger(&self.stream, linger);
+    }
+
     /// Everything that was written has left.
     pub fn has_left(&self) -> bool {
         self.unacknowledged_bytes() == 0

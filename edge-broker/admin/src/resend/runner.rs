@@ -28,8 +28,9 @@ const CHUNK_TIME: Duration = Duration::from_secs(2);
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 const RETRY_MS_MIN: u64 = 250;
 const RETRY_MS_MAX: u64 = 15_000;
-/// A chunk without an answer may still arrive, so the gate stays closed for so many failures.
-const GATED_FAILURES_MAX: u32 = 6;
+/// A proxy or the server may still hold a chunk that got no answer, so the gate stays closed for
+/// this time.
+const LATE_ARRIVAL: Duration = Duration::from_secs(15);
 
 const RESTORED: &str = "they are retained messages from before a restore or a repair of the log";
 
@@ -98,7 +99,10 @@ impl Runner {
                 saved = self.job.report.clone();
                 saved_at = Instant::now();
             }
-            self.gate.take_if(|_| failures > GATED_FAILURES_MAX);
+            if self.gate.is_some() && self.resender.may_arrive_late() {
+                Timer::after(LATE_ARRIVAL).await;
+            }
+            self.gate = None;
             if failures > 0 {
                 // Somebody may create the topic meanwhile, or grant a right.
                 self.compaction = None;
@@ -182,7 +186,6 @@ impl Runner {
         let part = self.job.parts.remove(0);
         self.job.report.skipped += left - self.job.offsets_left();
         self.source.items.clear();
-        self.gate = None;
         let Some(topic) = topic else {
             return self.changes.extend(part.settlement(Some(&[])));
         };
@@ -280,7 +283,7 @@ impl Runner {
                 .read_back(&self.site, resender, topic, tp.partition)
                 .await?;
         }
-        if self.gate.is_none() && !self.job.report.dry_run {
+        if !self.job.report.dry_run {
             self.gate = Some(self.resender.gate().close(tp));
             newest.catch_up(&self.site, tp, first).await?;
         }
