@@ -179,6 +179,18 @@ fn check_names_what_kafka_refuses_and_verify_finds_what_is_planted() {
     revoke(&kafka, 10);
     until(0, "the user lacks DescribeConfigs", check);
     until(1, "once 3, missing 1", || gateway.run(&["verify"]));
+    let resend = ["uplink", "resend", "central", "--missing"];
+    let text = until(1, "does not tell whether it compacts mqtt", || {
+        gateway.run(&resend)
+    });
+    assert_contains_all(
+        &text,
+        &["sent 0", "--operation DescribeConfigs --topic mqtt"],
+    );
+    assert_eq!(
+        gateway.json("uplink resend central --missing --force")["sent"],
+        1
+    );
     revoke(&kafka, 3);
     until(0, "but without Read", check);
     until(69, "--operation Read --topic mqtt", || {

@@ -1,5 +1,8 @@
 //! `uplink resend`, with a second gateway as the server.
 
+mod lost;
+mod newer;
+
 use std::ops::Range;
 use std::path::Path;
 
@@ -7,6 +10,7 @@ use kafka_wire::{Compression, Record};
 use test_support::bridged::{
     OUT, Subscriber, Upstream, dead_letters, numbered, publish_numbers, publisher,
 };
+use test_support::gateway::ask_on;
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
 use test_support::relay::{Link, Relay};
@@ -17,13 +21,38 @@ use super::*;
 fn with_central(settings_there: &[(&str, &str)]) -> (Gateway, Gateway) {
     let central = Gateway::fresh();
     central.kafka().create("t", 1, settings_there);
-    let config = format!(
-        "[central]\nbootstrap = ['{}']\n{QUICK}",
-        central.kafka_address()
-    );
-    let gateway = Setup::fresh().config(&config).start();
+    let gateway = Setup::fresh().config(&to(central.kafka_address())).start();
     gateway.command("topic create t --partitions 1");
     (central, gateway)
+}
+
+fn to(central: SocketAddr) -> String {
+    format!("[central]\nbootstrap = ['{central}']\n{QUICK}")
+}
+
+/// A Kafka listener that names the address of a relay as its own.
+fn listener_behind(relay: SocketAddr, address: SocketAddr) -> String {
+    format!("[[kafka.listener]]\naddress = '{address}'\nadvertised = '{relay}'\n")
+}
+
+/// Makes a backup, lets the gateway go on, stops it, and restores the backup into a new folder.
+fn restore_after(gateway: Gateway, folder: &Path, goes_on: impl FnOnce(&Gateway)) -> Setup {
+    let [backup, data] = ["gateway.ebk", "restored"].map(|name| folder.join(name));
+    // The newest marks of the uplinks are stored with the next message.
+    gateway.command("topic create local edge.forward=false");
+    gateway.command("publish local 1");
+    gateway.ask(&["backup", backup.to_str().unwrap()]);
+    goes_on(&gateway);
+    gateway.stop();
+    ask_on(&data, &["restore", backup.to_str().unwrap()]);
+    Setup::on(&data)
+}
+
+/// The output of a command that ends with 1.
+fn incomplete(gateway: &Gateway, line: &str) -> String {
+    let out = gateway.run(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(out.status.code(), Some(1), "{out:?}");
+    String::from_utf8(out.stdout).unwrap()
 }
 
 fn write(gateway: &Gateway, records: &[Record]) {

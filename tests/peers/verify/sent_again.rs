@@ -92,6 +92,27 @@ fn dead_letters_pass_one_by_one_as_their_causes_go() {
     assert_eq!(kafka.read("t").len(), 10);
 }
 
+#[test]
+fn a_later_value_of_another_producer_stays_in_a_compacted_topic() {
+    let kafka = shared_kafka();
+    let mut client = Client::connect(kafka.door);
+    client.create("t", 1, &[("cleanup.policy", "compact")]);
+    let gateway = forwarding_to(&kafka, "").start();
+    let set = |key: &'static str, value: &'static str| Record {
+        key: Some(key.into()),
+        ..record(value)
+    };
+    forward(&gateway, "t", &[set("valve", "off"), set("pump", "idle")]);
+    let later = batch_of(Compression::Gzip, &[set("valve", "ON")]);
+    client.produce("t", &later).unwrap();
+    assert_eq!(
+        gateway.json("uplink resend central --since 1h")["superseded"],
+        1
+    );
+    let values = Vec::from_iter(kafka.read("t").into_iter().map(|it| it.payload));
+    assert_eq!(values, ["off", "idle", "ON", "idle"]);
+}
+
 /// There are more gaps than a report names, and more records than a comparison holds at a time.
 #[test]
 fn many_gaps_in_a_long_partition_are_filled_once() {
