@@ -7,6 +7,7 @@
 //! takes a frame only where the cursor stands, so each command is stored once.
 
 mod judge;
+mod place;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 use door::{background, date::machine_ms, lock};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
-    Level, Refused, Site, Topic,
+    Refused, Site, Topic,
 };
 use kafka_wire::Bytes;
 use kafka_wire::protocol::ErrorCode;
@@ -28,6 +29,7 @@ use uplink::{Guard, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
+use self::place::Place;
 use crate::{
     CentralConfig,
     call::{CallError, pause},
@@ -165,13 +167,16 @@ impl Shared {
         let place = self
             .site
             .ask(move |state| (state.cursor_place(&name), state.level));
-        let (mut place, level) = place.await.map_err(|_| None)?;
+        let (mut stored, level) = place.await.map_err(|_| None)?;
         let topics = [
             self.local_topic(COMMANDS).await?,
             self.local_topic(REPLIES).await?,
         ];
         let (mut leader, partition) = self.topic.connect().await?;
-        let (mut next, mut wait) = (judge::offset_at(&place, &partition), Duration::ZERO);
+        let place = Place::from_bytes(&stored, &partition).unwrap_or_default();
+        let place = resume(&mut leader, &partition, place).await;
+        let mut place = place.map_err(|error| self.topic.failure(error))?;
+        let mut wait = Duration::ZERO;
         let mut checked = Instant::now();
         loop {
             if checked.elapsed() >= PARTITIONS_CHECK_INTERVAL {
@@ -179,18 +184,18 @@ impl Shared {
                 checked = Instant::now();
             }
             self.check_clock().await?;
-            let polled = poll(&mut leader, &partition, &mut next, wait).await;
+            let polled = poll(&mut leader, &partition, &mut place, wait).await;
             let polled = polled.map_err(|error| self.topic.failure(error))?;
             for batch in &polled.batches {
                 self.clock.handle_stamp(batch.max_timestamp_ms());
             }
             let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
-            while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut next) {
+            while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut place) {
                 if let Some(ahead_ms) = step.future_ms {
                     self.clock.handle_future_command(ahead_ms);
                 }
-                let after = judge::place_at(&partition, next, level > Level::NINTH);
-                self.store(step, (std::mem::replace(&mut place, after.clone()), after))
+                let after = place.to_bytes(&partition, level);
+                self.store(step, (std::mem::replace(&mut stored, after.clone()), after))
                     .await?;
             }
             (*lock(&self.failure), wait) = (None, FETCH_WAIT);
@@ -259,24 +264,58 @@ impl Shared {
     }
 }
 
-/// Fetches from `next` on. A cursor that is not within the partition moves to its start: retention
+/// The place to go on from on a new connection. That is the start if central has returned with an
+/// older disk, and has filled offsets that were read with other commands.
+async fn resume(
+    leader: &mut Connection,
+    partition: &Partition,
+    place: Place,
+) -> Result<Place, CallError> {
+    let Some((offset, ms)) = place.last else {
+        return Ok(place);
+    };
+    // The last command may be large, so it is fetched only if a newer record is at or before it.
+    match fetch::offset(leader, partition, ms.saturating_add(1).max(0)).await {
+        Ok(newer) if (0..=offset).contains(&newer) => {}
+        Err(error) if error.is_moved() || matches!(error, CallError::Connect(_)) => {
+            return Err(error);
+        }
+        _ => return Ok(place),
+    }
+    let batches = match fetch::fetch(leader, partition, offset, 1).await {
+        Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => return Ok(place),
+        fetched => fetched?.batches,
+    };
+    if !batches.iter().any(|batch| place.is_replaced_in(batch)) {
+        return Ok(place);
+    }
+    let topic = &partition.topic;
+    log::warn!("central has another command at {topic}@{offset} than before; reading all again");
+    Ok(Place::default())
+}
+
+/// Fetches from the place on. A cursor that is outside the partition moves to its start: retention
 /// has passed it, or central has lost records. Expiry bounds what is then done again.
 async fn poll(
     leader: &mut Connection,
     partition: &Partition,
-    next: &mut i64,
+    place: &mut Place,
     wait: Duration,
 ) -> Result<Polled, CallError> {
-    match fetch::poll(leader, partition, *next, FETCH_BYTES_MAX, wait).await {
+    let next = place.next;
+    match fetch::poll(leader, partition, next, FETCH_BYTES_MAX, wait).await {
         Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) => {
             let (topic, first) = (
                 &partition.topic,
                 fetch::offset(leader, partition, FIRST).await?,
             );
-            if *next > 0 {
+            if next > 0 {
                 log::warn!("central has no command at {topic}@{next}; going on at {first}");
             }
-            *next = first;
+            *place = Place {
+                next: first,
+                last: None,
+            };
             fetch::poll(leader, partition, first, FETCH_BYTES_MAX, wait).await
         }
         outcome => outcome,

@@ -1,5 +1,6 @@
 //! Commands from central, which is a second gateway here.
 
+use std::process::Command;
 use std::time::Duration;
 
 use test_support::bridged::Subscriber;
@@ -9,7 +10,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{Network, found, raises};
 use test_support::mqtt::{Hello, Packet};
 use test_support::transaction::Job;
-use test_support::{assert_contains, eventually, scratch, wait_until};
+use test_support::{assert_contains, eventually, scratch, tools, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
 const TOPIC: &str = "north.commands";
@@ -186,6 +187,45 @@ fn commands_and_status_records_go_on_at_a_new_cluster_with_the_same_address() {
         let has_status = new.log_now("edge-status").is_some_and(|it| !it.is_empty());
         has_status && gateway.log("replies").len() == 2
     });
+}
+
+#[test]
+fn an_older_disk_at_central_that_has_regrown_hides_no_command() {
+    let scratch = scratch();
+    let [disk, image] = ["disk", "image"].map(|name| scratch.path().join(name));
+    let address = test_support::reserved_address().to_string();
+    let start = |dir: &std::path::Path| Setup::on(dir).args(&["--kafka", &address]).start();
+    let expect = |gateway: &Gateway, all: &[&str]| {
+        wait_until("the last command", TIME, || {
+            let log = gateway.log_now("commands").unwrap_or_default();
+            log.iter().any(|it| it.value == all[all.len() - 1])
+        });
+        assert_eq!(gateway.values("commands"), all);
+    };
+    let central = start(&disk);
+    central.kafka().create(TOPIC, 1, &[]);
+    central.stop();
+    tools::stdout_of(Command::new("cp").arg("-a").args([&disk, &image]));
+    let central = start(&disk);
+    let setup = site(&central, "");
+    // Timestamps that go backwards are no sign of another log.
+    for (age_ms, all) in [
+        (0, &["a"][..]),
+        (60_000, &["a", "b"]),
+        (0, &["a", "b", "c"]),
+    ] {
+        send(&central, SET, all[all.len() - 1], age_ms, &[]);
+        let gateway = setup.start();
+        expect(&gateway, all);
+        gateway.stop();
+    }
+    central.stop();
+
+    let central = start(&image);
+    for payload in ["d", "e", "f", "g"] {
+        send(&central, SET, payload, 0, &[]);
+    }
+    expect(&setup.start(), &["a", "b", "c", "d", "e", "f", "g"]);
 }
 
 /// A spare gateway runs alone with the site's file before it joins.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use door::{date::AGREED_MS, filter_matches};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
-use kafka_wire::{Bytes, protocol::KafkaUuid};
+use kafka_wire::Bytes;
 use serde_json::{Value, json};
 use uplink::{COMMAND_HEADER, clock::Dates};
 
-use super::{CommandCounts, CommandsConfig};
-use crate::fetch::{Partition, Polled};
+use super::{CommandCounts, CommandsConfig, place::Place};
+use crate::fetch::Polled;
 
 /// A frame takes 1 MB, so a step ends before a command could make it larger.
 const STEP_BYTES_MAX: usize = 256 << 10;
@@ -64,34 +64,6 @@ pub(super) struct Judge<'a> {
     step: Step,
 }
 
-/// The stored form of a cursor's place: the topic at central, its id, and the next offset. Where
-/// topics have no ids, that of the cluster stands in, if all gateways of the site can read that.
-pub(super) fn place_at(partition: &Partition, next: i64, may_name_cluster: bool) -> Bytes {
-    let Partition {
-        topic, topic_id, ..
-    } = partition;
-    match &partition.cluster_id {
-        Some(cluster) if may_name_cluster && *topic_id == KafkaUuid::default() => {
-            format!("{topic} {cluster} {next}").into()
-        }
-        _ => format!("{topic} {topic_id} {next}").into(),
-    }
-}
-
-/// The next offset in a partition. In another topic than the cursor knows, that is the first one.
-pub(super) fn offset_at(place: &[u8], partition: &Partition) -> i64 {
-    let read = || {
-        let (topic, rest) = str::from_utf8(place).ok()?.split_once(' ')?;
-        let (id, next) = rest.rsplit_once(' ')?;
-        let is_same =
-            id == partition.topic_id.to_string() || Some(id) == partition.cluster_id.as_deref();
-        next.parse()
-            .ok()
-            .filter(|_| is_same && topic == partition.topic)
-    };
-    read().unwrap_or(0)
-}
-
 impl<'a> Judge<'a> {
     pub fn new(
         config: &'a CommandsConfig,
@@ -110,17 +82,20 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// The step that begins at `next`, which it moves behind that step.
-    pub fn next_step(&mut self, dates: Dates, polled: &Polled, next: &mut i64) -> Option<Step> {
-        let from = Some(*next).filter(|from| *from < polled.next)?;
+    /// The step that begins at the place, which it moves behind that step.
+    pub fn next_step(&mut self, dates: Dates, polled: &Polled, place: &mut Place) -> Option<Step> {
+        let from = Some(place.next).filter(|from| *from < polled.next)?;
         for batch in &polled.batches {
             for (offset, record) in Unpacked::new(batch, from).records() {
                 if self.step.bytes >= STEP_BYTES_MAX {
-                    *next = offset;
+                    place.next = offset;
                     return Some(std::mem::take(&mut self.step));
                 }
                 match record {
-                    Ok(record) => self.take(dates, &record),
+                    Ok(record) => {
+                        place.last = Some((offset, record.timestamp_ms));
+                        self.take(dates, &record);
+                    }
                     Err(_) => {
                         let id = format!("{offset}@{}", batch.max_timestamp_ms());
                         let verdict = Verdict::Refused("its batch cannot be decoded");
@@ -129,7 +104,7 @@ impl<'a> Judge<'a> {
                 }
             }
         }
-        *next = polled.next;
+        place.next = polled.next;
         Some(std::mem::take(&mut self.step))
     }
 
@@ -271,31 +246,4 @@ fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {
     bytes
         .filter(|it| it.len() <= QUOTED_BYTES_MAX)
         .map(Bytes::copy_from_slice)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn without_topic_ids_a_place_holds_only_in_its_cluster() {
-        let at = |cluster: &str, topic_id| Partition {
-            topic: "commands".into(),
-            topic_id: edge_site::TopicId::from_u128(topic_id).into(),
-            index: 0,
-            cluster_id: Some(cluster.into()),
-        };
-        let place = place_at(&at("old", 0), 7, true);
-        assert_eq!(offset_at(&place, &at("old", 0)), 7);
-        assert_eq!(offset_at(&place, &at("new", 0)), 0);
-        // An upgrade of the cluster gives its topics ids.
-        assert_eq!(offset_at(&place, &at("old", 5)), 7);
-        assert_eq!(
-            offset_at(&place_at(&at("old", 5), 7, true), &at("old", 6)),
-            0
-        );
-        let released = format!("commands {} 7", KafkaUuid::default());
-        assert_eq!(place_at(&at("old", 0), 7, false), released);
-        assert_eq!(offset_at(released.as_bytes(), &at("old", 0)), 7);
-    }
 }

@@ -1,0 +1,83 @@
+//! The place of the cursor in the topic of commands, and its stored form. Pure.
+
+use edge_site::{Level, RecordBatch, Unpacked};
+use kafka_wire::{Bytes, protocol::KafkaUuid};
+
+use crate::fetch::Partition;
+
+/// How far the topic was read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Place {
+    pub next: i64,
+    /// The offset and the timestamp of the record that was read last.
+    pub last: Option<(i64, i64)>,
+}
+
+impl Place {
+    /// The topic at central, its id, and the next offset. If all gateways of the site can read it,
+    /// the last record follows, and the id of the cluster stands in where topics have none.
+    pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
+        let is_new = level > Level::NINTH;
+        let id = match &partition.cluster_id {
+            Some(id) if is_new && partition.topic_id == KafkaUuid::default() => id.clone(),
+            _ => partition.topic_id.to_string(),
+        };
+        let last = self.last.filter(|_| is_new);
+        let last = last.map_or_else(String::new, |(offset, ms)| format!("/{offset}@{ms}"));
+        format!("{} {id} {}{last}", partition.topic, self.next).into()
+    }
+
+    /// None if the bytes are about another topic.
+    pub fn from_bytes(bytes: &[u8], partition: &Partition) -> Option<Self> {
+        let (topic, rest) = str::from_utf8(bytes).ok()?.split_once(' ')?;
+        let (id, numbers) = rest.rsplit_once(' ')?;
+        let is_same =
+            id == partition.topic_id.to_string() || Some(id) == partition.cluster_id.as_deref();
+        let mut numbers = numbers.split(['/', '@']).map_while(|it| it.parse().ok());
+        (is_same && topic == partition.topic).then_some(Self {
+            next: numbers.next()?,
+            last: numbers.next().zip(numbers.next()),
+        })
+    }
+
+    /// Whether a batch has something else at the offset of the last record. A record that
+    /// compaction has removed proves nothing.
+    pub fn is_replaced_in(self, batch: &RecordBatch) -> bool {
+        let Some((offset, ms)) = self.last else {
+            return false;
+        };
+        let unpacked = Unpacked::new(batch, offset);
+        let first = unpacked.records().next();
+        matches!(first, Some((at, Ok(record))) if at == offset && record.timestamp_ms != ms)
+            || batch.header().is_control() && batch.base_offset() == offset
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_topic_ids_a_place_holds_only_in_its_cluster() {
+        let at = |cluster: &str, topic_id| Partition {
+            topic: "commands".into(),
+            topic_id: edge_site::TopicId::from_u128(topic_id).into(),
+            index: 0,
+            cluster_id: Some(cluster.into()),
+        };
+        let place = Place {
+            next: 7,
+            last: Some((5, -1)),
+        };
+        let moved = |from, to| Place::from_bytes(&place.to_bytes(&from, Level::NEWEST), &to);
+        assert_eq!(moved(at("old", 0), at("old", 0)), Some(place));
+        assert_eq!(moved(at("old", 0), at("new", 0)), None);
+        // An upgrade of the cluster gives its topics ids.
+        assert_eq!(moved(at("old", 0), at("old", 5)), Some(place));
+        assert_eq!(moved(at("old", 5), at("old", 6)), None);
+        let released = format!("commands {} 7", KafkaUuid::default());
+        assert_eq!(place.to_bytes(&at("old", 0), Level::NINTH), released);
+        let read = Place::from_bytes(released.as_bytes(), &at("old", 0)).unwrap();
+        assert_eq!((read.next, read.last), (7, None));
+    }
+}
