@@ -57,7 +57,7 @@ pub(crate) struct Dialer {
     login: Arc<sasl::Login>,
     idle_max: Option<Duration>,
     acks_timeout: Duration,
-    /// The single Produce requests that have timed out since the start.
+    /// The single requests since the start whose timeouts may be due to a slow link.
     timeouts: Arc<AtomicU32>,
 }
 
@@ -189,6 +189,11 @@ impl Lease {
     }
 }
 
+/// Whether a slow link can be why a request timed out. The lowest rate carries a small one in time.
+fn blames_rate(key: ApiKey, bytes: usize) -> bool {
+    key == ApiKey::Produce && Duration::from_millis(transit_ms(bytes, u32::MAX)) > ANSWER_TIMEOUT
+}
+
 impl Connection {
     fn new(dialed: Dialed, lease: Lease) -> Self {
         let (reader, writer) = smol::io::split(dialed.stream);
@@ -261,7 +266,7 @@ impl Connection {
         };
         let late = async {
             stalled(&self.traffic, limit).await;
-            timeouts.fetch_add(u32::from(key == ApiKey::Produce), Ordering::Relaxed);
+            timeouts.fetch_add(u32::from(blames_rate(key, frame.len())), Ordering::Relaxed);
             Err(io::ErrorKind::TimedOut.into())
         };
         answer.or(late).await
