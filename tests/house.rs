@@ -94,6 +94,7 @@ const CORES: &[&str] = &[
     "edge-broker/door/src/trie",
     "cloud-sync/src/check/topic",
     "cloud-sync/src/commands/judge",
+    "cloud-sync/src/commands/place",
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
     "cloud-sync/src/resend/batching",
@@ -734,4 +735,23 @@ fn every_configuration_that_ships_is_accepted() {
         let said = String::from_utf8_lossy(&out.stderr).into_owned();
         assert!(out.status.success(), "{}: {said}", file.display());
     }
+}
+
+/// Podman has no log driver `local`, and Raspberry Pi OS boots without the memory cgroup.
+#[test]
+fn the_limits_of_a_container_hold_with_podman_and_on_a_raspberry_pi() {
+    let read = |path| fs::read_to_string(root().join(path)).unwrap();
+    let compose = read("configs/compose.yaml");
+    let count = |text| compose.matches(text).count();
+    assert!(
+        count("logging:") == 1
+            && count("logging: { driver: json-file, options: { max-size:") == 1
+            && count("<<: *confined") == count(" image:"),
+        "give every service of configs/compose.yaml the log driver json-file with a max-size"
+    );
+    let manual = read("docs/container.md");
+    assert!(
+        !manual.contains("--log-driver local") && manual.contains("cgroup_enable=memory"),
+        "docs/container.md must use the log driver json-file, and name cgroup_enable=memory"
+    );
 }
