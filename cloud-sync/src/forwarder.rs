@@ -35,6 +35,7 @@ mod invariants;
 mod link;
 mod loss;
 pub(crate) mod outcome;
+mod ownership;
 mod parking;
 mod partition;
 mod plan;

@@ -434,7 +434,7 @@ fn in_order(response: ProduceResponse, parts: &[(Arc<str>, u32)]) -> Vec<PartAns
             let plain = PartAnswer {
                 error_code: answer.error_code,
                 base_offset: (answer.base_offset >= 0).then_some(answer.base_offset),
-                append_time_ms: Some(answer.log_append_time_ms).filter(|ms| DATES_MS.contains(ms)),
+                append_time_ms: Some(answer.log_append_time_ms).filter(|ms| *ms > 0),
                 error_message: answer.error_message.map(|text| text.to_string()),
                 record_errors: errors
                     .map(|e| {

@@ -93,7 +93,7 @@ fn reason(cause: Cause) -> String {
         Cause::Removed => "the cluster has removed the part of its log that would show a batch",
         Cause::Uncommitted => "the partition's leader has counted a batch that it does not show",
         Cause::Unanswered => "the cluster does not answer when the topic is read back",
-        Cause::OtherTopic => "the topic was replaced while a batch had no answer",
+        Cause::OtherTopic => "the topic was replaced or restored while a batch had no answer",
         Cause::Expired => "the cluster forgot the producer while a batch was sent again",
         Cause::Reordered => "the cluster stored a batch behind one that it refused",
         Cause::NoIdempotence => "the cluster refuses idempotent producers and an answer is missing",

@@ -242,6 +242,9 @@ impl Forwarder {
             return;
         };
         if outcome == Outcome::Appended {
+            if partition.disowns_answer(index, answer) {
+                return partition.check_again(now);
+            }
             partition.note_repeated(index, answer.base_offset, now);
             partition.note_acknowledged(index, answer, now);
             partition.note_stored(index, answer.base_offset);

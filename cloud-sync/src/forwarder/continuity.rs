@@ -14,8 +14,10 @@
 //!
 //! A batch in the log shows that the cluster remembers having given out its producer id. Without
 //! that proof the id is *retired*: it serves the batches that may be there, and no others.
+//! [`super::ownership`] makes sure that those are not taken for the batches of somebody else.
 
 use super::{
+    outcome::UNSUPPORTED_VERSION,
     partition::{Held, Partition, Sent},
     plan::{History, Loss, Receipt},
     sequence::{Rewind, sequence_after},
@@ -37,6 +39,8 @@ pub(crate) struct Continuity {
     /// The site's log has an older history.
     pub is_unsaved: bool,
     pub standing: Standing,
+    /// A check has found no batch of ours under the producer id, so it may have a second holder.
+    pub is_id_unproven: bool,
     step: Step,
     /// When the present check last asked a question.
     pub asked_at: Option<Ms>,
@@ -60,9 +64,9 @@ enum Step {
     #[default]
     Topic,
     Producer,
-    /// The end of the log, after the broker has named another last batch, or none.
+    /// The end of the log.
     End,
-    /// The same, after it has refused to name any.
+    /// The same at a server without DescribeProducers, where an unchanged end counts as proof.
     EndAlone,
     /// The same, after the log was too short once.
     EndAgain,
@@ -142,7 +146,7 @@ impl Partition {
         match &check.history.receipt {
             _ if check.fruitless >= FRUITLESS_MAX => self.end_check(None),
             Some(receipt) if receipt.producer.is_some() => check.step = Step::Producer,
-            Some(_) => check.step = Step::EndAlone,
+            Some(_) => check.step = Step::End,
             None => self.end_check(None),
         }
     }
@@ -164,13 +168,14 @@ impl Partition {
                 self.continuity.fruitless = 0;
                 Step::End
             }
-            (_, Finding::Producer(_)) => Step::End,
-            (Step::Producer, _) => Step::EndAlone,
+            (Step::Producer, Finding::Refused(UNSUPPORTED_VERSION)) => Step::EndAlone,
+            (Step::Producer, _) => Step::End,
             (Step::EndAgain, Finding::End(told)) if *told < end => {
                 return self.note_lost(Loss::Truncated);
             }
             (_, Finding::End(told)) if *told < end => {
                 self.not_before = now + LAG_MS;
+                self.continuity.fruitless = 0;
                 Step::EndAgain
             }
             (Step::EndAlone, Finding::End(told)) if *told == end => {
@@ -191,19 +196,13 @@ impl Partition {
     /// Whether a producer's last batch is that of the receipt, or one that was sent after it. The
     /// timestamp tells it from the batch of a second holder of the id, who counts alike.
     fn is_ours(&self, receipt: &Receipt, last: &LastBatch) -> bool {
-        let is_last = |first, records: i32, stamp_ms: Option<i64>| {
-            sequence_after(first, records - 1) == last.sequence && stamp_ms == Some(last.stamp_ms)
-        };
-        let is_sent = |held: &Held| {
-            let first = held.sequence.filter(|_| held.perhaps_there);
-            first.is_some_and(|first| is_last(first, held.records as i32, held.stamp_ms()))
-        };
         let records = (receipt.offsets.end - receipt.offsets.start) as i32;
+        let is_receipt = sequence_after(receipt.sequence, records - 1) == last.sequence
+            && receipt.stamp_ms == last.stamp_ms;
         receipt
             .producer
             .is_some_and(|(_, epoch)| epoch == last.epoch)
-            && (is_last(receipt.sequence, records, Some(receipt.stamp_ms))
-                || self.held.iter().any(is_sent))
+            && (is_receipt || self.held.iter().any(|held| held.is_last(last)))
     }
 
     /// Whether the receipt is certainly that of the last batch under its producer id.
@@ -224,6 +223,7 @@ impl Partition {
 
     /// The id of a predecessor numbers no new batch anyway.
     fn retire_identity(&mut self) {
+        self.continuity.is_id_unproven = self.identity.is_some();
         if self.identity.is_some() && !self.is_inherited {
             self.continuity.standing = self.continuity.standing.max(Standing::Retired);
         }
@@ -236,10 +236,16 @@ impl Partition {
             check.history.loss = Some(loss);
             self.plan_is_outdated |= self.is_exactly_once;
         }
-        check.standing = Standing::Void;
+        check.history.has_append_time = None;
         if check.step != Step::Topic {
             check.step = Step::Done;
         }
+        self.void_identity();
+    }
+
+    /// Has all held batches sent under a new producer id, whatever central has under the old one.
+    pub fn void_identity(&mut self) {
+        self.continuity.standing = Standing::Void;
         // Batches that were acknowledged behind an open one may be gone, too.
         for held in self.held.iter_mut().filter(|it| it.sent == Sent::Acked) {
             held.sent = Sent::No;
@@ -267,13 +273,18 @@ impl Partition {
             return;
         };
         let held = &self.held[index];
-        let stamp_ms = answer.append_time_ms.or(held.stamp_ms());
+        if !held.perhaps_there {
+            self.continuity.history.has_append_time = Some(answer.append_time_ms.is_some());
+        }
+        let stamp_ms = answer
+            .append_time_ms
+            .or(held.chunk.stamps().map(|it| it.max_ms));
         let receipt = Receipt {
             offsets: offset..offset.saturating_add(held.records.into()),
             producer: self.identity.map(Identity::pair),
             sequence: held.sequence.unwrap_or_default(),
             stamp_ms: stamp_ms.unwrap_or_default(),
-            is_stamp_certain: !held.is_repacked,
+            is_stamp_certain: held.stamps.is_some(),
         };
         // A server that only imitates Kafka may answer every batch with offset 0.
         let tells_offsets = self.identity.is_some() && self.proof.topic_id.is_some();

@@ -23,7 +23,7 @@ use super::{
     partition::{Held, Partition, Sent},
     plan::Receipt,
     sequence::{Rewind, has_reached},
-    types::{Finding, Identity, Ms, Question, Seen, Settings},
+    types::{Finding, Identity, LastBatch, Ms, Question, Seen, Settings},
     unproven::Cause,
 };
 
@@ -81,8 +81,7 @@ struct Search {
 enum Memory {
     Untold,
     Forgotten,
-    /// The producer's epoch and the number of its last record.
-    Knows(i16, i32),
+    Knows(LastBatch),
 }
 
 impl Proof {
@@ -101,7 +100,7 @@ impl Proof {
         (self.there, self.untold) = (None, None);
     }
 
-    /// Whether central was asked for the offset that a plan needs.
+    /// Whether central was asked for the offset that a plan, and the first batch of an id, need.
     pub fn has_position(&self) -> bool {
         self.there.is_some() || self.untold.is_some()
     }
@@ -152,7 +151,7 @@ impl Partition {
         if self.not_before > now || self.in_flight() > 0 {
             return None;
         }
-        if !self.continuity.is_checked() || !self.is_exactly_once {
+        if !self.continuity.is_checked() {
             return self.continuity.question();
         }
         if let Some(repetition) = self.repetitions.last() {
@@ -218,7 +217,7 @@ impl Partition {
         match finding {
             Finding::Topic(_) => {}
             Finding::Producer(Some(last)) => {
-                self.begin_search(Memory::Knows(last.epoch, last.sequence), asked_at, now);
+                self.begin_search(Memory::Knows(last), asked_at, now);
             }
             Finding::Producer(None) => self.begin_search(Memory::Forgotten, asked_at, now),
             Finding::Refused(_) if is_first => self.begin_search(Memory::Untold, asked_at, now),
@@ -246,7 +245,10 @@ impl Partition {
             let is_unanswered = held.timeouts > 0 || held.lost_answers > 1;
             held.is_in_doubt() && is_unanswered && memory.has(self.identity, held.sequence)
         };
-        if self.is_recognised(memory) && !self.held.iter().any(has_arrived) {
+        if self.is_recognised(memory)
+            && !self.may_be_foreign(memory)
+            && !self.held.iter().any(has_arrived)
+        {
             self.proof.checked_at = Some(now);
             return;
         }
@@ -267,6 +269,22 @@ impl Partition {
         matches!(memory, Memory::Knows(..)) && !self.will_renumber()
     }
 
+    /// Whether central has counted the numbers of a batch in doubt, perhaps for another's records.
+    fn may_be_foreign(&self, memory: Memory) -> bool {
+        let is_counted = |it: &Held| it.is_in_doubt() && memory.has(self.identity, it.sequence);
+        matches!(memory, Memory::Knows(last) if !self.owns_last(&last))
+            && self.held.iter().any(is_counted)
+    }
+
+    /// True if the id is given up, because a search has not shown whose those numbers are.
+    fn voids_for(&mut self, memory: Memory) -> bool {
+        let voids = self.continuity.is_id_unproven && self.may_be_foreign(memory);
+        if voids {
+            self.void_identity();
+        }
+        voids
+    }
+
     /// Takes the next batch of central's log.
     fn take_seen(&mut self, seen: &Seen) {
         let Some(search) = &mut self.proof.search else {
@@ -277,9 +295,12 @@ impl Partition {
         if !search.has_gap {
             self.proof.there = Some(search.next);
         }
-        let is_ours = self.identity == Some(seen.identity);
+        let has_our_id = self.identity == Some(seen.identity);
         let is_it = |held: &Held| held.is_in_doubt() && held.sequence == Some(seen.base_sequence);
-        if let Some(index) = self.held.iter().position(|held| is_ours && is_it(held)) {
+        if let Some(index) = self.held.iter().position(|held| has_our_id && is_it(held)) {
+            if !self.owns_seen(&self.held[index], seen) {
+                return self.void_identity();
+            }
             self.keep_receipt(Receipt::of(seen));
             self.note_found(index);
         }
@@ -347,7 +368,7 @@ impl Partition {
             }
         } else if search.has_gap {
             self.go_without_proof(Cause::Removed, now);
-        } else {
+        } else if !self.voids_for(search.memory) {
             self.proof.search = None;
             self.take_absence(&search, told_at);
         }
@@ -385,7 +406,7 @@ impl Partition {
         self.proof.checked_at = Some(now);
         if !self.is_in_doubt() {
             self.proof.untold = Some(cause);
-        } else if self.will_renumber() {
+        } else if memory.is_some_and(|it| self.voids_for(it)) || self.will_renumber() {
             self.give_up_proof(cause);
         } else if !memory.is_some_and(|memory| self.is_recognised(memory)) {
             // Central probably remembers the producer, and its answers may still be proof.
@@ -418,8 +439,8 @@ impl Memory {
     /// Whether the leader has counted a batch, which it does before the replicas have it.
     fn has(self, identity: Option<Identity>, sequence: Option<i32>) -> bool {
         match (self, identity, sequence) {
-            (Self::Knows(epoch, last), Some(identity), Some(first)) => {
-                epoch == identity.epoch && has_reached(last, first)
+            (Self::Knows(last), Some(identity), Some(first)) => {
+                last.epoch == identity.epoch && has_reached(last.sequence, first)
             }
             _ => false,
         }

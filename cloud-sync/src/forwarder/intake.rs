@@ -67,8 +67,8 @@ impl Forwarder {
         }
     }
 
-    /// Takes the records of a planned batch. If some have been deleted since, or it has become too
-    /// large, it is looked for at central before the rest is sent.
+    /// Takes the records of a planned batch. If some have been deleted or mended since, or it has
+    /// become too large, it is looked for at central before the rest is sent.
     fn take_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
@@ -84,10 +84,10 @@ impl Forwarder {
         match <[Chunk; 1]>::try_from(packed.chunks) {
             Ok([chunk])
                 if (chunk.from, chunk.next, chunk.records()) == planned
+                    && held.stamps.is_none_or(|it| Some(it) == chunk.stamps())
                     && chunk.bytes() <= self.settings.message_bytes_max =>
             {
                 (held.chunk, held.since) = (chunk, now);
-                held.is_repacked = true;
             }
             _ => self.rewind(tp, Rewind::Reread),
         }

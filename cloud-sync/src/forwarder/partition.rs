@@ -26,7 +26,7 @@ use super::{
     parking::Refusal,
     repetition::Repetition,
     sequence::Rewind,
-    types::{Chunk, Identity, Leader, LinkId, Marks, Ms},
+    types::{Chunk, Identity, Leader, LinkId, Marks, Ms, Stamps},
     unproven::{Cause, Tally},
 };
 
@@ -128,8 +128,11 @@ pub(crate) struct Held {
     pub lost_answers: u32,
     /// How many of those were timeouts.
     pub timeouts: u32,
-    /// Its records were packed again after it was planned.
-    pub is_repacked: bool,
+    /// Its timestamps, also while it is without its records. They never change under one number.
+    /// None if it is empty, or from the plan of an earlier version.
+    pub stamps: Option<Stamps>,
+    /// Central has taken it for the repetition of a foreign batch.
+    pub was_dropped: bool,
     /// It may be there already under its number: then it must stay as it is, because central
     /// knows a repetition by its first number and its count.
     pub perhaps_there: bool,
@@ -181,23 +184,19 @@ impl Held {
     pub fn new(chunk: Chunk, since: Ms) -> Self {
         Self {
             records: chunk.records(),
+            stamps: chunk.stamps(),
             chunk,
             planned: Planned::No,
             sent: Sent::No,
             sequence: None,
             lost_answers: 0,
             timeouts: 0,
-            is_repacked: false,
+            was_dropped: false,
             perhaps_there: false,
             unchecked: None,
             failed: 0,
             since,
         }
-    }
-
-    /// Its largest timestamp, while it has its records.
-    pub fn stamp_ms(&self) -> Option<i64> {
-        Some(self.chunk.batch.as_ref()?.max_timestamp_ms())
     }
 
     /// Whether it has records that central is not known to have.
@@ -348,7 +347,8 @@ impl Partition {
         let held = &self.held[index];
         let is_safe =
             held.planned == Planned::Yes && (!self.is_in_doubt() || self.may_repeat(now, idle_ms));
-        (held.chunk.batch.is_some() && (is_safe || !self.is_exactly_once)).then_some(index)
+        let needs_no_plan = !self.is_exactly_once && self.proof.has_position();
+        (held.chunk.batch.is_some() && (is_safe || needs_no_plan)).then_some(index)
     }
 
     /// Takes a packed chunk.

@@ -23,7 +23,7 @@ use std::{
 use edge_site::{TopicId, TopicPartition};
 
 use self::stored::{Entry, State};
-pub(crate) use self::stored::{History, Loss, Plan, Receipt};
+pub(crate) use self::stored::{History, Loss, Plan, Receipt, Stamps};
 use super::{
     Forwarder, Producer,
     agenda::Need,
@@ -268,6 +268,7 @@ impl Partition {
             next: held.chunk.next,
             records: held.records,
             unreadable: held.chunk.unreadable,
+            stamps: held.stamps,
             state: match held.sequence {
                 _ if held.sent == Sent::Acked => State::Stored,
                 Some(sequence) if counts(held.planned) => State::Numbered(sequence),
@@ -326,6 +327,7 @@ fn inherited(offsets: Range<i64>, entry: &Entry) -> Held {
     };
     let mut held = Held::new(chunk, 0);
     held.records = entry.records;
+    held.stamps = entry.stamps;
     match entry.state {
         State::Unnumbered => {}
         State::Stored => held.sent = Sent::Acked,

@@ -42,7 +42,8 @@ impl Partition {
     /// Notes that a batch is acknowledged at `offset`, in case it was repeated.
     pub fn note_repeated(&mut self, index: usize, offset: Option<i64>, now: Ms) {
         let held = &self.held[index];
-        let is_slow = held.perhaps_there
+        let is_slow = self.is_exactly_once
+            && held.perhaps_there
             && self
                 .proof
                 .checked_at

@@ -135,9 +135,16 @@ impl Partition {
 
     /// Begins a sequence, unless batches are planned without one. Nothing is in flight: without
     /// identity batches go one at a time.
-    pub fn adopt(&mut self, identity: Identity) {
+    pub fn adopt(&mut self, mut identity: Identity) {
         if self.planned_batches() > 0 {
             return;
+        }
+        // An older disk can give us the very id again under which a batch was just repeated.
+        let receipt = self.continuity.history.receipt.as_ref();
+        if let Some((id, epoch)) = receipt.and_then(|it| it.producer)
+            && id == identity.producer_id
+        {
+            identity.epoch = identity.epoch.max(epoch.saturating_add(1));
         }
         self.renumber();
         self.proven_at = None;
@@ -148,6 +155,7 @@ impl Partition {
         self.identity = None;
         self.is_inherited = false;
         self.continuity.standing = Standing::Valid;
+        self.continuity.is_id_unproven = false;
         self.renumber();
     }
 

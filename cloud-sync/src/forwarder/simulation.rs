@@ -20,6 +20,7 @@ mod outage;
 mod producers;
 mod questions;
 mod replacement;
+mod second_holder;
 mod slow_link;
 mod succession;
 mod world;

@@ -11,7 +11,7 @@ use uplink::{Alarm, Label};
 
 pub(crate) use super::{
     continuity::fingerprint,
-    plan::Plan,
+    plan::{Plan, Stamps},
     unproven::{Cause, PerhapsTwice},
 };
 use crate::{config::OnRejected, error::ConnectError};
@@ -123,6 +123,14 @@ impl Chunk {
 
     pub fn bytes(&self) -> usize {
         self.batch.as_ref().map_or(0, |batch| batch.bytes().len())
+    }
+
+    pub fn stamps(&self) -> Option<Stamps> {
+        let header = self.batch.as_ref()?.header();
+        Some(Stamps {
+            first_ms: header.base_timestamp_ms,
+            max_ms: header.max_timestamp_ms,
+        })
     }
 
     /// The local offset of the n-th record.
@@ -244,7 +252,8 @@ pub(crate) struct PartAnswer {
     pub error_code: i16,
     /// The offset of the batch at central, if the answer has one.
     pub base_offset: Option<i64>,
-    /// The timestamp that central gave its records, if the topic has `LogAppendTime`.
+    /// The timestamp that central gave its records, if the topic has `LogAppendTime`. For a
+    /// repetition, Kafka tells the largest timestamp of the stored batch in any topic.
     pub append_time_ms: Option<i64>,
     pub error_message: Option<String>,
     /// (index in the batch, message) of records refused for themselves.
@@ -334,6 +343,8 @@ pub(crate) struct Seen {
     pub offsets: Range<i64>,
     pub identity: Identity,
     pub base_sequence: i32,
+    /// The timestamp of its first record, as the producer gave it.
+    pub first_stamp_ms: i64,
     /// Its largest timestamp.
     pub stamp_ms: i64,
     /// Neither the broker nor compaction can have changed that timestamp.

@@ -1,6 +1,6 @@
 //! Packs the offsets of a planned batch again, into exactly one batch.
 //!
-//! Its bytes may differ from the first time, for example by mended stamps. Its records must not,
+//! Its bytes may differ from the first time, for example by another codec. Its records must not,
 //! and the forwarder checks that by their count: records only ever disappear from a range.
 
 use edge_site::RecordBatch;

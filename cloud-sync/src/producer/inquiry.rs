@@ -213,6 +213,7 @@ fn seen_of(header: &BatchHeader) -> Seen {
             epoch: header.producer_epoch,
         },
         base_sequence: header.base_sequence,
+        first_stamp_ms: header.base_timestamp_ms,
         stamp_ms: header.max_timestamp_ms,
         is_as_sent,
     }

@@ -2,11 +2,15 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use super::PATIENCE;
 use crate::forwarding::versions;
 use test_support::gateway::{Gateway, Setup};
 use test_support::kafka::Kafka;
+use test_support::raw_kafka::Client;
+use test_support::raw_kafka::topics::{batch, producing};
+use test_support::relay::Link;
 use test_support::{assert_contains_all, eventually, scratch, tools, wait_until};
 
 const CONFIG: &str =
@@ -25,7 +29,7 @@ fn forward(gateway: &Gateway, values: &[&str]) {
         gateway.ask(&["publish", "plant/temp", value]);
         let end = gateway.log("mqtt").len();
         wait_until("it is forwarded", PATIENCE, || {
-            std::thread::sleep(std::time::Duration::from_millis(200));
+            std::thread::sleep(Duration::from_millis(200));
             gateway.status()["forward"]["forwarded"] == end
         });
     }
@@ -87,4 +91,53 @@ fn long_a_cluster_with_an_older_disk_gets_every_new_message() {
         fs::rename(&image, kafka.data()).unwrap();
     };
     outlives(kafka, restore, "truncated");
+}
+
+/// The gateway tells its batches from foreign ones by these timestamps.
+fn assert_timestamps_are_told(kafka: &Kafka) {
+    let mut client = Client::connect(kafka.door);
+    let append_time = ("message.timestamp.type", "LogAppendTime");
+    client.create("sent", 1, &[]);
+    client.create("appended", 1, &[append_time]);
+    client.create("packed", 1, &[append_time, ("compression.type", "gzip")]);
+    let ours = batch(&["ours"]).with_producer(77, 0, 0);
+    std::thread::sleep(Duration::from_millis(10));
+    for topic in ["sent", "appended", "packed"] {
+        wait_until("a leader", PATIENCE, || {
+            client.produce(topic, &ours).is_ok()
+        });
+        let stored = kafka.stored(topic)[0].header();
+        assert_eq!(stored.base_timestamp_ms, ours.max_timestamp_ms());
+        let other = batch(&["other"]).with_producer(77, 0, 0);
+        let answer = client.ask(11, &producing(topic, other.into_bytes()));
+        let told = &answer.responses[0].partition_responses[0];
+        assert_eq!(told.log_append_time_ms, stored.max_timestamp_ms);
+    }
+}
+
+#[test]
+fn long_a_foreign_batch_with_the_numbers_of_an_unanswered_one_does_not_replace_it() {
+    let scratch = scratch();
+    let kafka = Kafka::start(scratch.path(), &versions()[0]);
+    assert_timestamps_are_told(&kafka);
+    let relay = kafka.relay(Link::Far(Duration::from_millis(1)));
+    let setup = Setup::fresh().config(&format!("{CONFIG}compression = 'none'\n"));
+    let setup = setup.central(&relay.address.to_string());
+    let north = setup.start();
+    forward(&north, &["kept"]);
+    relay.cut_silently_after(20_000);
+    north.ask(&["publish", "plant/temp", &"x".repeat(50_000)]);
+    wait_until("the batch is lost", PATIENCE, || relay.has_cut());
+    north.kill9();
+
+    let id = kafka.stored("mqtt")[0].header().producer_id;
+    let foreign = batch(&["foreign"]).with_producer(id, 0, 1);
+    assert_eq!(Client::connect(kafka.door).produce("mqtt", &foreign), Ok(1));
+    let north = setup.start();
+    north.ask(&["publish", "plant/temp", "new"]);
+    wait_until("the last message", PATIENCE, || {
+        kafka.read("mqtt").iter().any(|it| it.payload == "new")
+    });
+    let sizes = kafka.read("mqtt").into_iter().map(|it| it.payload.len());
+    assert_eq!(sizes.collect::<Vec<_>>(), [4, 7, 50_000, 3]);
 }

@@ -35,6 +35,8 @@ pub(crate) struct History {
     pub name: u32,
     pub receipt: Option<Receipt>,
     pub loss: Option<Loss>,
+    /// Whether the topic has `LogAppendTime`, once an acknowledgement has shown that.
+    pub has_append_time: Option<bool>,
 }
 
 /// The newest batch that central is known to have stored.
@@ -47,7 +49,7 @@ pub(crate) struct Receipt {
     pub sequence: i32,
     /// Its largest timestamp.
     pub stamp_ms: i64,
-    /// False if central may have an earlier copy, whose timestamps were not mended yet.
+    /// False if central may have the batch with other timestamps.
     pub is_stamp_certain: bool,
 }
 
@@ -68,6 +70,16 @@ pub(crate) struct Entry {
     /// Records in the range that nobody can read.
     pub unreadable: u64,
     pub state: State,
+    /// Those of all entries are stored behind the history.
+    #[serde(skip)]
+    pub stamps: Option<Stamps>,
+}
+
+/// The first and the largest timestamp of a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stamps {
+    pub first_ms: i64,
+    pub max_ms: i64,
 }
 
 /// The stage of an entry.
@@ -89,14 +101,18 @@ enum Format<P> {
 
 impl Plan {
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(Format::First(self), &self.history))
+        let stamps: Vec<_> = self.entries.iter().map(|entry| entry.stamps).collect();
+        postcard::to_stdvec(&(Format::First(self), &self.history, stamps))
             .expect("a plan has only numbers and lists")
     }
 
     /// None if a later version wrote the bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (Format::First(plan), rest) = postcard::take_from_bytes(bytes).ok()?;
-        let history = postcard::from_bytes(rest).unwrap_or_default();
+        let (Format::<Self>::First(mut plan), rest) = postcard::take_from_bytes(bytes).ok()?;
+        let (history, stamps): (_, Vec<_>) = postcard::from_bytes(rest).unwrap_or_default();
+        for (entry, stamps) in plan.entries.iter_mut().zip(stamps) {
+            entry.stamps = stamps;
+        }
         Some(Self { history, ..plan })
     }
 
@@ -123,7 +139,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use super::{Entry, Format, History, Loss, Plan, Receipt, State};
+    use super::{Entry, Format, History, Loss, Plan, Receipt, Stamps, State};
 
     #[test]
     fn the_stored_bytes_of_a_plan_keep_their_meaning() {
@@ -132,6 +148,7 @@ mod tests {
             records,
             unreadable,
             state,
+            stamps: None,
         };
         let plan = Plan {
             mark: 10,
@@ -151,7 +168,8 @@ mod tests {
         let bytes = [&head[..], &entries, &[2, 22, 24, 28, 30]].concat();
         assert_eq!(Plan::from_bytes(&bytes).as_ref(), Some(&plan));
 
-        let bytes = [&bytes[..], &[1, 9, 8, 1, 92, 100, 1, 6, 2, 0, 10, 1, 1, 2]].concat();
+        let history = [1, 9, 8, 1, 92, 100, 1, 6, 2, 0, 10, 1, 1, 2, 1, 0];
+        let bytes = [&bytes[..], &history, &[3, 1, 12, 14, 0, 0]].concat();
         let Format::<Plan>::First(as_read_before) = postcard::from_bytes(&bytes).unwrap();
         assert_eq!(as_read_before, plan);
         let history = History {
@@ -165,8 +183,13 @@ mod tests {
                 is_stamp_certain: true,
             }),
             loss: Some(Loss::Truncated),
+            has_append_time: Some(false),
         };
-        let plan = Plan { history, ..plan };
+        let mut plan = Plan { history, ..plan };
+        plan.entries[0].stamps = Some(Stamps {
+            first_ms: 6,
+            max_ms: 7,
+        });
         assert_eq!(plan.to_bytes(), bytes);
         assert_eq!(Plan::from_bytes(&bytes), Some(plan));
         assert_eq!(Plan::from_bytes(&[1, 0]), None);

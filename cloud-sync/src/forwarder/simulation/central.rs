@@ -381,7 +381,8 @@ impl Central {
         for _ in (0..self.chance.below(3)).filter(|_| self.is_shared) {
             partition.producers.append_of_stranger(part.base_sequence);
         }
-        let (error_code, base_offset) = match partition.append(part, &offsets, strict) {
+        let verdict = partition.append(part, &offsets, strict, now);
+        let (error_code, base_offset) = match verdict {
             Verdict::Stored(offset) => (appended, Some(offset)),
             Verdict::Repeated(offset) => {
                 self.repeats += 1;
@@ -391,6 +392,7 @@ impl Central {
         };
         PartAnswer {
             base_offset,
+            append_time_ms: partition.producers.told_stamp(&verdict),
             ..code(error_code)
         }
     }
@@ -415,13 +417,17 @@ impl CentralPartition {
         }
     }
 
-    fn append(&mut self, part: &Part, offsets: &[i64], strict: bool) -> Verdict {
+    fn append(&mut self, part: &Part, offsets: &[i64], strict: bool, now: Ms) -> Verdict {
         let header = Header {
             identity: part.identity,
             first: part.base_sequence,
             count: offsets.len() as i32,
             bytes: part.batch.bytes().len(),
-            stamp_ms: part.batch.max_timestamp_ms(),
+            first_stamp_ms: part.batch.header().base_timestamp_ms,
+            stamp_ms: match self.producers.has_append_time {
+                true => now as i64,
+                false => part.batch.max_timestamp_ms(),
+            },
         };
         let verdict = self.producers.append(header, strict);
         if let Verdict::Stored(_) = verdict {

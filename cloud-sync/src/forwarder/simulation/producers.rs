@@ -19,6 +19,8 @@ pub(super) struct Producers {
     states: BTreeMap<i64, State>,
     /// The headers of all batches, with their bytes.
     log: Vec<(Seen, usize)>,
+    /// The topic has `LogAppendTime`.
+    pub has_append_time: bool,
 }
 
 #[derive(Clone)]
@@ -36,6 +38,7 @@ pub(super) struct Header {
     pub first: i32,
     pub count: i32,
     pub bytes: usize,
+    pub first_stamp_ms: i64,
     pub stamp_ms: i64,
 }
 
@@ -44,6 +47,20 @@ pub(super) enum Verdict {
     Stored(i64),
     Repeated(i64),
     Refused(i16),
+}
+
+impl Header {
+    /// A batch of somebody else.
+    pub fn foreign(identity: Option<Identity>, first: i32, count: i32) -> Self {
+        Self {
+            identity,
+            first,
+            count,
+            bytes: 100,
+            first_stamp_ms: 7,
+            stamp_ms: 7,
+        }
+    }
 }
 
 impl Producers {
@@ -64,6 +81,17 @@ impl Producers {
         }
         self.push(header);
         Verdict::Stored(offset)
+    }
+
+    /// The timestamp in the answer to a Produce request.
+    pub fn told_stamp(&self, verdict: &Verdict) -> Option<i64> {
+        let offset = match *verdict {
+            Verdict::Stored(offset) if self.has_append_time => offset,
+            Verdict::Repeated(offset) => offset,
+            _ => return None,
+        };
+        let found = self.log.iter().rfind(|it| it.0.offsets.start == offset);
+        found.map(|it| it.0.stamp_ms)
     }
 
     fn objection(&self, who: Identity, batch: (i32, i32, i64), strict: bool) -> Option<Verdict> {
@@ -107,8 +135,9 @@ impl Producers {
             offsets: self.end()..self.end() + i64::from(header.count),
             identity: header.identity.unwrap_or(Identity { producer_id, epoch }),
             base_sequence: header.first,
+            first_stamp_ms: header.first_stamp_ms,
             stamp_ms: header.stamp_ms,
-            is_as_sent: true,
+            is_as_sent: !self.has_append_time,
         };
         self.log.push((seen, header.bytes));
     }
@@ -121,6 +150,7 @@ impl Producers {
             first,
             count: 3,
             bytes: 500,
+            first_stamp_ms: 0,
             stamp_ms: 0,
         });
     }
@@ -130,13 +160,8 @@ impl Producers {
     pub fn imitate(&mut self, lost: &Self, last_producer: i64, more: i32) {
         let mut next = None;
         for (seen, _) in &lost.log[self.log.len()..] {
-            let header = Header {
-                identity: Some(seen.identity),
-                first: seen.base_sequence,
-                count: (seen.offsets.end - seen.offsets.start) as i32,
-                bytes: 100,
-                stamp_ms: 0,
-            };
+            let count = (seen.offsets.end - seen.offsets.start) as i32;
+            let header = Header::foreign(Some(seen.identity), seen.base_sequence, count);
             if seen.identity.producer_id > last_producer.max(STRANGER) {
                 self.append(header, false);
                 next = Some(Header {
@@ -204,6 +229,7 @@ fn after_six_batches(then: fn(&mut Producers)) -> impl FnMut(i32, i32) -> Verdic
         first,
         count,
         bytes: 100,
+        first_stamp_ms: 0,
         stamp_ms: 0,
     };
     for first in (0..60).step_by(10) {

@@ -1,7 +1,7 @@
 //! Central is formatted anew, with or without its cluster id, or returns with an older disk.
 //!
 //! It then hands out producer ids again. Other gateways get them first, and write batches with the
-//! very numbers that ours had or will have.
+//! very numbers that ours had or will have. Where there are no others, we get our own ids again.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,13 @@ use edge_site::TopicPartition;
 use super::{
     central::{Central, CentralPartition},
     outage,
+    producers::Header,
     world::World,
 };
 use crate::forwarder::types::{Ms, Plan};
 
 const DOWN_MS: Ms = 180_000;
+const BRIEFLY_DOWN_MS: Ms = 5_000;
 
 /// An image of central's disk.
 #[derive(Default)]
@@ -36,11 +38,13 @@ impl Central {
 }
 
 impl World {
-    /// Returns whether a batch is lost of which the site's log has the receipt.
+    /// Returns whether a batch is lost of which the site's log has the receipt, and the alarm is
+    /// due. After a brief outage it is not, because a link that flaps may have the check skipped.
     pub(super) fn replace_central(&mut self, older: &Disk) -> bool {
         self.link_is_cut = true;
         self.cut(0);
-        self.pass(DOWN_MS);
+        let is_brief = self.now.is_multiple_of(5);
+        self.pass(if is_brief { BRIEFLY_DOWN_MS } else { DOWN_MS });
         self.cut(0);
         self.central.was_replaced = true;
         let is_formatted = self.chance.one_in(2);
@@ -51,6 +55,9 @@ impl World {
         for tp in self.locals.keys().copied().collect::<Vec<_>>() {
             has_lost |= self.replace_partition(tp, disk, has_others);
         }
+        if !has_others {
+            self.central.next_producer = older.last_producer;
+        }
         if is_formatted {
             self.central.id += self.chance.below(2);
             for topic in self.central.topics.values_mut() {
@@ -60,7 +67,7 @@ impl World {
         }
         self.central.elect(&mut self.chance);
         self.link_is_cut = false;
-        has_lost
+        has_lost && !is_brief
     }
 
     fn replace_partition(&mut self, tp: TopicPartition, disk: &Disk, has_others: bool) -> bool {
@@ -77,24 +84,26 @@ impl World {
         partition.seen.extend(0..local.acknowledged);
         let plan = self.site.plans.get(&tp).and_then(|it| Plan::from_bytes(it));
         let receipt = plan.and_then(|it| it.history.receipt);
-        let newest = self.core.partitions[&tp].continuity.history.receipt.iter();
-        let is_distinct = newest
-            .chain(&receipt)
-            .all(|it| it.is_stamp_certain && it.producer.is_some());
         let has_lost = receipt.is_some_and(|it| it.offsets.end > partition.producers.end());
-        // On an older disk, only a lost receipt tells our batches from those of another holder of
-        // their id. The manual names that limit.
-        let can_tell = disk.partitions.is_empty()
-            || if has_lost {
-                is_distinct
-            } else {
-                local.durable == local.end
-            };
-        if has_others && can_tell {
+        if has_others {
             let more = self.chance.below(5) as i32;
             partition
                 .producers
                 .imitate(&before.producers, disk.last_producer, more);
+            let ours = &self.core.partitions[&tp];
+            let identity = ours
+                .identity
+                .filter(|it| it.producer_id > disk.last_producer);
+            for held in ours
+                .held
+                .iter()
+                .filter(|it| it.is_open() && identity.is_some())
+            {
+                if let Some(first) = held.sequence {
+                    let header = Header::foreign(identity, first, held.records as i32);
+                    partition.producers.append(header, true);
+                }
+            }
         }
         has_lost
     }

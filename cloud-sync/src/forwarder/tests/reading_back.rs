@@ -47,6 +47,7 @@ impl Bench {
             offsets: from..from + 1,
             identity: Identity { producer_id, epoch },
             base_sequence: 0,
+            first_stamp_ms: 0,
             stamp_ms: 0,
             is_as_sent: true,
         };
