@@ -7,12 +7,16 @@
 //! The dispatcher reads each new parcel once, and notes its number in the mailboxes that it has
 //! messages for. Their owners then read it themselves (`catch_up::spool`), mostly from memory.
 
+mod last;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use door::lock;
 use edge_site::{Held, ReadError, Site, SpooledParcel};
+
+use self::last::LastMessages;
 
 /// The newest parcels stay in memory up to this size, or one parcel.
 const RECENT_BYTES_MAX: usize = 1 << 20;
@@ -33,6 +37,7 @@ pub(crate) struct Spool {
 struct Recent {
     parcels: Parcels,
     bytes: usize,
+    last: LastMessages,
     held: Held,
 }
 
@@ -42,7 +47,11 @@ impl Recent {
             self.bytes -= bytes_of(oldest);
             self.parcels.pop_front();
         }
-        self.held.set(self.bytes);
+        self.charge();
+    }
+
+    fn charge(&mut self) {
+        self.held.set(self.bytes + self.last.held_bytes());
     }
 }
 
@@ -56,6 +65,7 @@ impl Spool {
         let recent = Recent {
             parcels: Parcels::new(),
             bytes: 0,
+            last: LastMessages::default(),
             held: Held::of(site.memory().doors()),
         };
         Spool {
@@ -92,8 +102,36 @@ impl Spool {
     /// All frames up to that of this parcel are dispatched.
     pub(crate) fn note_logged(&self, parcel: u64) {
         if self.logged.fetch_max(parcel, Ordering::SeqCst) < self.dispatched() {
-            lock(&self.recent).trim(|_, oldest| oldest.number <= parcel);
+            let mut recent = lock(&self.recent);
+            if !self.is_ahead() {
+                recent.last.handle_all_logged(parcel);
+            }
+            recent.trim(|_, oldest| oldest.number <= parcel);
         }
+    }
+
+    /// A message of a parcel is about to be dispatched, or was delivered live.
+    pub(crate) fn note_message(&self, topic: &[u8], parcel: u64, was_live: bool) {
+        let mut recent = lock(&self.recent);
+        recent
+            .last
+            .handle_spooled(topic, parcel, was_live, self.logged());
+        recent.charge();
+    }
+
+    /// The log is about to deliver a message ahead of those in the spool.
+    pub(crate) fn note_overtaking(&self, topic: &[u8]) {
+        lock(&self.recent).last.handle_other(topic, self.logged());
+    }
+
+    /// Whether the log delivers a message of this parcel also to those who would skip it.
+    pub(crate) fn comes_again(&self, topic: &[u8], parcel: u64) -> bool {
+        lock(&self.recent).last.comes_again(topic, parcel)
+    }
+
+    /// Whether subscribers have had a message at QoS 0 that will be its topic's last in the log.
+    pub(crate) fn ends_at_qos_0(&self, topic: &[u8]) -> bool {
+        self.is_ahead() && lock(&self.recent).last.ends_at_qos_0(topic, self.logged())
     }
 
     /// A parcel is about to be dispatched.

@@ -291,7 +291,10 @@ impl Subscriptions {
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
-        let is_earlier = |one: &Subscriber| (1..=one.since_parcel).contains(&record.parcel);
+        let is_earlier = |one: &Subscriber| {
+            (1..=one.since_parcel).contains(&record.parcel)
+                && !self.spool.comes_again(&record.topic, record.parcel)
+        };
         let wants = |one: &Subscriber| one.since.frame < frame && !is_earlier(one);
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);
         if record.only_for.is_some() {

@@ -12,6 +12,7 @@ mod copies;
 mod damage;
 mod joining;
 mod levels;
+mod order;
 mod pair;
 mod returning;
 mod stopping;

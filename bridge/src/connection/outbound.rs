@@ -161,7 +161,7 @@ impl<S: Transport> Connection<S> {
             && self.protocol.has_place_for(qos)
             && let Some(mail) = contents.pop()
         {
-            if !contents.is_repeat(&mail) {
+            if !contents.is_repeat(&mail, &self.hub.spool) {
                 self.deliver_live_one(mail);
             }
             progress = true;

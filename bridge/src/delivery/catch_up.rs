@@ -218,7 +218,7 @@ impl CatchUp {
         let (frame, table) = (self.passed + 1, hub.site.topics());
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
-            if at.frame < frame || mailbox.lock().is_repeat(&delivery) {
+            if at.frame < frame || mailbox.lock().is_repeat(&delivery, &hub.spool) {
                 // The backlog does not have that frame, or the client has had the message.
             } else if table.by_id(topic).is_some() {
                 self.add_found(delivery);
@@ -275,7 +275,7 @@ impl CatchUp {
                     return;
                 }
                 match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
-                    Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
+                    Some(delivery) if mailbox.lock().is_repeat(&delivery, &hub.spool) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
                     Some(delivery) => self.add_found(delivery),
                     None => {}

@@ -141,6 +141,10 @@ impl Dispatcher {
     }
 
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+        if hub.spool.is_ahead() {
+            // First, because sessions that catch up may read the frame from then on.
+            spool::note_overtaking(hub, frame, parcel);
+        }
         hub.subscriptions.set_dispatching(frame.index);
         self.ask_again_on_change(hub);
         let start = LogPosition::start_of(frame.index);
@@ -200,6 +204,9 @@ async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, b
     let mut run = Run::default();
     for (position, record) in opened.messages(is_foreign) {
         burst.count += 1;
+        if record.was_live && hub.spool.ends_at_qos_0(&record.topic) {
+            continue;
+        }
         if !run.takes(&record) {
             run.deliver(hub, burst);
             run = Run::of(hub, position.frame, &record);

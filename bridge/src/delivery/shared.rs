@@ -176,7 +176,7 @@ fn take_mail(
         // Under the lock: what left the queue is with a member, for those who ask for its place.
         let frame = mail.position.map(|position| position.frame);
         contents.cursor = contents.cursor.or(frame);
-        let is_repeat = contents.is_repeat(&mail);
+        let is_repeat = contents.is_repeat(&mail, &hub.spool);
         drop(contents);
         if !is_repeat {
             group.give(&mail);

@@ -40,6 +40,7 @@ use self::metrics::ClientMetrics;
 pub(crate) use self::spooled::{InFlight, SpoolCursor};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
+use crate::spool::Spool;
 use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 
 /// The place of a session in the stream of committed frames.
@@ -558,10 +559,12 @@ impl Contents {
         Some(delivery)
     }
 
-    /// Whether the client has had this one from the spool.
-    pub(crate) fn is_repeat(&self, delivery: &Delivery) -> bool {
+    /// Whether the client has had this one from the spool, and does not need it again.
+    pub(crate) fn is_repeat(&self, delivery: &Delivery, spool: &Spool) -> bool {
         let message = &delivery.message;
-        delivery.position.is_some() && self.has_had(message.parcel, &message.publish.topic)
+        delivery.position.is_some()
+            && self.has_had(message.parcel, &message.publish.topic)
+            && !spool.comes_again(&message.publish.topic, message.parcel)
     }
 
     fn is_crowded(&self) -> bool {

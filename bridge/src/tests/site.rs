@@ -378,6 +378,28 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
     assert_eq!(payloads(&mut hmi), ["the topic is there", "1", "2"]);
 }
 
+#[test]
+fn after_a_cut_each_kind_of_session_ends_on_the_last_message_of_the_log() {
+    let plant = Plant::open(3);
+    let leader = plant.gateways.leader();
+    let [a, b] = [leader, (leader + 1) % 3].map(|number| &plant.doors[number]);
+    let (mut away, _) = b.returning("away");
+    away.subscribe("valve", 1);
+    let mut worker = b.subscriber("worker", "$share/g/valve", 1);
+    let mut device = b.client("dev7");
+    device.publish("valve", "before");
+    assert_eq!([away.message().2, worker.message().2], ["before"; 2]);
+    plant.gateways.cut((leader + 1) % 3);
+    a.client("dev8").publish("valve", "open");
+    device.publish("valve", "closed");
+    assert_eq!([away.message().2, worker.message().2], ["closed"; 2]);
+    away.leave();
+    plant.gateways.heal();
+    worker.stream.set_read_timeout(Some(3 * PATIENCE)).unwrap();
+    assert_eq!(payloads(&mut worker), ["open", "closed"]);
+    assert_eq!(payloads(&mut b.returning("away").0), ["open", "closed"]);
+}
+
 /// The client goes from one gateway to the other, and every 25th time they do not hear each other.
 #[test]
 fn one_client_id_at_two_gateways_ends_with_one_connection() {

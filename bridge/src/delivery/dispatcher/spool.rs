@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use edge_site::{FrameReader, LogPosition, ReadError, SpoolWatch, SpooledParcel};
+use edge_site::{
+    CommittedFrame, FrameReader, LogPosition, ReadError, SpoolWatch, SpooledParcel, TopicPartition,
+};
 use smol::future::yield_now;
 
 use super::{DELIVERED_AT_ONCE, Dispatcher, RETRY};
 use crate::delivery::catch_up::open_from;
 use crate::hub::Hub;
+use crate::router::DecodedBatch;
 
 /// About so much of the spool is read at once.
 const READ_BYTES: usize = 256 << 10;
@@ -76,7 +79,15 @@ async fn dispatch(hub: &Hub, parcel: Arc<SpooledParcel>) {
     hub.retained.follow_spool(&parcel);
     let mut count = 0;
     for opened in open_from(hub, &parcel, LogPosition::start_of(u64::MAX)) {
-        for (position, record) in opened.spooled_messages() {
+        for (position, record) in opened.messages(true) {
+            if !record.is_exactly_once {
+                hub.spool
+                    .note_message(&record.topic, parcel.number, record.was_live);
+            }
+            // Only QoS 1 is delivered from the spool.
+            if record.parcel == 0 {
+                continue;
+            }
             let subscriptions = &hub.subscriptions;
             let receivers = subscriptions.receivers_of_record(position.frame, &record, None);
             (receivers.iter()).for_each(|one| one.mailbox.note_spooled(parcel.number));
@@ -88,4 +99,21 @@ async fn dispatch(hub: &Hub, parcel: Arc<SpooledParcel>) {
         }
     }
     yield_now().await;
+}
+
+/// Notes the topics on which a frame overtakes the spool. It does not ask who has subscribed,
+/// because a session may be loaded later, and read this frame then.
+pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, parcel: u64) {
+    let table = hub.site.topics();
+    let routes = hub.router.routes_at(frame.index);
+    let is_open = |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
+    let is_foreign = frame.gateway != hub.site.store_id();
+    for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
+        let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
+        for (_, record) in opened.of_parcel(parcel).messages(is_foreign) {
+            if record.parcel == 0 {
+                hub.spool.note_overtaking(&record.topic);
+            }
+        }
+    }
 }

@@ -1,0 +1,131 @@
+//! The last message of each MQTT topic in the spool, and whether the log has overtaken it. Pure.
+//!
+//! ```text
+//! spool        closed
+//! log                    open   closed       `open` came through another gateway
+//! subscriber   closed    open   closed
+//! ```
+//! Subscribers skip the messages in the log that they have had from the spool. They get the last
+//! one of an overtaken topic again, so that they end on the same message as the log. QoS 0 must not
+//! come twice, so there the message that overtakes is left out, if it has QoS 0 as well.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::ops::Range;
+
+/// With more topics in the spool, all of the following parcels come again once one is overtaken.
+const TOPICS_MAX: usize = 28_000;
+
+#[derive(Default)]
+pub(crate) struct LastMessages {
+    /// By the hash of the topic.
+    topics: HashMap<u64, Last>,
+    /// The first parcel with a topic that found no room.
+    full_from: Option<u64>,
+    /// All messages of these parcels come again.
+    repeated: Range<u64>,
+}
+
+struct Last {
+    parcel: u64,
+    is_qos_0: bool,
+    is_overtaken: bool,
+}
+
+impl LastMessages {
+    /// A message is dispatched from the spool. The log has the parcels up to `logged`.
+    pub(crate) fn handle_spooled(
+        &mut self,
+        topic: &[u8],
+        parcel: u64,
+        is_qos_0: bool,
+        logged: u64,
+    ) {
+        let key = self.key(topic);
+        if self.topics.len() >= TOPICS_MAX && !self.topics.contains_key(&key) {
+            if self.full_from.is_some() {
+                return;
+            }
+            self.topics.retain(|_, last| last.parcel > logged);
+            // A search for a few places would soon be needed again.
+            if self.topics.len() > TOPICS_MAX / 8 * 7 {
+                self.full_from = Some(parcel);
+                return;
+            }
+        }
+        let last = Last {
+            parcel,
+            is_qos_0,
+            is_overtaken: false,
+        };
+        self.topics.insert(key, last);
+    }
+
+    /// The log brings a message that nobody has had from the spool.
+    pub(crate) fn handle_other(&mut self, topic: &[u8], logged: u64) {
+        let last = self.topics.get_mut(&self.key(topic));
+        match (last, self.full_from) {
+            (Some(last), _) => last.is_overtaken |= last.parcel > logged,
+            (None, Some(from)) => self.repeated = from..u64::MAX,
+            (None, None) => {}
+        }
+    }
+
+    /// The log has all of the spool. The overtaken topics stay, for sessions that read it later.
+    pub(crate) fn handle_all_logged(&mut self, logged: u64) {
+        self.topics.retain(|_, last| last.is_overtaken);
+        self.topics.shrink_to_fit();
+        self.full_from = None;
+        self.repeated.end = self.repeated.end.min(logged + 1);
+    }
+
+    /// Whether the log delivers a message of this parcel also to those who would skip it.
+    pub(crate) fn comes_again(&self, topic: &[u8], parcel: u64) -> bool {
+        let last = self.topics.get(&self.key(topic));
+        let is_due = |last: &Last| last.parcel == parcel && last.is_overtaken && !last.is_qos_0;
+        last.is_some_and(is_due) || self.repeated.contains(&parcel)
+    }
+
+    /// Whether the log has yet to get a last message of this topic that cannot come again.
+    pub(crate) fn ends_at_qos_0(&self, topic: &[u8], logged: u64) -> bool {
+        let last = self.topics.get(&self.key(topic));
+        last.is_some_and(|last| last.is_qos_0 && last.parcel > logged)
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.topics.capacity() * (size_of::<(u64, Last)>() + 1) / 7 * 8
+    }
+
+    fn key(&self, topic: &[u8]) -> u64 {
+        self.topics.hasher().hash_one(topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_behind_the_logged_spool_overtakes_nothing() {
+        let mut all = LastMessages::default();
+        all.handle_spooled(b"a", 17, false, 16);
+        all.handle_spooled(b"b", 18, false, 16);
+        all.handle_other(b"a", 17);
+        all.handle_other(b"b", 17);
+        all.handle_all_logged(18);
+        assert!(!all.comes_again(b"a", 17) && all.comes_again(b"b", 18));
+    }
+
+    #[test]
+    fn beyond_the_limit_the_rest_of_the_spool_comes_again() {
+        let (mut all, full) = (LastMessages::default(), TOPICS_MAX as u64);
+        for parcel in 1..=full + 2 {
+            all.handle_spooled(&parcel.to_le_bytes(), parcel, false, 0);
+        }
+        assert!(all.held_bytes() < 1 << 20 && !all.comes_again(b"a", full + 1));
+        all.handle_other(b"a", 0);
+        all.handle_all_logged(full + 2);
+        let again = [0, 1, 2, 3].map(|more| all.comes_again(b"a", full + more));
+        assert_eq!((again, all.held_bytes()), ([false, true, true, false], 0));
+    }
+}

@@ -1,0 +1,63 @@
+//! After a cut, a subscriber ends on the message of each MQTT topic that is last in the log.
+
+use test_support::gateway::Gateway;
+use test_support::gateways::{AGREED, Network};
+use test_support::mqtt::{Client, Hello};
+use test_support::wait_until;
+
+/// The payloads before the next `end`.
+fn until_end(client: &mut Client) -> Vec<String> {
+    let payloads = std::iter::repeat_with(|| String::from_utf8(client.receive().1).unwrap());
+    payloads.take_while(|it| it != "end").collect()
+}
+
+fn subscriber(gateway: &Gateway, id: &str, filter: &str) -> Client {
+    gateway.subscriber(&Hello::v3(id), filter, 1)
+}
+
+#[test]
+fn a_subscriber_ends_on_the_last_message_of_the_log() {
+    let network = Network::new();
+    let (first, second) = network.pair("");
+    second.stop();
+    let mut device = first.connect(&Hello::v3("device"));
+    device.publish("plant/lamp", b"on", 0, true);
+    device.retain_acked("plant/valve", b"open");
+    wait_until("the log has both", AGREED, || {
+        first.log_now("mqtt").is_some_and(|log| log.len() == 2)
+    });
+    first.kill9();
+
+    let second = network.start(2, "");
+    let kept = Hello::v3("archive").persistent();
+    let mut archive = second.subscriber(&kept, "plant/#", 1);
+    let mut panel = subscriber(&second, "panel", "plant/#");
+    let mut device = second.connect(&Hello::v3("moved"));
+    device.publish("plant/lamp", b"off", 0, true);
+    for reader in [&mut panel, &mut archive] {
+        reader.expect_message("plant/lamp", b"off", false);
+    }
+    device.publish_acked("plant/valve", b"closing");
+    device.retain_acked("plant/valve", b"closed");
+    device.publish_acked("plant/horn", b"toggle");
+    device.publish_acked("plant/mark", b"end");
+    for reader in [&mut panel, &mut archive] {
+        assert_eq!(until_end(reader), ["closing", "closed", "toggle"]);
+    }
+    archive.leave();
+    let mut late = subscriber(&second, "late", "plant/valve");
+    late.expect_message("plant/valve", b"closed", true);
+
+    let _first = network.start(1, "");
+    wait_until("the log has the spool", AGREED, || {
+        second.log_now("mqtt").is_some_and(|log| log.len() == 7)
+    });
+    second
+        .connect(&Hello::v3("last"))
+        .publish_acked("plant/valve", b"end");
+    assert_eq!(until_end(&mut panel), ["open", "closed"]);
+    assert_eq!(until_end(&mut late), ["open", "closed"]);
+    // The log may have the session's subscription only behind `open`.
+    let rest = until_end(&mut Client::resume(second.mqtt(), &kept).0);
+    assert!(rest.last().is_none_or(|it| it == "closed"), "{rest:?}");
+}
