@@ -9,9 +9,10 @@ mod material;
 mod names;
 mod secrets;
 
-use std::io;
+use std::io::{self, Read};
 
 use flate2::Compression;
+use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 use serde_json::Value;
@@ -26,6 +27,12 @@ const BYTES_MAX: usize = 1_900_000;
 
 /// The folder that the archive unpacks into.
 const FOLDER: &str = "edge-broker-doctor";
+
+/// Whether a file that begins with these bytes is a bundle. A tar begins with its first name.
+pub fn is_bundle(start: &[u8]) -> bool {
+    let mut name = [0; FOLDER.len()];
+    MultiGzDecoder::new(start).read_exact(&mut name).is_ok() && name == FOLDER.as_bytes()
+}
 
 /// A finished bundle.
 #[derive(Debug, Serialize)]

@@ -16,9 +16,13 @@ use rcgen::{
 use super::Made;
 use super::folder::Folder;
 use super::keys::{self, Kind};
+use crate::commands::tell;
 
 const AUTHORITY_DAYS: u64 = 20 * 365;
 const CERTIFICATE_DAYS: u64 = 5 * 365;
+
+/// The beginning of the name of each authority, which stands in all that it signs.
+const NAME: &str = "edge-broker authority";
 
 /// A remedy that costs each client a visit.
 const ANEW: &str = "or use another folder for a new authority, which each client then needs: \
@@ -93,6 +97,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let until_ms = date_and_number(&mut params, CERTIFICATE_DAYS)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(unsigned)?;
+        keep_foreign(folder, &cert_file)?;
         folder.write_certificate(&cert_file, &certificate.pem())?;
         Ok(Made {
             ca_file: folder.path("ca.crt"),
@@ -105,13 +110,32 @@ impl Authority {
     }
 }
 
+/// Saves a certificate of another authority before it is replaced, since it cannot be made again.
+fn keep_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
+    if let Ok(Some(old)) = folder.certificate(file)
+        && !old.windows(NAME.len()).any(|it| it == NAME.as_bytes())
+        && let Some(text) = folder.read(file)?
+    {
+        let mut copy = format!("{file}.old");
+        while folder.path(&copy).exists() {
+            copy += ".old";
+        }
+        // The file may have its key in it.
+        folder.write_key(&copy, &text)?;
+        tell(&format!(
+            "warning: {file} was of another authority, and is saved as {copy}\n"
+        ));
+    }
+    Ok(())
+}
+
 /// A name of its own: two authorities with one name and other keys confuse those who trust both.
 fn authority_name(key: &KeyPair) -> String {
     // The first bytes are the same in all keys of a kind.
     let common = if keys::is_rsa(key) { 10 } else { 1 };
     let digits = key.public_key_raw().iter().skip(common).take(4);
     let digits: String = digits.map(|byte| format!("{byte:02x}")).collect();
-    format!("edge-broker authority {digits}")
+    format!("{NAME} {digits}")
 }
 
 fn authority_params(key: &KeyPair) -> Result<CertificateParams, Failure> {

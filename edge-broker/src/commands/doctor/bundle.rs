@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use doctor::bundle::{Bundle, Material, pack};
+use doctor::bundle::{Bundle, Material, is_bundle, pack};
 use doctor::{Examination, Task};
 use door::escape;
 use host::failure::Failure;
@@ -16,8 +16,6 @@ use serde_json::json;
 
 use crate::cli::doctor::DoctorArgs;
 use crate::commands::{print, print_json, tell};
-
-const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// Prints the findings, and writes the bundle by `until`.
 pub fn write(
@@ -65,7 +63,7 @@ fn pack_and_save(
     })
 }
 
-/// Replaces an earlier archive or an empty file, and nothing else.
+/// Replaces an earlier bundle or an empty file, and nothing else.
 fn save(file: &Path, archive: &[u8]) -> io::Result<()> {
     if file == "-" {
         let mut out = io::stdout();
@@ -75,13 +73,13 @@ fn save(file: &Path, archive: &[u8]) -> io::Result<()> {
         };
     }
     let is_archive = || {
-        let mut start = [0; 2];
+        let mut start = [0; 4096];
         let read = File::open(file).and_then(|mut old| old.read(&mut start));
-        read.is_ok_and(|bytes| bytes == 0 || start == GZIP)
+        read.is_ok_and(|bytes| bytes == 0 || is_bundle(&start[..bytes]))
     };
     match fs::symlink_metadata(file) {
         Ok(old) if !old.is_file() || !is_archive() => {
-            Err(io::Error::other("it exists, and is no archive"))
+            Err(io::Error::other("it exists, and is no earlier bundle"))
         }
         _ => door::replace_file(file, archive, File::sync_all),
     }
