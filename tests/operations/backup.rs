@@ -2,9 +2,11 @@
 
 mod central;
 mod faults;
+mod files;
 mod fixture;
 mod folders;
 mod load;
+mod site;
 
 use std::convert::identity;
 use std::fs;

@@ -19,6 +19,7 @@ use crate::coverage::Coverage;
 use crate::files::{self, FILES_MAX};
 use crate::format::{self, Fault, Kind, PartReader};
 use crate::manifest::{Count, Manifest, Summary};
+use crate::spool::SpoolCount;
 
 /// A decoded state takes at most about so many bytes of memory for each stored one.
 const STATE_GROWTH_MAX: u64 = 48;
@@ -74,6 +75,7 @@ pub struct Waiting {
 /// The next thing in a backup, after its state.
 pub enum Piece {
     File(String, Bytes),
+    Proposal(Bytes),
     Frames(Vec<Entry>),
     End(Box<Contents>),
 }
@@ -84,6 +86,7 @@ pub struct Archive<R> {
     pub manifest: Manifest,
     pub state: State,
     pub coverage: Coverage,
+    pub spool: SpoolCount,
     files: Vec<String>,
 }
 
@@ -114,6 +117,7 @@ impl<R: Read> Archive<R> {
         }
         Ok(Archive {
             coverage: Coverage::of(&state, manifest.about.state_only),
+            spool: SpoolCount::of(&state, manifest.store_id),
             files: Vec::new(),
             parts,
             manifest,
@@ -126,6 +130,7 @@ impl<R: Read> Archive<R> {
         let (kind, content) = self.parts.next()?;
         let piece = match kind {
             Kind::File => self.file(content),
+            Kind::Proposal if !self.manifest.about.state_only => self.proposal(content),
             Kind::Frames => self.frames(content),
             Kind::End => {
                 self.parts.expect_end()?;
@@ -147,6 +152,13 @@ impl<R: Read> Archive<R> {
         Ok(Piece::File(name, content))
     }
 
+    fn proposal(&mut self, part: Bytes) -> Result<Piece, &'static str> {
+        match self.spool.handle_proposal(&part) {
+            Some(true) if self.spool.last < NUMBER_MAX => Ok(Piece::Proposal(part)),
+            _ => Err("a part of the spool is not valid, or out of order"),
+        }
+    }
+
     fn frames(&mut self, mut part: Bytes) -> Result<Piece, &'static str> {
         let mut entries = Vec::new();
         while !part.is_empty() {
@@ -159,7 +171,12 @@ impl<R: Read> Archive<R> {
 
     fn end(&mut self, part: &[u8]) -> Result<Piece, &'static str> {
         let count: Count = serde_json::from_slice(part).or(Err("the end mark is not valid"))?;
-        if count != self.coverage.finish(count.damaged_places) {
+        let mut found = self.coverage.finish(count.damaged_places);
+        found.spooled_messages = match self.manifest.about.state_only {
+            true => count.spooled_messages,
+            false => self.spool.messages,
+        };
+        if count != found {
             return Err("it has other messages than its end mark says");
         }
         let (about, bytes) = (self.manifest.about.clone(), self.parts.bytes);
@@ -236,6 +253,7 @@ fn is_possible(state: &State) -> bool {
     };
     let mut topics = state.topics.values();
     (1..NUMBER_MAX).contains(&state.applied_index)
+        && state.intake.values().all(|next| *next < NUMBER_MAX)
         && state.applied_term < NUMBER_MAX
         && topics.all(|it| it.name.len() <= TOPIC_BYTES_MAX && it.partitions.iter().all(is_valid))
 }

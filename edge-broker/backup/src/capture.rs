@@ -8,6 +8,7 @@ use edge_site::{Level, Site, TopicId};
 use host::failure::{Exit, Failure};
 
 use crate::coverage::Coverage;
+use crate::spool::SpoolCount;
 
 /// The bytes of unapplied entries that are read at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -18,6 +19,7 @@ pub struct Captured {
     pub index: u64,
     pub store_id: u64,
     pub coverage: Coverage,
+    pub spool: SpoolCount,
     pub topics: BTreeMap<TopicId, String>,
     /// Its name in a site of several gateways.
     pub member: Option<String>,
@@ -50,6 +52,7 @@ impl Captured {
             index: state.applied_index,
             store_id,
             coverage: Coverage::of(state, state_only),
+            spool: SpoolCount::of(state, store_id),
             topics: topics.collect(),
             member: (members.len() > 1).then(|| name().unwrap_or_default()),
             is_sole_member: members.len() == 1,
@@ -82,7 +85,7 @@ pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
         let text = "this gateway does not have the whole log of its site";
         return Err(Failure::refused(text).fix("make the backup at another gateway of the site"));
     }
-    if captured.member.is_none() && captured.index < opened.last_index {
+    if captured.index < opened.last_index {
         let state = with_last_entries(site, &captured.state)?;
         captured = Captured::of(&state, own_id, state_only);
     }
@@ -92,7 +95,8 @@ pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
     Ok(captured)
 }
 
-/// Applies the entries that a disk without writes has left unapplied.
+/// Applies the entries that a disk without writes has left unapplied, or a member without a
+/// leader. That member may have acknowledged them, because it notes commits only now and then.
 fn with_last_entries(site: &Site, state: &[u8]) -> Result<State, Failure> {
     let mut state = State::decode(state).map_err(|_| newer())?;
     loop {

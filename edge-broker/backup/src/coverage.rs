@@ -139,6 +139,7 @@ impl Coverage {
             messages: self.messages_by_topic().values().sum(),
             lost_messages: lost.fold(0, u64::saturating_add),
             damaged_places,
+            spooled_messages: 0,
         }
     }
 

@@ -17,6 +17,9 @@ use crate::manifest::Named;
 pub const CONFIGURATION: &str = "backup.toml";
 /// The configuration that a gateway falls back to.
 pub const LAST_GOOD: &str = "last-good.toml";
+/// The record of a trial, and the name that a backup gives to the file of that trial.
+pub const TRIAL: &str = "trial.json";
+const NOT_KEPT: &str = "not-kept.toml";
 /// The key by which other gateways know this one.
 const PEER_KEY: &str = "site/peer.key";
 const TLS: &str = "tls";
@@ -49,13 +52,19 @@ pub struct Configuration {
     pub files: Vec<Named>,
     /// The keys that a flag or a variable has set.
     pub overrides: Vec<Named>,
+    /// The file has mistakes, or other settings than those that run.
+    #[serde(default)]
+    pub is_not_applied: bool,
+    /// The text that takes the place of a file whose trial was not kept.
+    #[serde(skip)]
+    pub before_trial: Option<String>,
 }
 
 /// Whether a file of this name stays inside the data folder, and touches nothing of the log.
 pub fn is_allowed(name: &str) -> bool {
     let is_plain = |part: &str| !matches!(part, "" | "." | "..");
     let first = name.split('/').next().unwrap_or_default();
-    let others = ["site", "joining", "before", "trial.json", PARTIAL, WHOLE];
+    let others = ["site", "joining", "before", TRIAL, PARTIAL, WHOLE];
     let reserved = STORE_NAMES.iter().chain(&RUNTIME_NAMES).chain(&others);
     let mut reserved = reserved.chain(&[last::FILE]);
     name.len() <= NAME_BYTES_MAX
@@ -88,6 +97,8 @@ impl Chosen {
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
             if !chosen.add(CONFIGURATION, &real) {
                 chosen.lack("--config", path);
+            } else if configuration.before_trial.is_some() {
+                chosen.add(NOT_KEPT, &real);
             }
         }
         chosen.add(LAST_GOOD, &data.join(LAST_GOOD));

@@ -15,7 +15,8 @@ use host::failure::Failure;
 use host::units::show_count;
 use serde::Serialize;
 
-const SIGNATURE: &[u8; 12] = b"edge-backup\n";
+/// The first bytes of every backup.
+pub const SIGNATURE: &[u8; 12] = b"edge-backup\n";
 const VERSION: u32 = 1;
 const PART_HEAD_BYTES: usize = 5;
 
@@ -33,6 +34,7 @@ pub enum Kind {
     Manifest = b'M',
     State = b'S',
     File = b'F',
+    Proposal = b'P',
     Frames = b'L',
     End = b'E',
     /// The reason why the gateway gives up. It is never written to a backup.
@@ -41,8 +43,8 @@ pub enum Kind {
 
 impl Kind {
     fn of(letter: u8) -> Option<Kind> {
-        use Kind::{End, Failure, File, Frames, Manifest, State};
-        let all = [Manifest, State, File, Frames, End, Failure];
+        use Kind::{End, Failure, File, Frames, Manifest, Proposal, State};
+        let all = [Manifest, State, File, Proposal, Frames, End, Failure];
         all.into_iter().find(|kind| *kind as u8 == letter)
     }
 
@@ -50,7 +52,7 @@ impl Kind {
         match self {
             Kind::File => 1 + NAME_BYTES_MAX as u64 + FILE_BYTES_MAX,
             // One frame can have several of the largest messages.
-            Kind::Frames => 64 << 20,
+            Kind::Proposal | Kind::Frames => 64 << 20,
             _ => PIECE_BYTES as u64,
         }
     }

@@ -6,6 +6,7 @@
 //!  a file, or standard input ─▶ archive ─▶ restore ─▶ target: a new folder, or an empty one
 //! ```
 //! A backup is the state at one index and the frames up to it, as a joining gateway copies them.
+//! The proposals in the spool come with it.
 //! The module `format` has the parts of the stream, and docs/backup.md describes their layout.
 
 mod archive;
@@ -18,10 +19,12 @@ mod manifest;
 mod output;
 mod restore;
 mod save;
+mod spool;
 mod stream;
 mod target;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 pub use archive::{Contents, TopicCount, Waiting, check};
 pub use capture::is_unused;
@@ -29,10 +32,11 @@ pub use files::Configuration;
 pub use last::LastBackup;
 pub use manifest::{About, Count, Named, Summary};
 pub use output::Output;
-pub use restore::{Restored, restore};
+pub use restore::{RestoreAs, Restored, restore};
 pub use save::save;
 pub use stream::{AskBackup, Order, Origin, start};
 pub use target::{Target, finish_restore};
+pub use trial::text_before_trial;
 
 /// Hears how many bytes of a backup are done, and about how many it has.
 pub type Progress<'p> = &'p mut dyn FnMut(u64, u64);

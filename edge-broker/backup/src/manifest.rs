@@ -41,6 +41,15 @@ pub struct About {
     pub consumer_groups: u64,
     /// The path of its configuration file, if the backup has one.
     pub configuration: Option<String>,
+    /// That file was on trial and was not kept, so the backup has the text from before.
+    #[serde(default)]
+    pub is_before_trial: bool,
+    /// That file has mistakes, or other settings than those that ran.
+    #[serde(default)]
+    pub is_not_applied: bool,
+    /// Messages from before the gateway joined its site were not in the site's log yet.
+    #[serde(default)]
+    pub is_merging: bool,
     /// Settings that came from a flag or a variable, and so are not in that file.
     pub overrides: Vec<Named>,
     /// Files that it needs and that are not in the backup.
@@ -63,6 +72,9 @@ pub struct Count {
     pub frames: u64,
     /// Messages of ordinary topics.
     pub messages: u64,
+    /// Further ones that waited in the spool. A backup of the state only counts them.
+    #[serde(default)]
+    pub spooled_messages: u64,
     /// Messages that the disk could not give, as far as their offsets show them.
     pub lost_messages: u64,
     /// Frames or slices that the disk could not give.

@@ -4,7 +4,7 @@
 //! replaces a good one. A pipe or a device is written as it is.
 
 use std::fs::{self, File, Permissions, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use host::failure::Failure;
 
 use crate::files::{sync, words};
+use crate::format::SIGNATURE;
 
 const MODE: u32 = 0o600;
 /// A file is synced after so many bytes. A long sync at the end would delay those of the gateway.
@@ -47,7 +48,8 @@ impl Output {
         Ok(output)
     }
 
-    /// A file that only this user may read. It takes the place of one that is there at the end.
+    /// A file that only this user may read. At the end it takes the place of an earlier backup or
+    /// of an empty file, and of nothing else.
     pub fn file(path: &Path) -> Result<Output, Failure> {
         let failure = |error| Output::failure(&path.to_string_lossy(), &error);
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
@@ -56,6 +58,7 @@ impl Output {
         }
         let real = path.canonicalize().or_else(|_| std::path::absolute(path));
         let real = real.map_err(failure)?;
+        check_replaceable(&real).map_err(failure)?;
         let partial = real.with_added_extension("partial");
         let file = create_anew(&partial).map_err(failure)?;
         Ok(Output::of(file, Some(real), Some(partial)))
@@ -109,12 +112,26 @@ impl Output {
         let fix = match error.kind() {
             ErrorKind::BrokenPipe => "check the program that reads the backup, and the link to it",
             ErrorKind::IsADirectory => "name a file in that folder",
+            ErrorKind::AlreadyExists => "name a new file; a configuration goes behind --config",
             ErrorKind::ResourceBusy => "wait until it ends, or name another file",
             _ => "name a file on a disk that has room and that you may write, or - for a pipe",
         };
         let why = words(error);
         Failure::io(format!("the backup cannot be written, {why}: {name}")).fix(fix)
     }
+}
+
+fn check_replaceable(path: &Path) -> io::Result<()> {
+    let mut start = Vec::new();
+    match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        file => file?.take(SIGNATURE.len() as u64).read_to_end(&mut start)?,
+    };
+    if SIGNATURE.starts_with(&start) {
+        return Ok(());
+    }
+    let text = "the file exists and is no backup";
+    Err(io::Error::new(ErrorKind::AlreadyExists, text))
 }
 
 /// Creates a file and locks it. One that an interrupted backup has left is removed first.

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use edge_log::{Checkpoint, DiskError, Import, PersistError, SledDisk, Store, StoreConfig};
 use edge_site::node_id;
+use edge_site::parcel::BOOT_SHIFT;
+use edge_site::spool::Spool;
 use edge_site::state::INCARNATION_JUMP;
 use host::failure::Failure;
 use serde::Serialize;
@@ -25,6 +27,20 @@ const JUMPS_MAX: i64 = 1 << 20;
 /// A clock that shows less was never set (2025-01-01).
 const CLOCK_SET_MS: i64 = 1_735_689_600_000;
 
+/// The spool is synced after so many bytes.
+const SPOOL_SYNC_BYTES: usize = 1 << 20;
+
+/// The gateway that a restore makes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreAs {
+    /// The gateway of the backup, which had no others beside it.
+    Same,
+    /// Another gateway, which leaves the backlog to that of the backup.
+    NewGateway,
+    /// The gateway of the backup, as the only member of a new site.
+    NewSite,
+}
+
 /// The outcome of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Restored {
@@ -34,6 +50,8 @@ pub struct Restored {
     pub node: String,
     /// It is another gateway than that of the backup.
     pub as_new: bool,
+    /// It is the only gateway of a new site.
+    pub new_site: bool,
     /// The user that owns the folder.
     pub owner: u32,
     /// The distance between the end of each partition and its next offset.
@@ -48,16 +66,29 @@ pub struct Restored {
 pub fn restore(
     input: impl Read,
     target: &mut Target,
-    as_new: bool,
+    kind: RestoreAs,
     progress: Progress<'_>,
 ) -> Result<Restored, Failure> {
     let mut archive = Archive::open(input)?;
-    refuse_member(&archive, as_new)?;
+    let as_new = kind == RestoreAs::NewGateway;
+    let new_site = kind == RestoreAs::NewSite && archive.state.members.site_id != 0;
+    if !new_site {
+        refuse_member(&archive, as_new)?;
+    }
     let owner = target.choose_owner(archive.manifest.owner);
     let jumps = jumps(archive.manifest.about.time_ms, door::wall_ms());
     let folder = target.partial();
     let (mut store, store_id) = new_store(folder, &archive, as_new, jumps)?;
     let backup = fill(&mut archive, &mut store.import(0), folder, as_new, progress)?;
+    if new_site {
+        let key = membership::key_in(folder)?;
+        archive
+            .state
+            .become_new_site(store_id, membership::new_site_id()?, key);
+    }
+    // New proposals need higher numbers than those in the log and in the spool.
+    let assumed = store.assume_boot_count(archive.spool.last >> BOOT_SHIFT);
+    assumed.map_err(|error| unwritten(folder, &error))?;
     let checkpoint = checkpoint(archive, as_new.then_some(store_id), jumps);
     let saved = store.end_import(&checkpoint);
     store.close();
@@ -70,6 +101,7 @@ pub fn restore(
         data: target.folder().to_owned(),
         node: node_id(store_id),
         as_new,
+        new_site,
         owner,
         offset_jump: i64::from(jumps) * INCARNATION_JUMP,
         configuration: has_configuration.then(|| target.folder().join(CONFIGURATION)),
@@ -87,7 +119,8 @@ fn refuse_member<R>(archive: &Archive<R>, as_new: bool) -> Result<(), Failure> {
             .fix("the other gateways have the current log; at one of them: edge-broker site invite")
             .fix(format!(
                 "then start this gateway, and run: edge-broker site join TOKEN --replaces {name}"
-            )));
+            ))
+            .fix("only if all gateways of the site are gone for good, add --new-site"));
     }
     if as_new && members.site_id != 0 {
         let text = format!("--as-new cannot copy a gateway that has founded a site: {site}");
@@ -107,6 +140,17 @@ pub fn jumps(backup_ms: i64, now_ms: i64) -> u32 {
     (1 + minutes).clamp(1, JUMPS_MAX) as u32
 }
 
+/// The settings of a store that takes all of a backup.
+fn store_config(slice_bytes: u64) -> StoreConfig {
+    StoreConfig {
+        slice_bytes: slice_bytes.clamp(1 << 20, 64 << 20),
+        bytes_max: 1 << 50,
+        free_bytes_min: 0,
+        ballast_bytes: 0,
+        ..StoreConfig::default()
+    }
+}
+
 /// Makes an empty store, and returns it with its id.
 fn new_store<R>(
     folder: &Path,
@@ -114,13 +158,7 @@ fn new_store<R>(
     as_new: bool,
     jumps: u32,
 ) -> Result<(Store<SledDisk>, u64), Failure> {
-    let config = StoreConfig {
-        slice_bytes: archive.manifest.slice_bytes.clamp(1 << 20, 64 << 20),
-        bytes_max: 1 << 50,
-        free_bytes_min: 0,
-        ballast_bytes: 0,
-        ..StoreConfig::default()
-    };
+    let config = store_config(archive.manifest.slice_bytes);
     let disk = SledDisk::open(folder, &config).map_err(|error| unwritten(folder, &error))?;
     let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;
     let store_id = match as_new {
@@ -133,7 +171,7 @@ fn new_store<R>(
     Ok((store, store_id))
 }
 
-/// Writes the files and the frames.
+/// Writes the files, the spool and the frames.
 fn fill<R: Read>(
     archive: &mut Archive<R>,
     import: &mut Import<SledDisk>,
@@ -142,6 +180,7 @@ fn fill<R: Read>(
     progress: Progress<'_>,
 ) -> Result<Contents, Failure> {
     let unwritten = |error| unwritten(folder, &error);
+    let mut spool = NewSpool::default();
     let contents = loop {
         match archive.next(progress)? {
             // A new gateway must not fall back to the name of the old one.
@@ -150,10 +189,13 @@ fn fill<R: Read>(
                 let path = folder.join(name);
                 write_file(&path, &content).map_err(|error| failed(&path, &error))?;
             }
+            Piece::Proposal(_) if as_new => {}
+            Piece::Proposal(proposal) => spool.add(proposal, folder)?,
             Piece::Frames(entries) => import.add(entries).map_err(unwritten)?,
             Piece::End(contents) => break *contents,
         }
     };
+    spool.close(folder)?;
     // The last frame of an import says how far it goes.
     let (index, term) = (archive.state.applied_index, archive.state.applied_term);
     if import.next_index() <= index {
@@ -162,6 +204,49 @@ fn fill<R: Read>(
     }
     import.close().map_err(unwritten)?;
     Ok(contents)
+}
+
+/// The spool of the restored gateway, which adds these proposals to its log at its first start.
+#[derive(Default)]
+struct NewSpool {
+    /// None until the first write.
+    spool: Option<Spool<SledDisk>>,
+    waiting: Vec<Bytes>,
+    waiting_bytes: usize,
+}
+
+impl NewSpool {
+    fn add(&mut self, proposal: Bytes, folder: &Path) -> Result<(), Failure> {
+        if self.waiting_bytes >= SPOOL_SYNC_BYTES {
+            self.write(folder)?;
+        }
+        self.waiting_bytes += proposal.len();
+        self.waiting.push(proposal);
+        Ok(())
+    }
+
+    fn write(&mut self, folder: &Path) -> Result<(), Failure> {
+        let spool = match &mut self.spool {
+            Some(spool) => spool,
+            none => {
+                let config = Spool::<SledDisk>::config(&store_config(u64::MAX));
+                let disk = SledDisk::open(&folder.join("spool"), &config);
+                let disk = disk.map_err(|error| unwritten(folder, &error))?;
+                none.insert(Spool::open(disk, config).map_err(Failure::io)?)
+            }
+        };
+        self.waiting_bytes = 0;
+        let added = spool.add(std::mem::take(&mut self.waiting)).map(drop);
+        added.map_err(|error| unwritten(folder, &disk_error(error)))
+    }
+
+    fn close(mut self, folder: &Path) -> Result<(), Failure> {
+        if !self.waiting.is_empty() {
+            self.write(folder)?;
+        }
+        self.spool.into_iter().for_each(Spool::close);
+        Ok(())
+    }
 }
 
 /// The state with which the restored gateway starts. `new_id` makes it another gateway.

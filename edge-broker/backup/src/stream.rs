@@ -22,6 +22,8 @@ use crate::capture::{Captured, capture, stopping};
 use crate::files::{self, CONFIGURATION, Chosen, Configuration};
 use crate::format::{self, Kind, PIECE_BYTES, PartWriter};
 use crate::manifest::{About, Count, Manifest};
+use crate::spool::{self, SpoolFault, SpoolReader};
+use crate::trial::text_before_trial;
 
 const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_MAX: usize = 16;
@@ -75,12 +77,14 @@ pub struct Origin {
 }
 
 /// Begins a backup, and returns the chunks of its stream for [`save`](crate::save()).
-pub fn start(origin: Origin, order: Order) -> Result<Receiver<Bytes>, Failure> {
+pub fn start(mut origin: Origin, order: Order) -> Result<Receiver<Bytes>, Failure> {
     let (sender, chunks) = bounded(CHUNKS_MAX);
     let run = move || {
         let Ok(mut parts) = PartWriter::begin(Chunks(sender)) else {
             return;
         };
+        let file = origin.configuration.path.as_deref();
+        origin.configuration.before_trial = file.and_then(|it| text_before_trial(&origin.data, it));
         if let Err(failure) = write(&origin, order, &mut parts) {
             log::warn!("a backup has failed: {}", failure.message);
             // The command may be gone already.
@@ -121,6 +125,7 @@ fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Resul
     })?;
     let mut snapshot = hold(&origin.site)?;
     let time_ms = door::wall_ms();
+    let spool = SpoolReader::begin(&origin.site);
     let mut captured = capture(&origin.site, order.state_only)?;
     let log_bytes = snapshot.select(captured.index, captured.coverage.starts());
     let files = Chosen::of(&origin.data, &origin.configuration, captured.is_sole_member)?;
@@ -134,10 +139,15 @@ fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Resul
         parts.write(Kind::State, piece).map_err(Failure::io)?;
     }
     for (name, path) in &files.paths {
-        let content = format::encode_file(name, &files::read(path)?);
+        let content = match &origin.configuration.before_trial {
+            Some(text) if name == CONFIGURATION => format::encode_file(name, text.as_bytes()),
+            _ => format::encode_file(name, &files::read(path)?),
+        };
         parts.write(Kind::File, &content).map_err(Failure::io)?;
     }
-    let count = write_frames(&mut snapshot, &mut captured, order, parts)?;
+    write_spool(spool, &mut captured, order, parts)?;
+    let mut count = write_frames(&mut snapshot, &mut captured, order, parts)?;
+    count.spooled_messages = captured.spool.messages;
     parts.write_json(Kind::End, &count).map_err(Failure::io)
 }
 
@@ -156,6 +166,7 @@ fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
     let names = [&origin.site.members().site_name, &config.name, &node].map(String::clone);
     let path = configuration.path.as_deref();
     let path = path.filter(|_| files.paths.contains_key(CONFIGURATION));
+    let is_before_trial = path.is_some() && configuration.before_trial.is_some();
     let state_bytes = captured.state.len() as u64;
     Manifest {
         about: About {
@@ -169,6 +180,9 @@ fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
             sessions: captured.sessions,
             consumer_groups: captured.consumer_groups,
             configuration: path.map(|path| path.to_string_lossy().into_owned()),
+            is_before_trial,
+            is_not_applied: configuration.is_not_applied && !is_before_trial,
+            is_merging: membership::swap::before(&origin.data).exists(),
             overrides: configuration.overrides.clone(),
             lacks: files.lacks.clone(),
             ..About::default()
@@ -179,6 +193,34 @@ fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
         has_central: config.forwarding || captured.has_sent_to_central,
         state_bytes,
         estimated_bytes: state_bytes + files.bytes,
+    }
+}
+
+fn write_spool(
+    mut spool: SpoolReader<'_>,
+    captured: &mut Captured,
+    order: Order,
+    parts: &mut PartWriter<Chunks>,
+) -> Result<(), Failure> {
+    loop {
+        let piece = match spool.next_piece() {
+            Ok(piece) if piece.is_empty() => return Ok(()),
+            Ok(piece) => piece,
+            Err(SpoolFault::Unreadable(edge_site::ReadError::Stopping)) => return Err(stopping()),
+            Err(_) if order.state_only => return Ok(()),
+            Err(SpoolFault::Overtaken) => return Err(spool::overtaken()),
+            Err(SpoolFault::Unreadable(why)) => {
+                return note_damage(&why.to_string(), captured, order);
+            }
+        };
+        for proposal in &piece {
+            match captured.spool.handle_proposal(proposal) {
+                _ if order.state_only => {}
+                Some(true) => parts.write(Kind::Proposal, proposal).map_err(Failure::io)?,
+                Some(false) => {}
+                None => note_damage("a part of the spool is not valid", captured, order)?,
+            }
+        }
     }
 }
 
@@ -227,11 +269,15 @@ fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> R
         SnapshotError::Unreadable(ReadError::Disk(DiskError::Denied { what, remedy })) => {
             Err(Failure::io(what).fix(remedy))
         }
-        _ if order.skip_damaged => {
-            captured.damaged_places += 1;
-            Ok(())
-        }
-        other => Err(damaged(&other.to_string()).fix(SKIP_FIX)),
+        other => note_damage(&other.to_string(), captured, order),
+    }
+}
+
+fn note_damage(why: &str, captured: &mut Captured, order: Order) -> Result<(), Failure> {
+    captured.damaged_places += 1;
+    match order.skip_damaged {
+        true => Ok(()),
+        false => Err(damaged(why).fix(SKIP_FIX)),
     }
 }
 

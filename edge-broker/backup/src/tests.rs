@@ -7,7 +7,7 @@ use edge_site::state::State;
 use serde_json::{Value, json};
 
 use crate::format::{self, Kind, PartReader, PartWriter};
-use crate::{Target, check, restore};
+use crate::{RestoreAs, Target, check, restore};
 
 const FIXTURE: &[u8] = include_bytes!("../../../tests/fixtures/backup-1.ebk");
 
@@ -101,7 +101,8 @@ fn no_name_leads_out_of_the_folder_or_into_the_log() {
         let file = (Kind::File, format::encode_file(name, b"text").into());
         let bytes = forged(|parts| parts.insert(2, file));
         let mut target = Target::prepare(&top.path().join("data"), || Ok(true)).unwrap();
-        let refused = restore(&bytes[..], &mut target, false, &mut |_, _| {}).unwrap_err();
+        let refused =
+            restore(&bytes[..], &mut target, RestoreAs::Same, &mut |_, _| {}).unwrap_err();
         assert!(refused.message.contains("no backup may have"), "{name}");
         drop(target);
         assert_eq!(fs::read_dir(top.path()).unwrap().count(), 0, "{name}");
@@ -122,6 +123,8 @@ fn sizes_and_numbers_that_no_gateway_has_are_refused() {
         set_in_manifest(parts, "state_bytes", bytes);
     });
     assert!(refusal(&huge_offset).contains("the state is not valid"));
+    let no_proposal = forged(|parts| parts.insert(2, (Kind::Proposal, "text".into())));
+    assert!(refusal(&no_proposal).contains("the spool is not valid"));
     let frames_twice = forged(|parts| {
         let last = parts.len() - 2;
         parts.insert(last, parts[last].clone());

@@ -99,6 +99,15 @@ impl<D: Disk> Store<D> {
         self.sync_identity()
     }
 
+    /// Counts the starts on from this number, as the store whose log it has imported would.
+    #[doc(hidden)]
+    pub fn assume_boot_count(&mut self, boot_count: u64) -> Result<(), DiskError> {
+        let mut identity = self.identity.current();
+        identity.boot_count = identity.boot_count.max(boot_count);
+        self.identity.write(&self.shared.disk, identity);
+        self.sync_identity()
+    }
+
     /// Names that an earlier process gave last may only be in the cache. A slice whose index went
     /// with the power would count as never finished, so they are synced before the import goes on.
     fn trust_earlier_import(&mut self) {

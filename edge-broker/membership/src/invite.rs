@@ -61,8 +61,7 @@ impl Membership {
             Some(name) => check_name(name)?.to_owned(),
             None => name_of_host(),
         };
-        let random = door::random().map_err(Failure::io)?;
-        let site_id = u128::from_be_bytes(random) | 1;
+        let site_id = super::new_site_id()?;
         let links = self.open(site_id).await?;
         let member = Member {
             name,

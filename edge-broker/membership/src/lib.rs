@@ -333,6 +333,17 @@ pub struct LinkState {
     pub copy: Option<RunningCopy>,
 }
 
+/// Draws the number of a new site, which is never 0.
+pub fn new_site_id() -> Result<u128, Failure> {
+    Ok(u128::from_be_bytes(door::random().map_err(Failure::io)?) | 1)
+}
+
+/// The key by which other gateways know the one in a data folder. The first call makes it. Blocks.
+pub fn key_in(data: &Path) -> Result<[u8; 32], Failure> {
+    let identity = Identity::open(&swap::site(data)).map_err(Failure::io)?;
+    Ok(identity.key().0)
+}
+
 /// A member for the links.
 fn peer_of((store_id, member): (&u64, &Member)) -> Peer {
     Peer {

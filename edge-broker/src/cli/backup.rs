@@ -9,7 +9,7 @@ use super::Common;
 const BACKUP: &str = "\
 A backup has the messages, topics, users, devices, sessions, consumer offsets, certificates and the
 configuration. It holds keys, so keep it secret. It is also made of a stopped gateway, and of a card
-that has turned read-only. A file that is there is replaced only by a complete backup.
+that has turned read-only. It replaces no file but an earlier backup, and only when it is complete.
 
 Examples:
   edge-broker backup gw7.ebk
@@ -24,7 +24,8 @@ start has left there. The restored gateway is the same one as before, so the old
 Examples:
   edge-broker restore gw7.ebk
   edge-broker restore gw7.ebk --data /mnt/ssd/edge-broker
-  edge-broker restore template.ebk --as-new";
+  edge-broker restore template.ebk --as-new
+  edge-broker restore gw1.ebk --new-site    # all gateways of its site are gone";
 
 const MBIT_MIN: f64 = 0.1;
 
@@ -61,6 +62,9 @@ pub struct RestoreArgs {
     /// Give the gateway a new identity, to set up several from one backup
     #[arg(long)]
     pub as_new: bool,
+    /// Make a member of a site the only gateway of a new one, if all others are gone for good
+    #[arg(long, conflicts_with = "as_new")]
+    pub new_site: bool,
 }
 
 fn mbit(text: &str) -> Result<f64, String> {

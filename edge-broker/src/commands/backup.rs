@@ -11,7 +11,10 @@ use std::process::ExitCode;
 
 use admin::api::{Setting, SettingSource, path};
 use admin::client::Gateway;
-use backup::{AskBackup, Configuration, Named, Order, Origin, Output, Restored, Summary, Target};
+use admin::report::Report;
+use backup::{
+    AskBackup, Configuration, Named, Order, Origin, Output, RestoreAs, Restored, Summary, Target,
+};
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use host::machine;
@@ -70,7 +73,12 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let interrupt = Interrupt::removes(Some(target.partial()));
     let mut progress = Progress::new("restoring");
     let show = &mut |done, of| progress.show(done, of);
-    let restored = backup::restore(input, &mut target, args.as_new, show)?;
+    let kind = match (args.as_new, args.new_site) {
+        (true, _) => RestoreAs::NewGateway,
+        (_, true) => RestoreAs::NewSite,
+        _ => RestoreAs::Same,
+    };
+    let restored = backup::restore(input, &mut target, kind, show)?;
     interrupt.disarm();
     target.commit()?;
     drop(progress);
@@ -130,7 +138,13 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
     let gateway = Gateway::at(data.to_owned());
     match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {
         Ok(settings) => {
-            let configuration = configuration(&settings);
+            let mut configuration = configuration(&settings);
+            // A backup is worth more than its note on the configuration.
+            let report = gateway.get::<Report>(path::STATUS).ok();
+            if let Some(state) = report.and_then(|it| it.config) {
+                configuration.is_not_applied = !state.is_current;
+                add_files_before_trial(&mut configuration, data, Path::new(&state.source));
+            }
             let ask = AskBackup {
                 order,
                 configuration,
@@ -149,22 +163,39 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
 /// A stopped gateway, with the configuration that it would start with.
 fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin, Failure> {
     let source = Source::find(common.config.as_deref());
-    let config = common.load().or_else(|failure| {
+    let loaded = common.load();
+    let has_mistakes = loaded.is_err();
+    let config = loaded.or_else(|failure| {
         // A wrong file is saved as it is, and must not keep the messages from being saved.
         source.read_leniently().ok_or(failure)?;
         tell("warning: the configuration has mistakes, so the files that it names are not known\n");
         let defaults = Config::from_text("", &Source::BuiltIn, &ServeArgs::default());
         defaults.map_err(Failure::from)
     })?;
+    let mut configuration = configuration(&config.settings());
+    configuration.is_not_applied = has_mistakes;
+    if let Some(file) = text::path_of(&source) {
+        configuration.path = Some(file.to_owned());
+        add_files_before_trial(&mut configuration, data, file);
+    }
     Ok(Origin {
         site: site.clone(),
         data: data.to_owned(),
         settings: site_config(&config, &disk(data)),
-        configuration: Configuration {
-            path: text::path_of(&source).map(Path::to_owned),
-            ..configuration(&config.settings())
-        },
+        configuration,
     })
+}
+
+/// Adds the files that the configuration from before a trial names, which is the one in the backup.
+fn add_files_before_trial(to: &mut Configuration, data: &Path, file: &Path) {
+    let source = Source::File(file.to_owned());
+    if let Some(text) = backup::text_before_trial(data, file)
+        && let Ok(before) = Config::from_text(&text, &source, &ServeArgs::default())
+    {
+        let mut files = configuration(&before.settings()).files;
+        files.retain(|it| !to.files.contains(it));
+        to.files.append(&mut files);
+    }
 }
 
 /// The keys that name a file, and those that are not set by the file.
@@ -183,9 +214,9 @@ fn configuration(settings: &[Setting]) -> Configuration {
         !is_written && it.key != "storage.dir"
     });
     Configuration {
-        path: None,
         files: files.filter(has_path).map(named).collect(),
         overrides: overrides.map(named).collect(),
+        ..Configuration::default()
     }
 }
 

@@ -28,6 +28,7 @@ use self::queue::AppendQueue;
 use self::spool::SpoolState;
 use self::uncommitted::{Next, OwnProposal, Uncommitted};
 use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
+use crate::model::proposal::BOOT_SHIFT;
 use crate::model::{Now, Proposal, Recent};
 
 /// The appends and notes of this gateway on their way to the log.
@@ -51,7 +52,7 @@ impl<T> Appender<T> {
             appends: 0,
             pending: AppendQueue::default(),
             linger: Linger::default(),
-            uncommitted: Uncommitted::new(boot_count << 40, 0, None),
+            uncommitted: Uncommitted::new(boot_count << BOOT_SHIFT, 0, None),
             spool: SpoolState::default(),
             provisional: Provisional::default(),
             notes: Notes::default(),
@@ -64,7 +65,8 @@ impl<T> Appender<T> {
     pub fn begin_numbers(&mut self, replica: &Replica) {
         let seen = replica.state.intake.get(&replica.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));
-        self.uncommitted = Uncommitted::new(replica.boot_count << 40, seen, replica.config.spool);
+        self.uncommitted =
+            Uncommitted::new(replica.boot_count << BOOT_SHIFT, seen, replica.config.spool);
     }
 
     pub fn uncommitted(&self) -> &Uncommitted<T> {

@@ -104,6 +104,27 @@ impl Proposal {
     }
 }
 
+/// The bits of a proposal's number below the count of its store's starts.
+#[doc(hidden)]
+pub const BOOT_SHIFT: u32 = 40;
+
+/// Counts the records of some partitions in a stored proposal; none if it cannot be read.
+#[doc(hidden)]
+pub fn count_records(data: Bytes, is_counted: &dyn Fn(TopicPartition) -> bool) -> Option<u64> {
+    let mut count = 0;
+    for request in Proposal::decode(data).ok()?.requests {
+        count += request
+            .items
+            .iter()
+            .filter(|it| is_counted(it.partition))
+            .count() as u64;
+        for (_, batch) in request.batches.iter().filter(|(tp, _)| is_counted(*tp)) {
+            count += u64::from(batch.record_count());
+        }
+    }
+    Some(count)
+}
+
 /// The form of a request. Its level is the business of the gateway that took it.
 #[derive(Serialize, Deserialize)]
 struct Packed<'a> {

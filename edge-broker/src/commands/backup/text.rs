@@ -44,16 +44,37 @@ pub fn summary(summary: &Summary) -> String {
         format!("{messages}, {sessions}, {groups}"),
         "all topics, retained messages, users, devices and the ledger".to_owned(),
     ];
+    holds.extend(spooled(summary).filter(|_| !about.state_only));
     holds.extend((about.configuration.iter()).map(|path| format!("the configuration {path}")));
-    let member = about.member.iter().map(|name| {
-        format!("{name} is in a site, and is not restored but replaced: site join --replaces")
-    });
     block(
         "backup",
         [format!("site {site}, node {node}, {size}"), made],
     ) + &block("holds", holds)
         + &block("lacks", lacks(summary))
-        + &block("note", member)
+        + &block("note", notes(about))
+}
+
+fn spooled(summary: &Summary) -> Option<String> {
+    let count = summary.count.spooled_messages;
+    (count > 0).then(|| format!("{} that waited in the spool", counted(count, "message")))
+}
+
+fn notes(about: &About) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Some(name) = &about.member {
+        notes.push(format!(
+            "{name} is in a site, where a gateway is replaced: site join --replaces"
+        ));
+        notes.push("if all of its gateways are gone: restore --new-site".into());
+    }
+    if about.is_before_trial {
+        notes.push("the configuration is that from before a trial that was not kept".into());
+        notes.push("the file of the trial is saved as not-kept.toml".into());
+    }
+    if about.is_not_applied {
+        notes.push("the configuration file has mistakes, or changes that were not applied".into());
+    }
+    notes
 }
 
 fn lacks(summary: &Summary) -> Vec<String> {
@@ -71,7 +92,13 @@ fn lacks(summary: &Summary) -> Vec<String> {
     let file = |Named { key, value }: &Named| format!("the file {value} ({key})");
     let set = |Named { key, value }: &Named| format!("{key} = {value} (a flag or a variable)");
     let named = lacks.iter().map(file).chain(overrides.iter().map(set));
-    damage.into_iter().chain(named).collect()
+    let mut lines = Vec::from_iter(damage);
+    lines.extend(spooled(summary).filter(|_| summary.about.state_only));
+    if summary.about.is_merging {
+        lines.push("messages from before it joined that the site's log did not have yet".into());
+    }
+    lines.extend(named);
+    lines
 }
 
 /// The same for a backup that was read to its end, with its topics and files.
@@ -112,6 +139,9 @@ pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) ->
     let (data, node, owner) = (restored.data.display(), &restored.node, restored.owner);
     let identity = match restored.as_new {
         true => format!("a new gateway, node {node}"),
+        false if restored.new_site => {
+            format!("the only gateway of a new site, node {node}: all old cards must stay off")
+        }
         false => format!("the same gateway, node {node}: its old card must stay off"),
     };
     let lines = [
@@ -158,6 +188,11 @@ fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<St
     }
     if !about.lacks.is_empty() || !about.overrides.is_empty() {
         steps.push(step("Bring the files and settings that the backup lacks."));
+    }
+    if restored.new_site {
+        steps.push(step(
+            "Check that site.listen and site.addresses fit this machine.",
+        ));
     }
     let has_kafka_backlog = restored.backup.waiting.iter().any(|it| it.is_kafka);
     if restored.as_new {

@@ -11,6 +11,7 @@ use crate::model::control::{Control, Level};
 use crate::model::cursor::{CENTRAL, CursorConfig, CursorKind};
 use crate::model::ledger::{Ledger, LossCause};
 use crate::model::link_usage::LinkMonth;
+use crate::model::referee::Line;
 use crate::model::topics::is_internal;
 
 /// The topic of the wills of connected clients.
@@ -115,6 +116,21 @@ impl State {
         for (tp, end) in self.ends_of(|name| name == WILLS) {
             self.move_start(tp, end, None, applied);
         }
+        self.incarnation = store_id;
+    }
+
+    /// Makes this member, with a new key, the only gateway of a new site of the same name. It takes
+    /// over the sessions of the others as after their removal.
+    #[doc(hidden)]
+    pub fn become_new_site(&mut self, store_id: u64, site_id: u128, key: [u8; 32]) {
+        while let Some(&other) = self.members.list.keys().find(|id| **id != store_id) {
+            self.remove_member(other, &mut Applied::default());
+        }
+        self.members.list.entry(store_id).or_default().key = key;
+        self.members.site_id = site_id;
+        self.members.line = Line::default();
+        self.members.held = false;
+        self.voters = vec![store_id];
         self.incarnation = store_id;
     }
 

@@ -83,6 +83,17 @@ impl Site {
         after: u64,
         bytes_max: usize,
     ) -> Result<Vec<SpooledParcel>, ReadError> {
+        let parcels = self.read_spool_as_stored(after, bytes_max).await?;
+        parcels.into_iter().map(SpooledParcel::decode).collect()
+    }
+
+    /// The same proposals, whole and in their stored form.
+    #[doc(hidden)]
+    pub async fn read_spool_as_stored(
+        &self,
+        after: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
         // The storage thread does the reads, and must be free for writes most of the time.
         let _permit = self.inner.reads.acquire().await;
         let (shared, (reader, read)) = (self.shared(), bounded(1));
@@ -97,7 +108,6 @@ impl Site {
         };
         let read = or(async { read.recv().await.ok() }, over).await;
         let parcels = read.ok_or(ReadError::Stopping)?;
-        let parcels = parcels.map_err(|error| ReadError::Storage(error.to_string()))?;
-        parcels.into_iter().map(SpooledParcel::decode).collect()
+        parcels.map_err(|error| ReadError::Storage(error.to_string()))
     }
 }
